@@ -12,14 +12,17 @@ systemd_units = cluster-configs/kemarid.service \
 	cluster-configs/kemari-backup.service \
 	cluster-configs/kemari-mced.service \
 	cluster-configs/kemari-metrics.service \
+	cluster-configs/kemari-site.service \
 	cluster-configs/kemari-verify.service
 nodist_systemdsystemunit_DATA = $(systemd_units)
 dist_systemdsystemunit_DATA = cluster-configs/kemari-metrics.timer \
 	cluster-configs/kemari-backup.timer \
+	cluster-configs/kemari-site.timer \
 	cluster-configs/kemari-verify.timer
 EXTRA_DIST += cluster-configs/kemarid.service.in \
 	cluster-configs/kemari-backup.service.in \
 	cluster-configs/kemari-mced.service.in \
+	cluster-configs/kemari-site.service.in \
 	cluster-configs/kemari-verify.service.in \
 	cluster-configs/kemari-metrics.service.in \
 	cluster-configs/kemarictl.bash-completion
@@ -32,6 +35,7 @@ cluster-configs/kemarid.service: cluster-configs/kemarid.service.in
 cluster-configs/kemari-backup.service: cluster-configs/kemari-backup.service.in
 cluster-configs/kemari-mced.service: cluster-configs/kemari-mced.service.in
 cluster-configs/kemari-metrics.service: cluster-configs/kemari-metrics.service.in
+cluster-configs/kemari-site.service: cluster-configs/kemari-site.service.in
 cluster-configs/kemari-verify.service: cluster-configs/kemari-verify.service.in
 
 completiondir = $(datadir)/bash-completion/completions

@@ -52,6 +52,16 @@ groups:
           summary: "the last backup of {{ $labels.vm }} is more than 36 hours old"
           description: "On the node that runs the VM: journalctl -u kemari-backup"
 
+      # One period of kemari-site.timer sends a copy, and the next verifies it.
+      - alert: KemariSiteCopyOld
+        expr: time() - min by (vm) (kemari_vm_site_copy_timestamp_seconds and on (instance) kemari_quorate == 1) > 45 * 60
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the secondary site has no recent copy of {{ $labels.vm }}"
+          description: "On the hosts of both sites: journalctl -u kemari-site"
+
       - alert: KemariNodeHardware
         expr: max by (node, color) (kemari_node_health{color=~"yellow|red"}) == 1
         for: 1m

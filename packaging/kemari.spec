@@ -68,7 +68,7 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 # "make check" needs further packages. "./quickstart test" runs it.
 
 %post
-%systemd_post kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-verify.timer
+%systemd_post kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
 
 %preun
 # Without kemarictl the resource agent can't stop a guest, and Pacemaker would
@@ -77,7 +77,7 @@ if [ "$1" -eq 0 ] && ls /run/kemari/*.pid >/dev/null 2>&1; then
     echo "kemari: not removed: virtual machines of Kemari run on this node" >&2
     exit 1
 fi
-%systemd_preun kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-verify.timer
+%systemd_preun kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
 
 %postun
 %systemd_postun_with_restart kemarid.service kemari-mced.service
@@ -101,6 +101,8 @@ fi
 %{_unitdir}/kemari-metrics.timer
 %{_unitdir}/kemari-backup.service
 %{_unitdir}/kemari-backup.timer
+%{_unitdir}/kemari-site.service
+%{_unitdir}/kemari-site.timer
 %{_unitdir}/kemari-verify.service
 %{_unitdir}/kemari-verify.timer
 %{_unitdir}/kemarid.service

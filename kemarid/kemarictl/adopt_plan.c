@@ -245,15 +245,8 @@ static int refuse(const char *vm, char **ret_error)
 
 static int ask_to_reboot(const char *vm, char **ret_error)
 {
-    char answer[16] = "";
-
-    if (isatty(STDIN_FILENO)) {
-        printf("Reboot %s now? [y/N] ", vm);
-        fflush(stdout);
-        if (fgets(answer, sizeof(answer), stdin) &&
-            g_ascii_tolower(answer[0]) == 'y') {
-            return 0;
-        }
+    if (kmr_ctl_command_confirm("Reboot", vm)) {
+        return 0;
     }
     return kmr_ctl_error_set(
         ret_error, -ECANCELED,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Backs up a running VM into a chain of qcow2 images (backup_store.h).
+ * Backs up a VM into a chain of qcow2 images (backup_store.h).
  *
  * An increment holds the blocks in which a disk differs from the previous
  * backup. A dirty bitmap only saves reading the others. So a chain continues
@@ -16,6 +16,7 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup_job.h"
+#include "kemarictl/backup_stopped.h"
 #include "kemarictl/backup_store.h"
 #include "kemarictl/client.h"
 #include "kemarictl/disk_copy.h"
@@ -31,13 +32,14 @@
 #define SCRATCH_DEFAULT "/var/lib/libvirt/images"
 
 struct options {
-    const char *directory, *scratch;
-    bool full;
+    const char *directory;
+    struct kmr_ctl_backup backup;
     unsigned keep; /* chains, or 0 for all */
 };
 
 /* Returns the name of the backup to build on, or NULL to begin a chain. */
-static char *choose_parent(const char *vm, const char *store)
+static char *choose_parent(const char *vm, const char *store,
+                           const struct kmr_ctl_backup *backup)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
     g_autofree char *error = NULL;
@@ -46,10 +48,11 @@ static char *choose_parent(const char *vm, const char *store)
     for (unsigned i = 0; i < count; i++) {
         length = kmr_ctl_backup_store_is_full(names[i]) ? 1 : length + 1;
     }
-    if (count == 0 || length >= CHAIN_MAX) {
+    if (count == 0 || length >= backup->chain_max) {
         return NULL;
     }
-    if (kmr_ctl_backup_store_verify(store, names[count - 1], &error) != 0) {
+    if (!backup->trust_chain &&
+        kmr_ctl_backup_store_verify(store, names[count - 1], &error) != 0) {
         fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm, error);
         return NULL;
     }
@@ -57,15 +60,15 @@ static char *choose_parent(const char *vm, const char *store)
 }
 
 /* `parent` is the path of the previous backup relative to `path`, or NULL. */
-static int copy_disk(const char *vm, const char *socket, const char *target,
-                     const char *path, const char *parent, char **ret_error)
+static int copy_disk(const char *vm, struct kmr_ctl_disk source,
+                     const char *target, const char *path, const char *parent,
+                     char **ret_error)
 {
     g_autofree char *label = g_strdup_printf("%s: copying %s", vm, target);
     g_autofree char *file = kmr_ctl_backup_store_image(path, target);
     g_autofree char *link =
         parent ? kmr_ctl_backup_store_image(parent, target) : NULL;
     g_autofree char *below = link ? g_build_filename(path, link, NULL) : NULL;
-    struct kmr_ctl_disk source = { .path = socket, .export = target };
     const struct kmr_ctl_disk image = { .path = file, .format = "qcow2" };
     const struct kmr_ctl_disk backing = { .path = link, .format = "qcow2" };
     struct kmr_qcow2 header;
@@ -86,7 +89,7 @@ static int copy_disk(const char *vm, const char *socket, const char *target,
     return err ? err : kmr_ctl_disk_copy(&source, &image, label, ret_error);
 }
 
-/* Copies the UEFI variables, and the disks that the job exports. */
+/* Copies the UEFI variables and the disks. A stopped VM has no `socket`. */
 static int copy_all(const char *vm, const char *socket, const char *path,
                     const char *parent, char **ret_error)
 {
@@ -104,28 +107,52 @@ static int copy_all(const char *vm, const char *socket, const char *path,
     err = nvram ? kmr_ctl_disk_copy_nvram(nvram, saved, ret_error) : 0;
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL);
          disk && !err; disk = kmr_domxml_next_writable(dom, disk)) {
+        g_autofree char *image =
+            socket ? NULL : kmr_ctl_backup_stopped_source(disk);
         char target[64];
+        const struct kmr_ctl_disk export = { .path = socket, .export = target };
+        const struct kmr_ctl_disk stopped = {
+            .path = image,
+            .format = kmr_ctl_backup_stopped_format(disk),
+        };
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
-        err = copy_disk(vm, socket, target, path, parent, ret_error);
+        err = socket || image
+                  ? copy_disk(vm, socket ? export : stopped, target, path,
+                              parent, ret_error)
+                  : kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                      "cannot read disk %s while %s is stopped",
+                                      target, vm);
     }
     kmr_domxml_free(dom);
     return err;
 }
 
-/* Fills the directory `path`. `parent` is the name of a backup, or NULL. */
-static int run_job(const char *vm, const char *scratch, const char *path,
-                   const char *parent, char **ret_error)
+static int copy_stopped(const char *vm, const char *path, const char *link,
+                        char **ret_error)
 {
-    g_autofree char *link =
-        parent ? g_build_filename("..", parent, NULL) : NULL;
+    g_autofree char *xml = NULL;
+    int err;
+
+    if ((err = kmr_ctl_backup_stopped_domain(vm, &xml, ret_error)) ||
+        (err = kmr_ctl_backup_store_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
+                                          ret_error))) {
+        return err;
+    }
+    return copy_all(vm, NULL, path, link, ret_error);
+}
+
+/* Fills the directory `path`. `link` is the way to the parent, or is NULL. */
+static int run_job(const char *vm, const char *scratch, const char *path,
+                   const char *link, char **ret_error)
+{
     g_autofree char *below = link ? g_build_filename(path, link, NULL) : NULL;
     struct kmr_ctl_backup_job job;
     int err;
 
-    printf("%s: starting %s backup\n", vm,
-           parent ? "an incremental" : "a full");
+    /* After Ctrl-Z, a drain in QEMU would wait for us to read its reply. */
+    signal(SIGTSTP, SIG_IGN);
     err = kmr_ctl_backup_job_start(vm, scratch, path, below, &job, ret_error);
     if (!err) {
         err = copy_all(vm, job.socket, path, link, ret_error);
@@ -140,21 +167,47 @@ static int run_job(const char *vm, const char *scratch, const char *path,
     return err;
 }
 
+int kmr_ctl_backup_make(const char *vm, const char *store,
+                        const struct kmr_ctl_backup *backup, char **ret_name,
+                        char **ret_error)
+{
+    g_autofree char *scratch =
+        g_canonicalize_filename(backup->scratch ? backup->scratch
+                                                : SCRATCH_DEFAULT,
+                                NULL);
+    g_autofree char *parent = choose_parent(vm, store, backup);
+    g_autofree char *link =
+        parent ? g_build_filename("..", parent, NULL) : NULL;
+    g_autofree char *path = NULL, *final = NULL;
+    int err = kmr_ctl_backup_store_begin(store, &path, ret_error);
+
+    if (!err) {
+        printf("%s: starting %s backup\n", vm,
+               parent ? "an incremental" : "a full");
+        err = backup->stopped ? copy_stopped(vm, path, link, ret_error)
+                              : run_job(vm, scratch, path, link, ret_error);
+    }
+    if (err ||
+        (err = kmr_ctl_backup_store_commit(path, parent, &final, ret_error))) {
+        kmr_ctl_backup_store_clean(store);
+        return err;
+    }
+    printf("%s: backed up to %s\n", vm, final);
+    *ret_name = g_path_get_basename(final);
+    return 0;
+}
+
 static int back_up_locked(const char *vm, const struct options *options)
 {
     g_autofree char *store = kmr_ctl_backup_store_path(options->directory, vm);
-    g_autofree char *parent = options->full ? NULL : choose_parent(vm, store);
-    g_autofree char *path = NULL, *final = NULL, *error = NULL;
-    time_t began = time(NULL);
+    g_autofree char *name = NULL, *error = NULL;
+    time_t began;
 
-    if (kmr_ctl_backup_store_begin(store, &path, &error) != 0 ||
-        run_job(vm, options->scratch, path, parent, &error) != 0 ||
-        kmr_ctl_backup_store_commit(path, parent, &final, &error) != 0) {
-        kmr_ctl_backup_store_clean(store);
+    if (kmr_ctl_backup_make(vm, store, &options->backup, &name, &error) != 0) {
         fprintf(stderr, "kemarictl: %s was not backed up: %s\n", vm, error);
         return KMR_CTL_FAILED;
     }
-    printf("%s: backed up to %s\n", vm, final);
+    began = kmr_ctl_backup_store_time(store, name);
     if (kmr_ctl_last_backup_set(vm, began, &error) == 0 && options->keep > 0) {
         kmr_ctl_backup_store_prune(store, options->keep, &error);
     }
@@ -224,14 +277,13 @@ static bool require_directory(const char *path)
 int kmr_ctl_backup_run(const struct kmr_ctl_args *args)
 {
     const char *keep = kmr_ctl_command_value(args, "--keep");
-    const char *given = kmr_ctl_command_value(args, "--scratch");
-    g_autofree char *scratch =
-        g_canonicalize_filename(given ? given : SCRATCH_DEFAULT, NULL);
+    const char *scratch = kmr_ctl_command_value(args, "--scratch");
     bool all = kmr_ctl_command_flag(args, "--all");
     struct options options = {
         .directory = args->operands[args->operand_count - 1],
-        .scratch = scratch,
-        .full = kmr_ctl_command_flag(args, "--full"),
+        .backup.scratch = scratch,
+        .backup.chain_max =
+            kmr_ctl_command_flag(args, "--full") ? 1 : CHAIN_MAX,
     };
     json_auto_t *status = NULL;
     guint64 chains = 0;
@@ -250,7 +302,8 @@ int kmr_ctl_backup_run(const struct kmr_ctl_args *args)
     if (geteuid() != 0) {
         return kmr_ctl_error_exit_status("only root may back up a VM");
     }
-    if (!require_directory(options.directory) || !require_directory(scratch)) {
+    if (!require_directory(options.directory) ||
+        !require_directory(scratch ? scratch : SCRATCH_DEFAULT)) {
         return KMR_CTL_FAILED;
     }
     status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -258,8 +311,6 @@ int kmr_ctl_backup_run(const struct kmr_ctl_args *args)
         return kmr_ctl_client_exit_status(-ENOTCONN);
     }
     setlinebuf(stdout);
-    /* After Ctrl-Z, a drain in QEMU would wait for us to read its reply. */
-    signal(SIGTSTP, SIG_IGN);
     return all ? back_up_all(status, &options)
                : back_up_one(status, args->operands[0], &options);
 }

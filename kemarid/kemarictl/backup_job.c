@@ -164,16 +164,6 @@ static int clear_earlier_job(const char *vm, char **ret_error)
 
 /* ---- Starting ---- */
 
-static int save(const struct job *job, const char *name, const char *text,
-                char **ret_error)
-{
-    int err = kmr_file_replace(job->path, name, text);
-
-    return err ? kmr_ctl_error_set(ret_error, err, "cannot write %s/%s: %s",
-                                   job->path, name, strerror(-err))
-               : 0;
-}
-
 /* Reads the live XML, and saves it without what belongs to this QEMU. */
 static int read_domain(struct job *job, char **ret_error)
 {
@@ -207,7 +197,8 @@ static int read_domain(struct job *job, char **ret_error)
     kmr_xml_prop(xmlDocGetRootElement(kmr_domxml_doc(job->dom)), "id", id,
                  sizeof(id));
     snprintf(job->socket, sizeof(job->socket), SOCKET_PATH, id, job->vm);
-    return save(job, KMR_CTL_BACKUP_DOMAIN, plain, ret_error);
+    return kmr_ctl_backup_store_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain,
+                                      ret_error);
 }
 
 /* Returns the parent's checkpoint if QEMU has all its bitmaps, or else NULL. */
@@ -303,7 +294,8 @@ static int save_checkpoint(const struct job *job, const char *disks,
                         (long long)g_get_real_time(), g_random_int(),
                         (long long)time(NULL), disks);
 
-    return save(job, KMR_CTL_BACKUP_CHECKPOINT, xml, ret_error);
+    return kmr_ctl_backup_store_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml,
+                                      ret_error);
 }
 
 static int begin(const struct job *job, char **ret_error)

@@ -22,6 +22,7 @@
 #define NAME_PATTERN TIME_PATTERN "-(full|inc)"
 #define PARTIAL ".partial"
 #define SUMS "SHA256SUMS"
+#define BEGAN "began" /* The time in a name can be too late. */
 #define DIGEST_LENGTH 64
 #define PROGRESS_US (5 * G_USEC_PER_SEC)
 
@@ -71,6 +72,21 @@ static GStrv list_matching(const char *directory, const char *pattern)
 GStrv kmr_ctl_backup_store_list(const char *store)
 {
     return list_matching(store, NAME_PATTERN "$");
+}
+
+char *kmr_ctl_backup_store_newest(const char *store)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
+
+    return names[0] ? g_strdup(names[g_strv_length(names) - 1]) : NULL;
+}
+
+time_t kmr_ctl_backup_store_time(const char *store, const char *name)
+{
+    char text[24];
+
+    kmr_file_read(text, sizeof(text), "%s/%s/" BEGAN, store, name);
+    return (time_t)MIN(g_ascii_strtoull(text, NULL, 10), G_MAXUINT32);
 }
 
 bool kmr_ctl_backup_store_is_full(const char *name)
@@ -197,9 +213,9 @@ int kmr_ctl_backup_store_verify(const char *store, const char *name,
 
 /* ---- Creation and removal ---- */
 
-void kmr_ctl_backup_store_clean(const char *store)
+static void remove_matching(const char *store, const char *pattern)
 {
-    g_auto(GStrv) names = list_matching(store, TIME_PATTERN ".*\\" PARTIAL "$");
+    g_auto(GStrv) names = list_matching(store, pattern);
 
     for (char **name = names; *name; name++) {
         g_autofree char *directory = g_build_filename(store, *name, NULL);
@@ -215,6 +231,21 @@ void kmr_ctl_backup_store_clean(const char *store)
     }
 }
 
+void kmr_ctl_backup_store_clean(const char *store)
+{
+    remove_matching(store, TIME_PATTERN ".*\\" PARTIAL "$");
+}
+
+int kmr_ctl_backup_store_write(const char *path, const char *name,
+                               const char *text, char **ret_error)
+{
+    int err = kmr_file_replace(path, name, text);
+
+    return err ? kmr_ctl_error_set(ret_error, err, "cannot write %s/%s: %s",
+                                   path, name, strerror(-err))
+               : 0;
+}
+
 int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
                                char **ret_error)
 {
@@ -222,8 +253,10 @@ int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
     g_autofree char *above = g_path_get_dirname(store), *path = NULL;
     unsigned count = g_strv_length(names);
     time_t now = time(NULL);
+    g_autofree char *began = g_strdup_printf("%lld\n", (long long)now);
     struct tm tm = { 0 };
     char name[32];
+    int err;
 
     /* The names must stay in order, even if the nodes' clocks differ. */
     if (count > 0 && strptime(names[count - 1], TIME_FORMAT, &tm)) {
@@ -241,8 +274,10 @@ int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
     if (mkdir(path, 0700) != 0) {
         return fail("create", path, -errno, ret_error);
     }
-    *ret_path = g_steal_pointer(&path);
-    return 0;
+    if (!(err = kmr_ctl_backup_store_write(path, BEGAN, began, ret_error))) {
+        *ret_path = g_steal_pointer(&path);
+    }
+    return err;
 }
 
 static int write_sums(const char *path, const char *parent, char **ret_error)
@@ -328,6 +363,7 @@ int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
             return fail("remove", path, -errno, ret_error);
         }
     }
-    kmr_ctl_backup_store_clean(store);
+    /* Another site may be writing its next backup. */
+    remove_matching(store, NAME_PATTERN "\\" PARTIAL "$");
     return 0;
 }

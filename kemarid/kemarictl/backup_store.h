@@ -16,6 +16,7 @@
  */
 
 #include <stdbool.h>
+#include <time.h>
 
 #include <glib.h>
 
@@ -36,6 +37,12 @@ char *kmr_ctl_backup_store_image(const char *path, const char *target);
 /* Lists the complete backups, oldest first. Free the list with g_strfreev(). */
 GStrv kmr_ctl_backup_store_list(const char *store);
 
+/* Returns the name of the newest complete backup, or NULL. */
+char *kmr_ctl_backup_store_newest(const char *store);
+
+/* Returns a time up to which the backup has all writes, or 0 if unknown. */
+time_t kmr_ctl_backup_store_time(const char *store, const char *name);
+
 /* Returns true if `name` is that of a full backup. */
 bool kmr_ctl_backup_store_is_full(const char *name);
 
@@ -50,6 +57,10 @@ int kmr_ctl_backup_store_verify(const char *store, const char *name,
 /* Creates the directory for a new backup, and removes any incomplete ones. */
 int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
                                char **ret_error);
+
+/* Writes the file `name` of the incomplete backup in `path`. */
+int kmr_ctl_backup_store_write(const char *path, const char *name,
+                               const char *text, char **ret_error);
 
 /*
  * Completes the backup in `path`, and gets its final path. `parent` is a name,

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <glib.h>
 
@@ -155,6 +156,19 @@ int kmr_ctl_command_timeout_ms(const struct kmr_ctl_args *args,
         return -1;
     }
     return (int)ms;
+}
+
+bool kmr_ctl_command_confirm(const char *verb, const char *vm)
+{
+    char answer[16];
+
+    if (!isatty(STDIN_FILENO)) {
+        return false;
+    }
+    printf("%s %s now? [y/N] ", verb, vm);
+    fflush(stdout);
+    return fgets(answer, sizeof(answer), stdin) &&
+           g_ascii_tolower(answer[0]) == 'y';
 }
 
 /* ---- Parsing ---- */

@@ -78,4 +78,7 @@ const char *kmr_ctl_command_value(const struct kmr_ctl_args *args,
 int kmr_ctl_command_timeout_ms(const struct kmr_ctl_args *args,
                                const char *option, int default_ms, int max_ms);
 
+/* Asks "VERB VM now?". Without a terminal, the answer is no. */
+bool kmr_ctl_command_confirm(const char *verb, const char *vm);
+
 #endif

@@ -34,4 +34,16 @@ static inline bool kmr_ctl_json_is(const json_t *object, const char *key,
     return strcmp(kmr_ctl_json_str(object, key), value) == 0;
 }
 
+/* Returns true if an item of `array` equals `wanted`. */
+static inline bool kmr_ctl_json_contains(const json_t *array,
+                                         const json_t *wanted)
+{
+    for (size_t i = 0; i < json_array_size(array); i++) {
+        if (json_equal(json_array_get(array, i), wanted)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 #endif

@@ -14,19 +14,9 @@
 
 int kmr_ctl_last_backup_set(const char *vm, time_t began, char **ret_error)
 {
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *xml = NULL;
-    int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
+    g_autofree char *value = g_strdup_printf("%lld", (long long)began);
 
-    if (err) {
-        return err;
-    }
-    xml = g_markup_printf_escaped(
-        "<primitive id='%s'><meta_attributes id='%s-meta_attributes'>"
-        "<nvpair id='" ATTRIBUTE "-%s' name='" ATTRIBUTE "' value='%lld'/>"
-        "</meta_attributes></primitive>",
-        resource.id, resource.id, vm, (long long)began);
-    return kmr_ctl_cib_merge(xml, ret_error);
+    return kmr_ctl_vm_resource_set_meta(vm, ATTRIBUTE, value, ret_error);
 }
 
 time_t kmr_ctl_last_backup_get(const char *vm)

@@ -6,6 +6,7 @@ kemarictl_SOURCES = \
 	%D%/adopt_plan.c %D%/adopt_plan.h \
 	%D%/backup.c %D%/backup.h \
 	%D%/backup_job.c %D%/backup_job.h \
+	%D%/backup_stopped.c %D%/backup_stopped.h \
 	%D%/backup_store.c %D%/backup_store.h \
 	%D%/cd.c %D%/cd.h \
 	%D%/check.c %D%/check.h \
@@ -64,6 +65,11 @@ kemarictl_SOURCES = \
 	%D%/restore.c %D%/restore.h \
 	%D%/restore_image.c %D%/restore_image.h \
 	%D%/settings.c %D%/settings.h \
+	%D%/site.c %D%/site.h \
+	%D%/site_copy.c %D%/site_copy.h \
+	%D%/site_promote.c %D%/site_promote.h \
+	%D%/site_record.c %D%/site_record.h \
+	%D%/site_ticket.c %D%/site_ticket.h \
 	%D%/status.c %D%/status.h \
 	%D%/timestamp.c %D%/timestamp.h \
 	%D%/transfer.c %D%/transfer.h \

@@ -35,6 +35,7 @@
 #include "kemarictl/replica_store.h"
 #include "kemarictl/reset.h"
 #include "kemarictl/restore.h"
+#include "kemarictl/site.h"
 #include "kemarictl/status.h"
 #include "kemarictl/upgrade.h"
 #include "kemarictl/verify.h"
@@ -474,6 +475,16 @@ static const struct kmr_ctl_command commands[] = {
         .summary = "Boot a VM from a backup, and keep its old disks",
         .locks_vm = true,
         .run = kmr_ctl_restore_run,
+    },
+    {
+        .name = "site",
+        .operands = "ACTION [ARGUMENT...]",
+        .min_operands = 1,
+        .max_operands = 4,
+        .options = kmr_ctl_site_options,
+        .summary = "Keep a copy of a VM at a second site, and start it there",
+        .details = kmr_ctl_site_details,
+        .run = kmr_ctl_site_run,
     },
     {
         .name = "recording",

@@ -15,6 +15,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/last_backup.h"
 #include "kemarictl/pair_status.h"
+#include "kemarictl/site_record.h"
 
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
@@ -217,6 +218,24 @@ static void print_vms(const json_t *pairs)
                   "last 1024 checkpoints.");
 }
 
+/* A VM that has never run at this site has a record, but no pair. */
+static void print_sites(const json_t *records)
+{
+    const char *name = "kemari_vm_site_copy_timestamp_seconds";
+    const json_t *record;
+    size_t i;
+
+    print_family(name, "gauge",
+                 "Time up to which the secondary site has all writes, or 0.");
+    json_array_foreach(records, i, record) {
+        json_auto_t *pair =
+            json_pack("{s:s}", "name", kmr_ctl_json_str(record, "vm"));
+
+        print_sample(name, pair, "role", kmr_ctl_json_str(record, "role"),
+                     (double)kmr_ctl_json_int(record, "copied"));
+    }
+}
+
 static void print_nodes(const json_t *nodes)
 {
     static const char *const colors[] = { "unknown", "green", "yellow", "red" };
@@ -268,6 +287,7 @@ int kmr_ctl_metrics_run(const struct kmr_ctl_args *args)
                        "Whether libvirtd responds on this node.");
         }
         print_vms(pairs);
+        print_sites(kmr_ctl_site_record_cached());
     }
     if (health) {
         print_nodes(json_object_get(health, "nodes"));

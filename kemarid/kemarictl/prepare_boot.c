@@ -7,6 +7,7 @@
 #include "hypervisor/saved_state.h"
 #include "kemarictl/doctor_quorum.h"
 #include "kemarictl/error.h"
+#include "kemarictl/site_record.h"
 #include "kemarictl/transfer_save.h"
 
 int kmr_ctl_prepare_boot_run(const struct kmr_ctl_args *args)
@@ -15,6 +16,9 @@ int kmr_ctl_prepare_boot_run(const struct kmr_ctl_args *args)
     /* The guest could still be running on a node that counts as fenced. */
     g_autofree char *error = kmr_ctl_doctor_quorum_watchdog_fault();
 
+    if (!error) {
+        kmr_ctl_site_record_check_boot(vm, &error);
+    }
     if (!error && kmr_saved_state_exists(vm)) {
         kmr_ctl_transfer_save_prepare(vm, node, &error);
     }

@@ -31,7 +31,7 @@
 #define CLOSE_TIMEOUT_US (60 * G_USEC_PER_SEC)
 #define POLL_US 200000u
 
-struct restore {
+struct kmr_ctl_restore {
     const char *vm;
     char *store, *name; /* the backup */
     char node[256];     /* the local node */
@@ -44,7 +44,7 @@ struct restore {
 
 /* ---- Checks that change nothing ---- */
 
-static int choose_backup(struct restore *restore, const char *wanted,
+static int choose_backup(struct kmr_ctl_restore *restore, const char *wanted,
                          char **ret_error)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(restore->store);
@@ -63,7 +63,7 @@ static int choose_backup(struct restore *restore, const char *wanted,
     return 0;
 }
 
-static int read_vm(struct restore *restore, char **ret_error)
+static int read_vm(struct kmr_ctl_restore *restore, char **ret_error)
 {
     const char *vm = restore->vm, *xml;
     struct kmr_domxml_error error;
@@ -97,24 +97,11 @@ static int read_vm(struct restore *restore, char **ret_error)
     return err ? kmr_ctl_error_set(ret_error, err, "%s", error.text) : 0;
 }
 
-static bool contains(const json_t *array, const json_t *wanted)
-{
-    const json_t *item;
-    size_t i;
-
-    json_array_foreach(array, i, item) {
-        if (json_equal(item, wanted)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /*
  * The restored replica overwrites those of all online nodes, and only the local
  * one is kept. So no other may have data that the local one lacks.
  */
-static int check_replicas(struct restore *restore, char **ret_error)
+static int check_replicas(struct kmr_ctl_restore *restore, char **ret_error)
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -147,7 +134,8 @@ static int check_replicas(struct restore *restore, char **ret_error)
 
         if (json_is_true(json_object_get(replica, "diverged"))) {
             diverged = node;
-        } else if (!contains(current, json_object_get(replica, "node"))) {
+        } else if (!kmr_ctl_json_contains(current,
+                                          json_object_get(replica, "node"))) {
             continue;
         } else if (kmr_ctl_json_is(status, "node", node)) {
             /* An incomplete restore has kept this replica, and changed it. */
@@ -174,7 +162,7 @@ static int check_replicas(struct restore *restore, char **ret_error)
     return 0;
 }
 
-static void report_unused_images(const struct restore *restore,
+static void report_unused_images(const struct kmr_ctl_restore *restore,
                                  const char *path)
 {
     g_auto(GStrv) files = kmr_file_list("%s", path);
@@ -194,7 +182,7 @@ static void report_unused_images(const struct restore *restore,
 }
 
 /* Matches the VM's disks with those of the backup, and prints the result. */
-static int plan(struct restore *restore, char **ret_error)
+static int plan(struct kmr_ctl_restore *restore, char **ret_error)
 {
     g_autofree char *path =
         g_build_filename(restore->store, restore->name, NULL);
@@ -242,7 +230,7 @@ static int plan(struct restore *restore, char **ret_error)
     return 0;
 }
 
-static int prepare(struct restore *restore, const char *wanted,
+static int prepare(struct kmr_ctl_restore *restore, const char *wanted,
                    char **ret_error)
 {
     g_autofree char *damage = NULL;
@@ -316,23 +304,29 @@ static int require_disabled(const char *vm, char **ret_error)
     return err;
 }
 
-static int stop_and_keep(struct restore *restore, char **ret_error)
+int kmr_ctl_restore_stop(const char *vm, char **ret_error)
+{
+    int err = set_running(vm, false, ret_error);
+    int64_t deadline_us = g_get_monotonic_time() + CLOSE_TIMEOUT_US;
+
+    while (!err && !is_closed(vm)) {
+        if (g_get_monotonic_time() >= deadline_us) {
+            return kmr_ctl_error_set(
+                ret_error, -ETIMEDOUT,
+                "a QEMU may still use the disks; see: kemarictl status %s", vm);
+        }
+        g_usleep(POLL_US);
+    }
+    return err;
+}
+
+static int stop_and_keep(struct kmr_ctl_restore *restore, char **ret_error)
 {
     g_autoptr(GDateTime) now = g_date_time_new_now_utc();
     g_autofree char *suffix =
         g_date_time_format(now, ".before-restore-%Y%m%dT%H%M%S.%fZ");
-    int err = set_running(restore->vm, false, ret_error);
-    int64_t deadline_us = g_get_monotonic_time() + CLOSE_TIMEOUT_US;
+    int err = kmr_ctl_restore_stop(restore->vm, ret_error);
 
-    while (!err && !is_closed(restore->vm)) {
-        if (g_get_monotonic_time() >= deadline_us) {
-            return kmr_ctl_error_set(
-                ret_error, -ETIMEDOUT,
-                "a QEMU may still use the disks; see: kemarictl status %s",
-                restore->vm);
-        }
-        g_usleep(POLL_US);
-    }
     /* The guest may have moved since the first check. */
     err = err ? err : check_replicas(restore, ret_error);
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
@@ -347,7 +341,7 @@ static int stop_and_keep(struct restore *restore, char **ret_error)
     return err ? err : require_disabled(restore->vm, ret_error);
 }
 
-static int replace(const struct restore *restore, char **ret_error)
+static int replace(const struct kmr_ctl_restore *restore, char **ret_error)
 {
     const struct kmr_ctl_args force_boot = {
         .request = { "force-boot", restore->vm, "--accept-data-loss" },
@@ -373,60 +367,178 @@ static int replace(const struct restore *restore, char **ret_error)
                                                    ret_error);
 }
 
-static int execute(struct restore *restore)
+int kmr_ctl_restore_apply(struct kmr_ctl_restore *restore, char **ret_error)
 {
     const char *vm = restore->vm;
-    g_autofree char *error = NULL;
+    int err;
 
     for (unsigned i = 0; i < restore->images->len; i++) {
-        if (kmr_ctl_restore_image_unpack(restore->images->pdata[i], &error)) {
-            return kmr_ctl_error_exit_status(error);
+        if ((err = kmr_ctl_restore_image_unpack(restore->images->pdata[i],
+                                                ret_error))) {
+            return err;
         }
     }
-    if (stop_and_keep(restore, &error) != 0) {
+    if ((err = stop_and_keep(restore, ret_error))) {
         bool enabled = restore->resource.enabled &&
                        kmr_ctl_vm_resource_enable(vm, true, NULL) == 0;
 
         fprintf(stderr, "%s: no disk was changed%s\n", vm,
                 enabled ? ", and the resource is enabled again" : "");
-    } else if (replace(restore, &error) != 0) {
+    } else if ((err = replace(restore, ret_error))) {
         fprintf(stderr, "%s: the restore is incomplete; repeat the command\n",
                 vm);
-    } else if (set_running(vm, true, &error) == 0) {
-        printf("%s: restored from %s; to follow its synchronization: kemarictl "
-               "protect %s\n",
-               vm, restore->name, vm);
     }
-    return kmr_ctl_error_exit_status(error);
+    return err;
+}
+
+/* ---- The entry points ---- */
+
+static struct kmr_ctl_restore *new_restore(const char *vm, const char *store)
+{
+    struct kmr_ctl_restore restore = {
+        .vm = vm,
+        .store = g_strdup(store),
+        .images = g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free),
+    };
+
+    return g_memdup2(&restore, sizeof(restore));
+}
+
+void kmr_ctl_restore_cleanup(struct kmr_ctl_restore **variable)
+{
+    struct kmr_ctl_restore *restore = *variable;
+
+    if (restore) {
+        g_ptr_array_unref(restore->images);
+        kmr_domxml_free(restore->dom);
+        kmr_ctl_definition_free(restore->definition);
+        g_free(restore->store);
+        g_free(restore->name);
+        g_free(restore);
+    }
+}
+
+int kmr_ctl_restore_check(const char *vm, char **ret_error)
+{
+    KMR_CTL_RESTORE_AUTO struct kmr_ctl_restore *restore =
+        new_restore(vm, NULL);
+    int err = read_vm(restore, ret_error);
+
+    if (err) {
+        return err;
+    }
+    for (const xmlNode *disk = kmr_domxml_next_writable(restore->dom, NULL);
+         disk; disk = kmr_domxml_next_writable(restore->dom, disk)) {
+        g_autofree char *path = kmr_ctl_restore_image_location(disk);
+        char target[64];
+
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        if (!path || kmr_xml_child(disk, "shareable")) {
+            return kmr_ctl_error_set(
+                ret_error, -ENOTSUP,
+                "disk %s of %s could not be restored, because it is %s", target,
+                vm,
+                path ? "shareable"
+                     : "not a file, a block device or an NBD export");
+        }
+    }
+    return 0;
+}
+
+/* Returns true if `other` can restore each writable disk of `dom`. */
+static bool has_disks_of(const struct kmr_domxml *other,
+                         const struct kmr_domxml *dom)
+{
+    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
+         disk = kmr_domxml_next_writable(dom, disk)) {
+        g_autofree char *query = NULL;
+        char target[64];
+
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        query = g_strdup_printf(
+            "devices/disk[target/@dev='%s'][not(readonly|shareable)]", target);
+        if (!kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(other)), query)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int kmr_ctl_restore_match(const char *vm, const char *store, const char *name,
+                          char **ret_error)
+{
+    g_autofree char *path =
+        g_build_filename(store, name, KMR_CTL_BACKUP_DOMAIN, NULL);
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    struct kmr_domxml *dom = NULL, *saved = NULL;
+    struct kmr_domxml_error error;
+    int err = kmr_ctl_definition_get(vm, &definition, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if ((err = kmr_domxml_read_text(definition->xml, strlen(definition->xml),
+                                    vm, &dom, &error)) ||
+        (err = kmr_domxml_read_file(path, &saved, &error))) {
+        kmr_ctl_error_set(ret_error, err, "%s", error.text);
+    } else if (strcmp(kmr_domxml_uuid(dom), kmr_domxml_uuid(saved)) != 0) {
+        err = kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s has another UUID than in %s; undefine it, and define it again",
+            vm, path);
+    } else if (!has_disks_of(dom, saved) || !has_disks_of(saved, dom)) {
+        err = kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s has other disks than in %s; run: kemarictl edit %s", vm, path,
+            vm);
+    }
+    kmr_domxml_free(dom);
+    kmr_domxml_free(saved);
+    return err;
+}
+
+int kmr_ctl_restore_prepare(const char *vm, const char *store, const char *name,
+                            struct kmr_ctl_restore **ret_restore,
+                            char **ret_error)
+{
+    KMR_CTL_RESTORE_AUTO struct kmr_ctl_restore *restore =
+        new_restore(vm, store);
+    int err = prepare(restore, name, ret_error);
+
+    if (err || (err = kmr_ctl_restore_match(vm, store, name, ret_error))) {
+        return err;
+    }
+    *ret_restore = g_steal_pointer(&restore);
+    return 0;
 }
 
 int kmr_ctl_restore_run(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
-    struct restore restore = {
-        .vm = vm,
-        .store = kmr_ctl_backup_store_path(args->operands[1], vm),
-        .images = g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free),
-    };
+    g_autofree char *store = kmr_ctl_backup_store_path(args->operands[1], vm);
+    KMR_CTL_RESTORE_AUTO struct kmr_ctl_restore *restore =
+        new_restore(vm, store);
     g_autofree char *error = NULL;
-    int status = KMR_CTL_USAGE;
 
     setlinebuf(stdout);
-    if (prepare(&restore, kmr_ctl_command_value(args, "--from"), &error) != 0) {
-        status = kmr_ctl_error_exit_status(error);
-    } else if (kmr_ctl_command_flag(args, "--accept-data-loss")) {
-        status = execute(&restore);
-    } else {
+    if (prepare(restore, kmr_ctl_command_value(args, "--from"), &error) != 0) {
+        return kmr_ctl_error_exit_status(error);
+    }
+    if (!kmr_ctl_command_flag(args, "--accept-data-loss")) {
         fprintf(
             stderr,
             "%s would be shut down, and boot without its later writes. The "
             "old images would be kept.\nTo proceed, add --accept-data-loss\n",
             vm);
+        return KMR_CTL_USAGE;
     }
-    g_ptr_array_unref(restore.images);
-    kmr_domxml_free(restore.dom);
-    kmr_ctl_definition_free(restore.definition);
-    g_free(restore.store);
-    g_free(restore.name);
-    return status;
+    if (kmr_ctl_restore_apply(restore, &error) == 0 &&
+        set_running(vm, true, &error) == 0) {
+        printf("%s: restored from %s; to follow its synchronization: kemarictl "
+               "protect %s\n",
+               vm, restore->name, vm);
+    }
+    return kmr_ctl_error_exit_status(error);
 }

@@ -62,8 +62,7 @@ static bool is_raw(const struct kmr_ctl_restore_image *image)
     return strcmp(image->format, "raw") == 0;
 }
 
-/* Returns the path or NBD URI of a <disk> or <backingStore>, or NULL. */
-static char *location(const xmlNode *layer)
+char *kmr_ctl_restore_image_location(const xmlNode *layer)
 {
     const xmlNode *source = kmr_xml_child(layer, "source");
     const xmlNode *server = kmr_xml_child(source, "host");
@@ -169,7 +168,7 @@ int kmr_ctl_restore_image_disk(const xmlNode *disk,
     image->disk = disk;
     image->storage = storage;
     image->source = g_strdup(source);
-    image->path = location(disk);
+    image->path = kmr_ctl_restore_image_location(disk);
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image->target,
                  sizeof(image->target));
     if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", image->format,
@@ -208,7 +207,8 @@ static int write_disk(const struct kmr_ctl_restore_image *image,
 {
     const xmlNode *below = kmr_xml_child(image->disk, "backingStore");
     g_autofree char *label = g_strconcat("unpacking ", image->target, NULL);
-    g_autofree char *base = location(below), *error = NULL;
+    g_autofree char *base = kmr_ctl_restore_image_location(below),
+                    *error = NULL;
     char format[16];
     const struct kmr_ctl_disk source = { .path = image->source,
                                          .format = "qcow2" };

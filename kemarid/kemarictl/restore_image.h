@@ -21,6 +21,9 @@
 
 struct kmr_ctl_restore_image;
 
+/* Returns the new path or NBD URI of a <disk> or <backingStore>, or NULL. */
+char *kmr_ctl_restore_image_location(const xmlNode *layer);
+
 /*
  * Checks that the image `source` of a backup can replace the <disk> element
  * `disk`, which must outlive the result. This changes nothing.

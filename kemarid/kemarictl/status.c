@@ -24,6 +24,7 @@
 #include "kemarictl/last_backup.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/pair_status.h"
+#include "kemarictl/site_record.h"
 #include "kemarictl/timestamp.h"
 
 #define WATCH_INTERVAL_MS 1000
@@ -72,16 +73,28 @@ static void format_since(const json_t *pair, char *ret_text, size_t size)
 static bool format_backup_age(const json_t *pair, char *ret_text, size_t size)
 {
     time_t began = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
-    int minutes = (int)(MAX(time(NULL) - began, 0) / 60), hours = minutes / 60;
 
-    if (hours < 2) {
-        snprintf(ret_text, size, "%d min ago", minutes);
-    } else if (hours < 48) {
-        snprintf(ret_text, size, "%d hours ago", hours);
-    } else {
-        snprintf(ret_text, size, "%d days ago", hours / 24);
-    }
+    kmr_ctl_timestamp_age(began, ret_text, size);
     return began != 0;
+}
+
+/* Prints a line for `vm`, or else for each VM, that has a second site. */
+static void print_sites(const char *vm)
+{
+    const json_t *records = kmr_ctl_site_record_cached(), *record;
+    size_t i;
+
+    json_array_foreach(records, i, record) {
+        time_t copied = (time_t)kmr_ctl_json_int(record, "copied");
+        char age[32];
+
+        kmr_ctl_timestamp_age(copied, age, sizeof(age));
+        if (!vm || kmr_ctl_json_is(record, "vm", vm)) {
+            printf("%s: this site is %s; last copy between the sites: %s\n",
+                   kmr_ctl_json_str(record, "vm"),
+                   kmr_ctl_json_str(record, "role"), copied ? age : "NONE");
+        }
+    }
 }
 
 /* ---- The details of one VM ---- */
@@ -482,6 +495,7 @@ static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
     if (deleted > 0) {
         printf("(%u without a resource not shown; use --all)\n", deleted);
     }
+    print_sites(NULL);
     return verdict;
 }
 
@@ -496,6 +510,7 @@ static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
         return print_table(reply, kmr_ctl_command_flag(args, "--all"));
     }
     print_details(pair);
+    print_sites(vm);
     return exit_code(pair);
 }
 
@@ -510,6 +525,7 @@ static void add_backup_times(json_t *reply)
 
         json_object_set_new(pair, "last_backup", json_integer(began));
     }
+    json_object_set(reply, "sites", kmr_ctl_site_record_cached());
 }
 
 static int request_status(const struct kmr_ctl_args *args,

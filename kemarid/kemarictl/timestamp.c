@@ -3,6 +3,7 @@
 #include "kemarictl/timestamp.h"
 
 #include <stdbool.h>
+#include <stdio.h>
 #include <time.h>
 
 #include <glib.h>
@@ -28,4 +29,17 @@ void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size)
     localtime_r(&now, &today);
     is_today = tm.tm_year == today.tm_year && tm.tm_yday == today.tm_yday;
     strftime(ret_text, size, is_today ? "%T" : "%F %T", &tm);
+}
+
+void kmr_ctl_timestamp_age(time_t when, char *ret_text, size_t size)
+{
+    int minutes = (int)(MAX(time(NULL) - when, 0) / 60), hours = minutes / 60;
+
+    if (hours < 2) {
+        snprintf(ret_text, size, "%d min ago", minutes);
+    } else if (hours < 48) {
+        snprintf(ret_text, size, "%d hours ago", hours);
+    } else {
+        snprintf(ret_text, size, "%d days ago", hours / 24);
+    }
 }

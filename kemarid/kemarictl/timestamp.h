@@ -5,6 +5,7 @@
 /* Conversion of the timestamps in kemarid's replies. */
 
 #include <stddef.h>
+#include <time.h>
 
 /* Converts an RFC 3339 time in UTC to seconds since 1970; 0 if invalid. */
 double kmr_ctl_timestamp_parse(const char *text);
@@ -14,5 +15,8 @@ double kmr_ctl_timestamp_parse(const char *text);
  * A `size` of 32 bytes is enough.
  */
 void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size);
+
+/* Formats the time since `when`, as in "5 min ago". */
+void kmr_ctl_timestamp_age(time_t when, char *ret_text, size_t size);
 
 #endif

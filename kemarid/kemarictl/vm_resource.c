@@ -336,6 +336,24 @@ int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
     return kmr_ctl_cib_merge(xml, ret_error);
 }
 
+int kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
+                                 const char *value, char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *xml = NULL;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+
+    if (err) {
+        return err;
+    }
+    xml = g_markup_printf_escaped(
+        "<primitive id='%s'><meta_attributes id='%s-meta_attributes'>"
+        "<nvpair id='%s-%s' name='%s' value='%s'/>"
+        "</meta_attributes></primitive>",
+        resource.id, resource.id, name, vm, name, value);
+    return kmr_ctl_cib_merge(xml, ret_error);
+}
+
 /* In these XPaths, $IDS stands for the IDs of a primitive and of its clone. */
 
 /* Pacemaker rejects a CIB with a dangling reference or an empty container. */

@@ -59,6 +59,10 @@ int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error);
 int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
                                       char **ret_error);
 
+/* Sets a meta attribute of the primitive, with the ID NAME-VM. */
+int kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
+                                 const char *value, char **ret_error);
+
 /*
  * Waits until the resource is `running`, or else until it is not `active`.
  * Returns -ETIMEDOUT after `timeout_ms`, with the last failure of an action in

@@ -24,6 +24,31 @@ tests:
               summary: "the last backup of vm0 is more than 36 hours old"
               description: "On the node that runs the VM: journalctl -u kemari-backup"
 
+  - name: copies are sent, but the secondary site finds them damaged
+    interval: 5m
+    input_series:
+      - series: 'kemari_quorate{instance="a1"}'
+        values: '1x40'
+      - series: 'kemari_quorate{instance="b1"}'
+        values: '1x40'
+      - series: 'kemari_vm_site_copy_timestamp_seconds{instance="a1",vm="vm0",role="primary"}'
+        values: '0+300x40'
+      - series: 'kemari_vm_site_copy_timestamp_seconds{instance="b1",vm="vm0",role="secondary"}'
+        values: '0+300x24 0x15'
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: KemariSiteCopyOld
+        exp_alerts: []
+      - eval_time: 3h
+        alertname: KemariSiteCopyOld
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm0
+            exp_annotations:
+              summary: "the secondary site has no recent copy of vm0"
+              description: "On the hosts of both sites: journalctl -u kemari-site"
+
   - name: a mismatch is found, and repaired
     interval: 1m
     input_series:
