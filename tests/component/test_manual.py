@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Builds the manual, and checks that defects in a page are detected."""
 
+import re
 import sys
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from kmrtest import build
 from kmrtest.component import run
 from kmrtest.hosts import install
+from kmrtest.plugin.selection import normalize
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -57,3 +59,16 @@ def test_guide_has_the_commands_of_the_readme():
     assert steps
     for _, command in steps:
         assert command in guide
+
+
+def test_rfc_page_names_existing_tests():
+    known = set()
+    for path in build.TESTS.rglob("test_*.py"):
+        file = normalize(str(path.relative_to(build.TESTS)))
+        functions = re.findall(r"(?m)^def test_(\w+)", path.read_text())
+        known.update([file], (f"{file}/{name}" for name in functions))
+    page = (build.TOP / "docs/overview/rfc.md").read_text()
+    last_column = " ".join(re.findall(r"(?m)([^|]*)\|$", page))
+    named = set(re.findall(r"`(.+?)`", last_column))
+    assert named
+    assert sorted(named - known) == []
