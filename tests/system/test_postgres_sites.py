@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """PostgreSQL moves between two clusters, while a client inserts rows."""
 
+import time
+
 import pytest
 
 from kmrtest.lab import postgres, two_sites
@@ -56,3 +58,22 @@ def test_postgres_switches_sites(sites, record_property):
         rows = count_rows(target)
         record_property(f"switch_to_{target.name}", f"{rows} of {client.rows}")
         assert rows >= client.rows
+
+
+def test_postgres_loses_a_site(sites, record_property):
+    a, b = sites
+    client = start_client(a)
+    a.timer()
+    assert "an incremental backup" in a.timer()
+    client.wait_for_commits()
+    sites.connect(False)
+    a.power_off()
+    lost = time.time()
+    reported = two_sites.reported_time(
+        b.run("promote", VM, "--accept-data-loss"))
+    promised = max(number for number, when in client.commit_times.items()
+                   if when <= reported)
+    rows = count_rows(b)
+    record_property("site_lost", f"{rows} of {client.rows}, {promised} "
+                    f"promised, copy {lost - reported:.0f} s old")
+    assert promised <= rows < client.rows

@@ -8,6 +8,7 @@ import re
 import signal
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 from kmrtest import build
@@ -134,6 +135,7 @@ class Ledger(threading.Thread):
         self.table = table
         self.rows = int(query(f"SELECT count(*) FROM {table}"))
         self.backends = set()
+        self.commit_times = {}  # by row, as time.time()
         self.error = None
         self.stopping = threading.Event()
         self.child = subprocess.Popen(
@@ -156,6 +158,7 @@ class Ledger(threading.Thread):
                 self.error = answer or "the connection was closed"
                 return
             self.backends.add(match[1])
+            self.commit_times[number] = time.time()
             self.rows = number
 
     def wait_for_commits(self, count=20):
