@@ -216,7 +216,9 @@ static int back_up_locked(const char *vm, const struct options *options)
 
 static int back_up(const char *vm, const struct options *options)
 {
-    struct kmr_ctl_lock *lock = kmr_ctl_lock_acquire(vm, "backup");
+    /* The timer for a second site must not make a nightly backup fail. */
+    struct kmr_ctl_lock *lock =
+        kmr_ctl_lock_acquire_after(vm, "backup", "site");
     int status = lock ? back_up_locked(vm, options) : KMR_CTL_FAILED;
 
     kmr_ctl_lock_release(lock);

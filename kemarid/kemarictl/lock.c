@@ -190,7 +190,22 @@ static const char *explain(cs_error_t err)
     }
 }
 
+static bool is_held_by(const struct membership *mutex, const char *holder)
+{
+    g_autofree char *command =
+        holder && mutex->earlier.nodeid != 0 ? find_command(mutex) : NULL;
+
+    return command && strcmp(command, holder) == 0;
+}
+
 struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command)
+{
+    return kmr_ctl_lock_acquire_after(vm, command, NULL);
+}
+
+struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
+                                                const char *command,
+                                                const char *holder)
 {
     struct kmr_ctl_lock *lock;
     cs_error_t err;
@@ -202,6 +217,15 @@ struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command)
     lock = g_new0(struct kmr_ctl_lock, 1);
     err = join(&lock->label, vm, command);
     if (err == CS_OK) {
+        err = join(&lock->mutex, vm, "");
+    }
+    if (err == CS_OK && is_held_by(&lock->mutex, holder)) {
+        printf("%s: waiting for kemarictl %s\n", vm, holder);
+        while (is_held_by(&lock->mutex, holder)) {
+            g_usleep(G_USEC_PER_SEC);
+        }
+        leave(&lock->mutex);
+        lock->mutex = (struct membership){ 0 };
         err = join(&lock->mutex, vm, "");
     }
     if (err != CS_OK) {

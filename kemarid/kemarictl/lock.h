@@ -19,6 +19,11 @@ struct kmr_ctl_lock;
  */
 struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command);
 
+/* Like kmr_ctl_lock_acquire(), but waits while `holder` has the lock. */
+struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
+                                                const char *command,
+                                                const char *holder);
+
 /* Releases and frees the lock. NULL is allowed. */
 void kmr_ctl_lock_release(struct kmr_ctl_lock *lock);
 

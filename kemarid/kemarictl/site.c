@@ -245,6 +245,18 @@ static bool is_in_charge(const json_t *status, const char *vm)
     return kmr_ctl_json_is(status, "node", chosen);
 }
 
+/* Returns true if the other site has taken `vm`, and this one still has it. */
+static bool is_superseded(const char *vm)
+{
+    struct kmr_ctl_site site, peer;
+    g_autofree char *error = NULL;
+
+    return kmr_ctl_site_record_load(vm, &site, &error) == 0 &&
+           site.role != KMR_CTL_SITE_SECONDARY &&
+           kmr_ctl_site_record_peer(&site, &peer, &error) == 0 &&
+           peer.generation > site.generation;
+}
+
 static int sync_all(const struct kmr_ctl_args *args)
 {
     json_auto_t *status =
@@ -259,6 +271,13 @@ static int sync_all(const struct kmr_ctl_args *args)
         return kmr_ctl_client_exit_status(-ENOTCONN);
     }
     kmr_ctl_site_record_list(&records, &error);
+    /* A guest that runs at both sites must not wait for other VMs' copies. */
+    json_array_foreach(records, i, record) {
+        const char *vm = kmr_ctl_json_str(record, "vm");
+
+        failed |=
+            is_in_charge(status, vm) && is_superseded(vm) && act(args, vm) != 0;
+    }
     json_array_foreach(records, i, record) {
         const char *vm = kmr_ctl_json_str(record, "vm");
 

@@ -214,12 +214,25 @@ def test_lost_site_returns(sites):
     switch(b, a)
 
 
+def copy_during_a_backup(site):
+    """The backup must wait for the copy, and both must succeed."""
+    site.pair.shell(site.node(VM), f"""cd $(mktemp -d -p /var/lib)
+        kemarictl site sync {VM} >copy & copy=$!
+        timeout 60 sh -c 'until grep -qs backup copy; do sleep 0.01; done'
+        kill -STOP $copy
+        kemarictl backup {VM} $PWD >backup & backup=$!
+        timeout 60 sh -c 'until grep -qs waiting backup; do sleep 0.1; done'
+        kill -CONT $copy
+        wait $copy
+        wait $backup""")
+
+
 def test_site_that_was_only_isolated(sites):
     a, b = sites
     sites.connect(False)
     assert_refused(b, FORCE, 1, "no complete copy")
     sites.connect()
-    a.timer()
+    copy_during_a_backup(a)
     sites.connect(False)
 
     xml = b.disks.live_path("node1", b.guest.xml)
