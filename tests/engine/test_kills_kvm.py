@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 
 from kmrtest.engine import kills
+from kmrtest.engine.pair import SYNC_S
 from kmrtest.engine.vmconfig import BOARDS, RANDOM_LOADS, VmConfig
 from kmrtest.qmp import QemuError
+from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(900)]
 
@@ -32,6 +34,21 @@ def test_scenario(boot_guest, run_scenario, scenario):
     pytest.param({"vcpus": 2}, id="two_vcpus")])
 def test_variant(boot_guest, run_scenario, changes):
     run_scenario(boot_guest(dataclasses.replace(GUEST, **changes)), kills.kill)
+
+
+def test_postcopy_migration(serving_guest):
+    pair = serving_guest(GUEST)
+    pair.start_postcopy(hybrid=False)
+    pair.wait_in_sync()
+    pair.confirm()
+    source = pair.hand_over()
+    pair.start_takeover()
+    pair.standby.wait_state("running", timeout=SYNC_S)
+    pair.primary, pair.standby = pair.standby, None
+    assert pair.primary.wait_state("running")["postcopy"] == "active"
+    wait_for("the last page",
+             lambda: source.kemari()["postcopy"] == "completed", 600, 1)
+    source.kill()
 
 
 def test_host_memory_error(boot_guest, run_scenario):
