@@ -26,19 +26,18 @@ enum kmr_migration_mode {
         KMR_MIGRATION_INVALID
 };
 
-#define X(name, text) text,
-static inline KMR_TEXT_OF(kmr_migration_mode_text, kmr_migration_mode,
-                          KMR_MIGRATION_MODES(X))
-#undef X
-
-    /* Returns the mode named `text`, AUTO for "", or else INVALID. */
-    static inline enum kmr_migration_mode
-    kmr_migration_mode_parse(const char *text)
+/* Returns the mode named `text`, AUTO for "", or else INVALID. */
+static inline enum kmr_migration_mode kmr_migration_mode_parse(const char *text)
 {
+    static const char *const names[] = {
+#define X(name, value) value,
+        KMR_MIGRATION_MODES(X)
+#undef X
+    };
     enum kmr_migration_mode mode = KMR_MIGRATION_AUTO;
 
     while (text[0] != '\0' && mode != KMR_MIGRATION_INVALID &&
-           !kmr_text_equal(text, kmr_migration_mode_text(mode))) {
+           !kmr_text_equal(text, names[mode])) {
         mode++;
     }
     return mode;

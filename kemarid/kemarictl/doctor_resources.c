@@ -142,19 +142,20 @@ static void check_primitive(json_t *findings, const xmlNode *primitive)
 {
     char id[TEXT_MAX], promotable[TEXT_MAX];
     const xmlNode *disks;
-    bool replicated, is_clone;
+    bool replicated, is_promotable;
 
     kmr_xml_prop(primitive, "id", id, sizeof(id));
     disks = check_definition(findings, primitive, id);
     replicated = kmr_xml_prop_is(disks, "value", "replicated") ||
                  kmr_xml_prop_is(disks, "value", "own");
     get_meta(primitive->parent, "promotable", promotable);
-    is_clone = is_true(promotable) || kmr_xml_is(primitive->parent, "master");
+    is_promotable =
+        is_true(promotable) || kmr_xml_is(primitive->parent, "master");
     check_migration(findings, primitive, id,
-                    replicated ? "has replicated disks"
-                    : is_clone ? "is promotable"
-                               : NULL);
-    if (is_clone) {
+                    replicated      ? "has replicated disks"
+                    : is_promotable ? "is promotable"
+                                    : NULL);
+    if (is_promotable) {
         check_clone(findings, primitive, replicated);
     } else if (replicated) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",

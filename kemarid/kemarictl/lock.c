@@ -192,8 +192,7 @@ static const char *explain(cs_error_t err)
 
 static bool is_held_by(const struct membership *mutex, const char *holder)
 {
-    g_autofree char *command =
-        holder && mutex->earlier.nodeid != 0 ? find_command(mutex) : NULL;
+    g_autofree char *command = find_command(mutex);
 
     return command && strcmp(command, holder) == 0;
 }
@@ -219,8 +218,10 @@ struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
     if (err == CS_OK) {
         err = join(&lock->mutex, vm, "");
     }
-    if (err == CS_OK && is_held_by(&lock->mutex, holder)) {
-        printf("%s: waiting for kemarictl %s\n", vm, holder);
+    if (err == CS_OK && holder && lock->mutex.earlier.nodeid != 0) {
+        if (is_held_by(&lock->mutex, holder)) {
+            printf("%s: waiting for kemarictl %s\n", vm, holder);
+        }
         while (is_held_by(&lock->mutex, holder)) {
             g_usleep(G_USEC_PER_SEC);
         }

@@ -245,16 +245,19 @@ static bool is_in_charge(const json_t *status, const char *vm)
     return kmr_ctl_json_is(status, "node", chosen);
 }
 
-/* Returns true if the other site has taken `vm`, and this one still has it. */
-static bool is_superseded(const char *vm)
+/* Stops `vm` if the other site has taken it. A backup may hold its lock. */
+static int stop_if_superseded(const char *vm)
 {
     struct kmr_ctl_site site, peer;
     g_autofree char *error = NULL;
 
-    return kmr_ctl_site_record_load(vm, &site, &error) == 0 &&
-           site.role != KMR_CTL_SITE_SECONDARY &&
-           kmr_ctl_site_record_peer(&site, &peer, &error) == 0 &&
-           peer.generation > site.generation;
+    if (kmr_ctl_site_record_load(vm, &site, NULL) == 0 &&
+        kmr_ctl_site_record_is_primary(&site) &&
+        kmr_ctl_site_record_peer(&site, &peer, NULL) == 0 &&
+        peer.generation > site.generation) {
+        kmr_ctl_restore_stop(vm, &error);
+    }
+    return kmr_ctl_error_exit_status(error);
 }
 
 static int sync_all(const struct kmr_ctl_args *args)
@@ -275,8 +278,7 @@ static int sync_all(const struct kmr_ctl_args *args)
     json_array_foreach(records, i, record) {
         const char *vm = kmr_ctl_json_str(record, "vm");
 
-        failed |=
-            is_in_charge(status, vm) && is_superseded(vm) && act(args, vm) != 0;
+        failed |= is_in_charge(status, vm) && stop_if_superseded(vm) != 0;
     }
     json_array_foreach(records, i, record) {
         const char *vm = kmr_ctl_json_str(record, "vm");

@@ -267,11 +267,20 @@ int kmr_ctl_site_promote(struct kmr_ctl_site *site, const char *from,
                          bool accepted, char **ret_error)
 {
     struct promotion promotion = { .site = site, .accepted = accepted };
+    bool restores = site->role == KMR_CTL_SITE_SECONDARY ||
+                    site->role == KMR_CTL_SITE_PROMOTING;
     bool held;
     int err = kmr_ctl_site_ticket_held(site->ticket, false, &held, ret_error);
 
     if (err) {
         return err;
+    }
+    if (from && !restores) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "this site has the disks of %s already; omit --from, "
+            "or use kemarictl restore",
+            site->vm);
     }
     /* An incoming directory that is not mounted would seem to have no copy. */
     if (!g_file_test(site->incoming, G_FILE_TEST_IS_DIR)) {
@@ -282,10 +291,8 @@ int kmr_ctl_site_promote(struct kmr_ctl_site *site, const char *from,
     printf("%s: asking the other site\n", site->vm);
     promotion.reachable =
         kmr_ctl_site_record_peer(site, &promotion.peer, NULL) == 0;
-    err = site->role == KMR_CTL_SITE_SECONDARY ||
-                  site->role == KMR_CTL_SITE_PROMOTING
-              ? take_over(&promotion, from, ret_error)
-              : resume(&promotion, ret_error);
+    err = restores ? take_over(&promotion, from, ret_error)
+                   : resume(&promotion, ret_error);
     g_free(promotion.store);
     g_free(promotion.name);
     if (err) {

@@ -247,6 +247,7 @@ def test_site_that_was_only_isolated(sites):
     b.pair.shell("node1", define)
 
     b.run("promote", VM, FORCE)
+    b.run("promote", VM, "--from=any", 1, "omit --from")
     assert_runs(b, a.guest.ledger)
     primary, copies = b.guest.status()["primary"]["instance"], b.copies(VM)
     a.guest.write()
