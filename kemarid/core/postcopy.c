@@ -148,13 +148,12 @@ bool kmr_postcopy_on_done(struct kmr_step *step)
     const struct kmr_event_done *done = &step->event->done;
 
     /*
-     * An ACTIVE engine is still reading what the source has sent. A QEMU whose
-     * main loop waits for a page does not answer at all.
+     * An ACTIVE engine is still reading what the source has sent. A timeout
+     * proves nothing, so a silent QEMU is left to Pacemaker's stop.
      */
     if (done->tag != pair->postcopy.query_tag ||
-        !kmr_postcopy_lacks_pages(pair) ||
-        (done->ok ? pair->postcopy.status == KMR_POSTCOPY_ACTIVE
-                  : !done->uncertain)) {
+        !kmr_postcopy_lacks_pages(pair) || !done->ok ||
+        pair->postcopy.status == KMR_POSTCOPY_ACTIVE) {
         return false;
     }
     kmr_step_kill(step, "the source of the post-copy migration died, and a "
