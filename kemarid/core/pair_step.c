@@ -51,6 +51,7 @@ static bool awaits_event(const struct kmr_pair *pair)
     }
     return pair->command != KMR_COMMAND_NONE &&
            (pair->phase == KMR_PHASE_BOOTING ||
+            pair->phase == KMR_PHASE_CLAIMED ||
             pair->phase == KMR_PHASE_TAKING_OVER ||
             pair->phase == KMR_PHASE_SHUTTING_DOWN ||
             pair->phase == KMR_PHASE_STANDBY_STARTING ||
