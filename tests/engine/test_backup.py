@@ -26,7 +26,6 @@ def nodes(qemu, storage="replicated"):
             node.protocol = (f"file,filename={a.path},cache.direct=on,"
                              "locking=off")
             node.path, node.data_id, node.features = a.path, None, 0
-            node.device = ",write-cache=off"
     return a, b
 
 

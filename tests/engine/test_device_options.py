@@ -15,7 +15,6 @@ pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
 BLK = "virtio-blk-pci,drive=d0"
 SCSI = "scsi-hd,drive=d0"
-WRITE_THROUGH = ",write-cache=off"
 VQ_MAPPING = json.dumps({"driver": "virtio-blk-pci", "drive": "d0",
                          "iothread-vq-mapping": [{"iothread": "i0"}]})
 
@@ -48,7 +47,7 @@ def qcow2(workdir):
     return create_qcow2(workdir / "disk.qcow2")
 
 
-def prepare_qcow2(qemu, path, device=BLK + WRITE_THROUGH, file="", fmt="",
+def prepare_qcow2(qemu, path, device=BLK, file="", fmt="",
                   backing=None):
     """`file` and `fmt` are further options of the two block nodes."""
     nodes = [f"file,node-name=f0,cache.direct=on,filename={path}{file}",
@@ -78,14 +77,11 @@ def test_nine_vcpus_are_refused(qemu):
 
 
 @pytest.mark.parametrize("device", [BLK, SCSI], ids=["blk", "scsi"])
-def test_write_through_qcow2_is_accepted(qemu, qcow2, device):
-    prepare_qcow2(qemu, qcow2, device + WRITE_THROUGH)
+def test_qcow2_with_write_cache_is_accepted(qemu, qcow2, device):
+    prepare_qcow2(qemu, qcow2, device + ",write-cache=on")
 
 
 @pytest.mark.parametrize("options, reason", [
-    pytest.param({"device": BLK + ",write-cache=on"}, "has a write cache",
-                 id="blk_write_cache"),
-    pytest.param({"device": SCSI}, "has a write cache", id="scsi_write_cache"),
     pytest.param({"file": ",cache.direct=off"}, "page cache", id="page_cache"),
     pytest.param({"fmt": ",cache.no-flush=on"}, "no-flush", id="no_flush"),
     pytest.param({"fmt": ",lazy-refcounts=on"}, "lazy refcounts",

@@ -134,9 +134,6 @@ class VmConfig:
     def disk_arguments(self, disk):
         """Returns QEMU's arguments for the device of the node disk`disk`."""
         options = f"drive=disk{disk}"
-        if self.format_of(disk) != "raw":
-            # A write must not complete before its qcow2 metadata is stored.
-            options += ",write-cache=off"
         if self.stop_on_io_error:
             options += ",rerror=stop,werror=stop"
         if self.disks[disk] == "scsi":

@@ -241,23 +241,14 @@ static bool GRAPH_RDLOCK check_backing(BlockDriverState *bs, const char *name,
 }
 
 /*
- * QEMU caches qcow2 metadata.  A completed write survives this process only if
- * its metadata has been written too.
+ * QEMU caches qcow2 metadata.  Forced write-through stores it before a write
+ * completes, so the device may have a write cache.
  */
-static bool GRAPH_RDLOCK check_qcow2(BlockBackend *blk, BlockDriverState *bs,
-                                     const char *name, Error **errp)
+static bool GRAPH_RDLOCK check_qcow2(BlockDriverState *bs, const char *name,
+                                     Error **errp)
 {
     Error *err = NULL;
 
-    if (blk_enable_write_cache(blk)) {
-        error_setg(errp,
-                   "disk '%s' has a write cache, so its qcow2 metadata would "
-                   "be lost with this QEMU: use cache=directsync "
-                   "(write-cache=off for the device, and config-wce=off if the "
-                   "guest switches it on)",
-                   name);
-        return false;
-    }
     if (!qcow2_check_crash_safe(bs, &err)) {
         error_propagate_prepend(errp, err, "the image of disk '%s' can't be "
                                 "protected: ", name);
@@ -270,18 +261,17 @@ static bool GRAPH_RDLOCK check_qcow2(BlockBackend *blk, BlockDriverState *bs,
  * Checks a shared image.  A completed write must survive a failure of this
  * host, and no write may reach the image after this process has died.
  */
-static bool GRAPH_RDLOCK check_shared_image(BlockBackend *blk,
-                                            BlockDriverState *bs,
+static bool GRAPH_RDLOCK check_shared_image(BlockDriverState *bs,
                                             const char *name, Error **errp)
 {
     const char *format = bs->drv ? bs->drv->format_name : "?";
 
     if (!strcmp(format, "raw") && bs->file) {
-        return check_shared_image(blk, bs->file->bs, name, errp);
+        return check_shared_image(bs->file->bs, name, errp);
     }
     if (!strcmp(format, "qcow2") && bs->file) {
-        return check_qcow2(blk, bs, name, errp) &&
-               check_shared_image(blk, bs->file->bs, name, errp);
+        return check_qcow2(bs, name, errp) &&
+               check_shared_image(bs->file->bs, name, errp);
     }
     if (!strcmp(format, "nbd")) {
         Error *err = NULL;
@@ -414,7 +404,7 @@ static bool check_disk(BlockBackend *blk, bool replicated, Error **errp)
     bdrv_graph_rdlock_main_loop();
     {
         bool ok = replicated ? check_replica(bs, name, errp) :
-                        check_shared_image(blk, bs, name, errp);
+                        check_shared_image(bs, name, errp);
 
         bdrv_graph_rdunlock_main_loop();
         return ok;
