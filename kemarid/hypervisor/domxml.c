@@ -114,6 +114,20 @@ static uint64_t size_bytes(const xmlNode *node)
     return valid ? value * scale : 0;
 }
 
+/* Like libvirt, this ignores hyphens and spaces between the 16 bytes. */
+static bool parse_uuid(const char *text, uuid_t uuid)
+{
+    for (size_t i = 0; i < sizeof(uuid_t); i++, text += 2) {
+        text += strspn(text, "- ");
+        if (!g_ascii_isxdigit(text[0]) || !g_ascii_isxdigit(text[1])) {
+            return false;
+        }
+        uuid[i] = (unsigned char)(g_ascii_xdigit_value(text[0]) << 4 |
+                                  g_ascii_xdigit_value(text[1]));
+    }
+    return *text == '\0';
+}
+
 /* Validates the tree, and caches the values that the getters return. */
 static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
 {
@@ -148,11 +162,11 @@ static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     node = kmr_xml_child(root, "uuid");
     text = kmr_xml_text(node);
     if (text) {
-        ok = uuid_parse(text, uuid) == 0;
+        ok = parse_uuid(text, uuid);
         free(text);
         if (!ok) {
             return fail(error, dom->source, kmr_xml_line(node),
-                        "<uuid> is not a UUID");
+                        "<uuid> is not a UUID; correct it, or remove it");
         }
     } else {
         uuid_parse(NAME_UUID_NS, ns);

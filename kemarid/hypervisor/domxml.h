@@ -98,10 +98,10 @@ struct kmr_domxml_pair {
  *   - <uuid> is set to kmr_domxml_uuid().
  *   - on_poweroff is destroy, on_reboot is restart, and on_crash is preserve. A
  *     watchdog pauses the guest. kemarid chooses the recovery action.
- *   - Writable disks stop the guest on an I/O error, and default to direct,
- *     native I/O. A reserved NBD export is named NAME@INSTANCE.
+ *   - The devices get the backend settings of domxml_backends.h.
+ *   - A reserved NBD export is named NAME@INSTANCE.
  *   - A primary's NICs get aliases, which its standbys inherit.
- *   - A missing <memballoon> becomes model='none', or libvirt would add one.
+ *   - A <loader> with a path turns firmware autoselection off.
  *   - An emulated TPM keeps its state when the domain stops.
  *   - A <kemari:pair> element in <metadata> records `pair`.
  *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),

@@ -10,6 +10,7 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
+#include "hypervisor/domxml_backends.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_roms.h"
 #include "hypervisor/qmp_client.h"
@@ -43,55 +44,11 @@ static void tag_nbd_export(xmlNode *source, const char *instance)
     }
 }
 
-/*
- * Makes a writable disk pause the guest on an I/O error, and chooses cache and
- * I/O modes that are safe for a takeover.
- */
 static void derive_disk(xmlNode *disk, const struct kmr_domxml_pair *pair)
 {
-    bool replicated = pair->replicated;
-    xmlNode *driver;
-
-    if (!kmr_domxml_is_writable(disk)) {
-        return;
-    }
     /* With disks=reserved, the shared storage admits one QEMU as its writer. */
-    if (pair->reserved) {
+    if (pair->reserved && kmr_domxml_is_writable(disk)) {
         tag_nbd_export(kmr_xml_child(disk, "source"), pair->instance);
-    }
-    driver = kmr_xml_child(disk, "driver");
-    if (!driver) {
-        driver = xmlNewChild(disk, NULL, BAD_CAST "driver", NULL);
-        xmlSetProp(driver, BAD_CAST "name", BAD_CAST "qemu");
-        xmlSetProp(driver, BAD_CAST "type", BAD_CAST "raw");
-    }
-    xmlSetProp(driver, BAD_CAST "error_policy", BAD_CAST "stop");
-    xmlSetProp(driver, BAD_CAST "rerror_policy", BAD_CAST "stop");
-    if (!xmlHasProp(driver, BAD_CAST "cache")) {
-        /* A completed write must have reached a shared disk, including qcow2's
-         * metadata. */
-        xmlSetProp(driver, BAD_CAST "cache",
-                   BAD_CAST(!replicated &&
-                                    kmr_xml_prop_is(driver, "type", "qcow2")
-                                ? "directsync"
-                                : "none"));
-    }
-    /*
-     * Use native AIO if no mode is set, or instead of 'threads' on a file. It
-     * requires a local path, and a cache mode with O_DIRECT.
-     */
-    if ((!xmlHasProp(driver, BAD_CAST "io") ||
-         (kmr_xml_prop_is(driver, "io", "threads") &&
-          !kmr_xml_prop_is(disk, "type", "block"))) &&
-        !kmr_xml_prop_is(disk, "type", "network") &&
-        (kmr_xml_prop_is(driver, "cache", "none") ||
-         kmr_xml_prop_is(driver, "cache", "directsync"))) {
-        /*
-         * With io='threads', the kernel may send a killed QEMU's NFS write
-         * after the new primary's writes. With native AIO, the process's exit
-         * waits for that write. Any file may be on NFS.
-         */
-        xmlSetProp(driver, BAD_CAST "io", BAD_CAST "native");
     }
 }
 
@@ -338,19 +295,16 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
     }
 }
 
-/* Removes the id and the security labels of a running domain. */
+/*
+ * Removes the id and the security labels of a running domain. Once libvirt has
+ * selected a firmware, the criteria go too: each node must use that <loader>,
+ * and libvirt 9.0 rejects both together, even in its own live XML.
+ */
 static void strip_runtime(xmlNode *root)
 {
-    xmlNode *next;
-
-    xmlUnsetProp(root, BAD_CAST "id");
-    for (xmlNode *node = root->children; node; node = next) {
-        next = node->next;
-        if (kmr_xml_is(node, "seclabel") &&
-            kmr_xml_prop_is(node, "type", "dynamic")) {
-            kmr_xml_drop(node);
-        }
-    }
+    kmr_xml_drop_all(root, "@id | seclabel[@type='dynamic']");
+    kmr_xml_drop_all(kmr_xml_find(root, "os[normalize-space(loader)]"),
+                     "@firmware | firmware");
 }
 
 int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
@@ -378,6 +332,7 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
     }
     for (xmlNode *n = devices->children, *next; n; n = next) {
         next = n->next;
+        kmr_domxml_backends_derive(n, pair->replicated);
         if (kmr_xml_is(n, "disk")) {
             derive_disk(n, pair);
         } else if (kmr_xml_is(n, "interface")) {
@@ -391,12 +346,6 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
         } else if (kmr_xml_is(n, "tpm")) {
             derive_tpm(n);
         }
-    }
-    /* Keep libvirt from adding its default balloon device. */
-    if (!kmr_xml_child(devices, "memballoon")) {
-        xmlNode *balloon = kmr_xml_ensure_child(devices, "memballoon");
-
-        xmlSetProp(balloon, BAD_CAST "model", BAD_CAST "none");
     }
     derive_metadata(root, pair);
     derive_arguments(root, pair, kmr_domxml_memory_bytes(dom));

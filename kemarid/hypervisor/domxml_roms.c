@@ -27,13 +27,11 @@ static void add_size(xmlNode *override, const char *alias, long long bytes)
 
 void kmr_domxml_roms_set_sizes(xmlNode *root, json_t *sizes)
 {
-    xmlNode *override = kmr_xml_find(root, OVERRIDE), *old;
+    xmlNode *override = kmr_xml_find(root, OVERRIDE);
     const char *alias;
     json_t *bytes;
 
-    while ((old = kmr_xml_find(root, SIZED_DEVICE))) {
-        kmr_xml_drop(old);
-    }
+    kmr_xml_drop_all(root, SIZED_DEVICE);
     if (!override) {
         override = xmlNewChild(root, NULL, BAD_CAST "override", NULL);
         xmlSetNs(override, xmlNewNs(override, BAD_CAST KMR_DOMXML_QEMU_NS,

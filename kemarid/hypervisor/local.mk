@@ -7,6 +7,8 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/devices.c kemarid/hypervisor/devices.h \
 	kemarid/hypervisor/domfile_guard.c kemarid/hypervisor/domfile_guard.h \
 	kemarid/hypervisor/domxml.c kemarid/hypervisor/domxml.h \
+	kemarid/hypervisor/domxml_backends.c \
+	kemarid/hypervisor/domxml_backends.h \
 	kemarid/hypervisor/domxml_derive.c \
 	kemarid/hypervisor/domxml_disks.c kemarid/hypervisor/domxml_disks.h \
 	kemarid/hypervisor/domxml_roms.c kemarid/hypervisor/domxml_roms.h \

@@ -94,6 +94,15 @@ void kmr_xml_drop(xmlNode *node)
     xmlFreeNode(node);
 }
 
+void kmr_xml_drop_all(xmlNode *node, const char *path)
+{
+    xmlNode *found;
+
+    while ((found = kmr_xml_find(node, path))) {
+        kmr_xml_drop(found);
+    }
+}
+
 xmlDoc *kmr_xml_parse(const char *text, size_t len)
 {
     return xmlReadMemory(text, (int)len, NULL, NULL,

@@ -42,6 +42,9 @@ int kmr_xml_line(const xmlNode *node);
 /* Unlinks and frees `node`. */
 void kmr_xml_drop(xmlNode *node);
 
+/* Drops each element or attribute that the XPath `path` selects from `node`. */
+void kmr_xml_drop_all(xmlNode *node, const char *path);
+
 /* Parses XML without network access or error output. Returns a document for
  * xmlFreeDoc(), or NULL if the text is not well-formed. */
 xmlDoc *kmr_xml_parse(const char *text, size_t len);

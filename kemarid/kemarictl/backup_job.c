@@ -167,7 +167,9 @@ static int clear_earlier_job(const char *vm, char **ret_error)
 /* Reads the live XML, and saves it without what belongs to this QEMU. */
 static int read_domain(struct job *job, char **ret_error)
 {
-    const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN };
+    /* The rules for replicas keep any cache mode that a live XML has. */
+    const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN,
+                                          .replicated = true };
     g_autofree char *xml = NULL, *plain = NULL;
     g_autofree char *store = g_path_get_dirname(job->path);
     char id[16];

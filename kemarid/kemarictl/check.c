@@ -7,6 +7,7 @@
 
 #include "common/config.h"
 #include "hypervisor/domfile_guard.h"
+#include "hypervisor/domxml_backends.h"
 #include "hypervisor/virt.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/domain.h"
@@ -174,6 +175,7 @@ int kmr_ctl_check_files(const struct kmr_ctl_args *args)
         return KMR_CTL_FAILED;
     }
     doc = kmr_domxml_doc(dom);
+    kmr_domxml_backends_fit_displays(xmlDocGetRootElement(doc));
     ok = kmr_domfile_guard_prepare(xmlDocGetRootElement(doc), print_file_error,
                                    NULL) == 0 &&
          xmlDocDump(stdout, doc) > 0;

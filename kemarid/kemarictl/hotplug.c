@@ -146,10 +146,6 @@ static void complete_nic(xmlNode *nic, const char *uuid, const char *text)
 
     set_default(nic, "mac", "address", mac);
     set_default(nic, "model", "type", "virtio");
-    if (kmr_xml_find(nic, "model[starts-with(@type, 'virtio')]")) {
-        /* vhost would bypass the buffer that holds the guest's output. */
-        set_default(nic, "driver", "name", "qemu");
-    }
 }
 
 /* Returns true if `other` has each attribute of the <source> of `device`. */

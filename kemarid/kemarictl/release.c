@@ -286,7 +286,10 @@ static int prepare_definition(struct release *release, const char *xml,
  */
 static int prepare_live(struct release *release, char **ret_error)
 {
-    const struct kmr_domxml_pair plain = { .role = KMR_DOMXML_PLAIN };
+    const struct kmr_domxml_pair plain = {
+        .role = KMR_DOMXML_PLAIN,
+        .replicated = release->transfer.replicated,
+    };
     g_autofree char *xml = NULL, *error = NULL;
     struct kmr_domxml *dom = NULL;
     xmlDoc *live;

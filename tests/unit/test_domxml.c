@@ -219,14 +219,14 @@ static void test_derive(void **state)
     has(primary, "cache=\"directsync\" error_policy=\"stop\" "
                  "rerror_policy=\"stop\" io=\"native\"/>");
     has(primary, "type=\"qcow2\" error_policy=\"stop\" "
-                 "rerror_policy=\"stop\" cache=\"directsync\" io=\"native\"/>");
+                 "rerror_policy=\"stop\" cache=\"none\" io=\"native\"/>");
     /* A file may be on NFS, but a block device cannot. */
     has(primary, "type=\"raw\" io=\"native\" error_policy");
     has(primary, "type=\"raw\" io=\"threads\" error_policy");
     has(primary, "<watchdog model=\"i6300esb\" action=\"pause\"/>");
     assert_null(strstr(primary, "itco"));    /* built into q35 */
     has(primary, "<driver name=\"qemu\"/>"); /* The CD-ROM is unchanged. */
-    has(primary, "<memballoon model=\"none\"/>");
+    lacks(primary, "memballoon"); /* The guest gets libvirt's default. */
     has(primary, "kept &amp; safe");
     has(primary, "<!-- mine -->");
     has(primary, "instance=\"" INSTANCE "\"");
