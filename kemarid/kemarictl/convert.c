@@ -11,8 +11,6 @@
 
 #include <string.h>
 
-#include <libxml/xpath.h>
-
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check.h"
 #include "kemarictl/check/boot_risk.h"
@@ -21,13 +19,66 @@
 
 #define ROUNDS_MAX 8 /* guards against edits that never converge */
 
+/*
+ * Adds to `map` the line in the user's XML for each line of `parsed`, which was
+ * parsed from the text of `node`. `old` is that map for the lines of `node`, or
+ * NULL if they are the user's.
+ */
+static void map_lines(xmlNode *node, xmlNode *parsed, GHashTable *old,
+                      GHashTable *map)
+{
+    for (; node && parsed; node = xmlNextElementSibling(node),
+                           parsed = xmlNextElementSibling(parsed)) {
+        void *line = GINT_TO_POINTER(kmr_xml_line(node));
+
+        g_hash_table_insert(map, GINT_TO_POINTER(kmr_xml_line(parsed)),
+                            old ? g_hash_table_lookup(old, line) : line);
+        map_lines(xmlFirstElementChild(node), xmlFirstElementChild(parsed), old,
+                  map);
+    }
+}
+
+/* A draft is the domain in one round, with one element on each line. */
+struct draft {
+    xmlDoc *doc;
+    GHashTable *user_lines; /* see map_lines() */
+};
+
+static void draft_clear(struct draft *draft)
+{
+    g_clear_pointer(&draft->doc, xmlFreeDoc);
+    g_clear_pointer(&draft->user_lines, g_hash_table_unref);
+}
+
+/*
+ * Replaces `draft` by `doc`, which may be its own, and returns the text to
+ * free(). Parsing that text again makes the lines match its findings.
+ */
+static char *draft_renew(struct draft *draft, xmlDoc *doc)
+{
+    char *text = kmr_edit_serialize(doc);
+    struct draft next = { text ? kmr_xml_parse(text, strlen(text)) : NULL,
+                          g_hash_table_new(NULL, NULL) };
+
+    map_lines(xmlDocGetRootElement(doc), xmlDocGetRootElement(next.doc),
+              draft->user_lines, next.user_lines);
+    draft_clear(draft);
+    *draft = next;
+    return text;
+}
+
 static void report(struct kmr_ctl_conversion *result, const char *prefix,
-                   const struct kmr_finding *finding)
+                   const struct draft *draft, const struct kmr_finding *finding)
 {
     g_autofree char *text = kmr_finding_text(finding);
+    int line = GPOINTER_TO_INT(
+        g_hash_table_lookup(draft->user_lines, GINT_TO_POINTER(finding->line)));
 
-    g_string_append_printf(result->report, "%-8s %s: %s\n", prefix,
-                           finding->label, text);
+    g_string_append_printf(result->report, "%-8s ", prefix);
+    if (line > 0) {
+        g_string_append_printf(result->report, "line %d: ", line);
+    }
+    g_string_append_printf(result->report, "%s: %s\n", finding->label, text);
 }
 
 /*
@@ -35,46 +86,34 @@ static void report(struct kmr_ctl_conversion *result, const char *prefix,
  */
 static char *guest_view(xmlDoc *doc)
 {
-    static const char *const backends[] = {
-        "//devices/graphics | //devices/audio | //devices/lease",
-        "//disk/@type | //disk/source | //driver/iothreads",
-        "//driver/@name | //driver/@cache | //driver/@io | //driver/@iothread",
-        "//driver[not(@*) and not(*)]",
-    };
     xmlDoc *copy = xmlCopyDoc(doc, 1);
-    xmlXPathContext *context = xmlXPathNewContext(copy);
     char *text;
 
-    for (size_t i = 0; i < G_N_ELEMENTS(backends); i++) {
-        xmlXPathObject *found = xmlXPathEval(BAD_CAST backends[i], context);
-        xmlNodeSet *nodes = found ? found->nodesetval : NULL;
-
-        /* The set must not keep a freed node, because libxml2 would read it. */
-        while (nodes && nodes->nodeNr > 0) {
-            kmr_xml_drop(nodes->nodeTab[--nodes->nodeNr]);
-        }
-        xmlXPathFreeObject(found);
-    }
+    kmr_xml_drop_all(
+        kmr_xml_child(xmlDocGetRootElement(copy), "devices"),
+        "graphics | lease | disk/@type | disk/source[not(slices)]");
     text = kmr_edit_serialize(copy);
-    xmlXPathFreeContext(context);
     xmlFreeDoc(copy);
     return text;
 }
 
 /* Fixes an error that needs no manual step. Returns true if it has done so. */
-static bool apply_fix(xmlDoc *doc, const struct kmr_finding *finding,
+static bool apply_fix(struct draft *draft, const struct kmr_finding *finding,
+                      bool allow_guest_changes,
                       struct kmr_ctl_conversion *result)
 {
-    g_autofree char *before = guest_view(doc), *after = NULL;
+    g_autofree char *before = guest_view(draft->doc), *after = NULL;
+    bool visible;
 
     if (!finding->error || !kmr_edit_is_automatic(finding->edits) ||
-        !kmr_edit_apply(finding->edits, doc, finding->line)) {
+        !kmr_edit_apply(finding->edits, draft->doc, finding->line)) {
         return false;
     }
-    report(result, "changed", finding);
-    after = guest_view(doc);
-    if (g_strcmp0(before, after) != 0 &&
-        !strstr(result->hardware->str, finding->label)) {
+    after = guest_view(draft->doc);
+    visible = g_strcmp0(before, after) != 0;
+    report(result, visible && !allow_guest_changes ? "ERROR" : "changed", draft,
+           finding);
+    if (visible && !strstr(result->hardware->str, finding->label)) {
         g_string_append_printf(result->hardware, "%s%s",
                                result->hardware->len ? ", " : "",
                                finding->label);
@@ -83,84 +122,74 @@ static bool apply_fix(xmlDoc *doc, const struct kmr_finding *finding,
 }
 
 /*
- * Fixes `result->xml` as far as possible, and returns the remaining findings.
+ * Fixes `draft` and `result->xml` as far as possible, and reports the remaining
+ * findings. Returns true if no error is among them.
  */
-static GPtrArray *apply_fixes(bool replicated_disks,
-                              struct kmr_ctl_conversion *result)
+static bool apply_fixes(struct draft *draft, bool replicated_disks,
+                        bool allow_guest_changes,
+                        struct kmr_ctl_conversion *result)
 {
-    for (unsigned round = 1;; round++) {
-        /* Parsing the text again makes the lines match the findings. */
-        xmlDoc *doc = kmr_xml_parse(result->xml, strlen(result->xml));
-        GPtrArray *findings =
+    for (unsigned round = 1; draft->doc; round++) {
+        g_autoptr(GPtrArray) findings =
             kmr_ctl_check_collect_text(result->xml, replicated_disks);
         bool fixed = false;
-        char *text;
 
-        for (unsigned i = 0; doc && round < ROUNDS_MAX && i < findings->len;
-             i++) {
-            fixed |= apply_fix(doc, findings->pdata[i], result);
+        for (unsigned i = 0; round < ROUNDS_MAX && i < findings->len; i++) {
+            fixed |= apply_fix(draft, findings->pdata[i], allow_guest_changes,
+                               result);
         }
-        text = fixed ? kmr_edit_serialize(doc) : NULL;
-        xmlFreeDoc(doc);
-        if (!text) {
-            return findings;
+        if (!fixed) {
+            for (unsigned i = 0; i < findings->len; i++) {
+                const struct kmr_finding *finding = findings->pdata[i];
+
+                report(result, finding->error ? "ERROR" : "note", draft,
+                       finding);
+            }
+            return kmr_finding_count_errors(findings) == 0;
         }
         g_free(result->xml);
-        result->xml = text;
-        g_ptr_array_unref(findings);
+        result->xml = draft_renew(draft, draft->doc);
     }
+    return false;
 }
 
-/*
- * Reports the changes since `before` that may keep the guest from booting.
- * Returns true if there are none, or if they are `allowed`.
- */
-static bool accept_risks(xmlDoc *before, bool allowed,
-                         struct kmr_ctl_conversion *result)
+static void report_boot_risks(xmlDoc *before, xmlDoc *after,
+                              struct kmr_ctl_conversion *result)
 {
-    xmlDoc *after = kmr_xml_parse(result->xml, strlen(result->xml));
-    g_auto(GStrv) risks = NULL;
+    g_auto(GStrv) risks = kmr_boot_risk_find(before, after);
 
-    if (!after) {
-        return false;
-    }
-    risks = kmr_boot_risk_find(before, after);
-    xmlFreeDoc(after);
     for (char **risk = risks; *risk; risk++) {
-        g_string_append_printf(result->report, "%-8s guest: %s\n",
-                               allowed ? "WARNING" : "ERROR", *risk);
+        g_string_append_printf(result->report, "WARNING  guest: %s\n", *risk);
     }
-    if (risks[0] && !allowed) {
-        g_string_append(result->report,
-                        "The guest may not boot after these changes. Prepare "
-                        "it, then add --allow-guest-changes\n");
-    }
-    return allowed || !risks[0];
 }
 
 struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
                                           bool allow_guest_changes)
 {
+    struct draft draft = { 0 };
     struct kmr_ctl_conversion result = {
-        .xml = kmr_edit_serialize(doc),
+        .xml = draft_renew(&draft, doc),
         .report = g_string_new(""),
         .hardware = g_string_new(""),
     };
-    g_autoptr(GPtrArray) findings = NULL;
+    bool ok =
+        apply_fixes(&draft, replicated_disks, allow_guest_changes, &result);
 
-    if (!result.xml) {
-        return result;
+    if (draft.doc) {
+        report_boot_risks(doc, draft.doc, &result);
     }
-    findings = apply_fixes(replicated_disks, &result);
-    for (unsigned i = 0; i < findings->len; i++) {
-        const struct kmr_finding *finding = findings->pdata[i];
-
-        report(&result, finding->error ? "ERROR" : "note", finding);
+    if (result.hardware->len > 0 && !allow_guest_changes) {
+        g_string_append_printf(
+            result.report,
+            "The guest would see the changes of: %s. To have "
+            "them made, add --allow-guest-changes\n",
+            result.hardware->str);
+        ok = false;
     }
-    if (!accept_risks(doc, allow_guest_changes, &result) ||
-        kmr_finding_count_errors(findings) > 0) {
+    if (!ok) {
         g_clear_pointer(&result.xml, g_free);
     }
+    draft_clear(&draft);
     return result;
 }
 

@@ -19,8 +19,8 @@ struct kmr_ctl_conversion {
 };
 
 /*
- * Converts `doc`, which loses its blank text. Changes after which the guest may
- * not boot are errors, unless they are allowed. The call blocks.
+ * Converts `doc`, which loses its blank text. Changes that the guest can see
+ * are errors, unless they are allowed. The call blocks.
  */
 struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
                                           bool allow_guest_changes);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Pins the UUID, the MAC addresses and the machine type of a definition. */
+/* Pins a definition's UUID, MAC addresses, machine type and firmware. */
 #include "kemarictl/definition_pin.h"
 
 #include <errno.h>
@@ -12,7 +12,9 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/emulator.h"
+#include "kemarictl/check/libvirt.h"
 #include "kemarictl/error.h"
+#include "kemarictl/program.h"
 #include "kemarictl/settings.h"
 
 #define DEFAULT_MACHINE "pc" /* libvirt's choice on x86 */
@@ -84,6 +86,37 @@ static void on_probed(enum kmr_emulator_kind kind, const char *detail,
     }
 }
 
+/*
+ * Another node might select a firmware without Secure Boot, or one that cannot
+ * read the VM's variables. libvirt finds the NVRAM template by the loader.
+ */
+static void pin_firmware(const struct kmr_domxml *dom, const char *emulator)
+{
+    xmlNode *root = root_of(dom), *loader;
+    xmlNode *os = kmr_xml_find(root, "os[@firmware='efi'][not(loader/text())]");
+    bool secure = false;
+    g_autofree char *path =
+        os ? kmr_check_libvirt_loader(dom, emulator,
+                                      kmr_ctl_program_libvirt_uri(), &secure)
+           : NULL;
+
+    if (!path) {
+        return;
+    }
+    kmr_xml_drop_all(os, "@firmware | firmware");
+    loader = kmr_xml_ensure_child(os, "loader");
+    xmlNodeAddContent(loader, BAD_CAST path);
+    xmlSetProp(loader, BAD_CAST "readonly", BAD_CAST "yes");
+    xmlSetProp(loader, BAD_CAST "type", BAD_CAST "pflash");
+    if (secure) {
+        xmlNode *features = kmr_xml_ensure_child(root, "features");
+
+        xmlSetProp(loader, BAD_CAST "secure", BAD_CAST "yes");
+        xmlSetProp(kmr_xml_ensure_child(features, "smm"), BAD_CAST "state",
+                   BAD_CAST "on");
+    }
+}
+
 static void pin_machine(const struct kmr_domxml *dom)
 {
     xmlNode *type = kmr_xml_find(root_of(dom), "os/type");
@@ -93,8 +126,9 @@ static void pin_machine(const struct kmr_domxml *dom)
     if (!emulator[0] && own && kmr_emulator_is_trusted(own)) {
         emulator = own;
     }
-    if (type) {
+    if (type && emulator[0]) {
         kmr_emulator_probe(emulator, on_probed, type);
+        pin_firmware(dom, emulator);
     }
 }
 

@@ -71,8 +71,8 @@ static const struct kmr_ctl_option adopt_options[] = {
     { "--disks=replicated", NULL,
       "Replicate the disks (default if one is local)", LOCAL },
     { "--disks=shared", NULL, "Use the same disks on all nodes", LOCAL },
-    { "--allow-guest-changes", NULL,
-      "Allow changes after which the guest may not boot", LOCAL },
+    { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
+      LOCAL },
     { 0 },
 };
 
@@ -110,8 +110,8 @@ static const struct kmr_ctl_option import_options[] = {
     { "--disks=replicated", NULL, "Assume replicated, not shared disks",
       LOCAL },
     { "--disks=own", NULL, NULL, LOCAL },
-    { "--allow-guest-changes", NULL,
-      "Allow changes after which the guest may not boot", LOCAL },
+    { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
+      LOCAL },
     { 0 },
 };
 

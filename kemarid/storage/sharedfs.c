@@ -14,42 +14,41 @@
 static const struct {
     const char *type;
     enum kmr_shared shared;
-    bool late_writes;
 } types[] = {
     /* Local file systems */
-    { "bcachefs", KMR_SHARED_NO, false },
-    { "btrfs", KMR_SHARED_NO, false },
-    { "ext2", KMR_SHARED_NO, false },
-    { "ext3", KMR_SHARED_NO, false },
-    { "ext4", KMR_SHARED_NO, false },
-    { "exfat", KMR_SHARED_NO, false },
-    { "f2fs", KMR_SHARED_NO, false },
-    { "jfs", KMR_SHARED_NO, false },
-    { "nilfs2", KMR_SHARED_NO, false },
-    { "ntfs3", KMR_SHARED_NO, false },
-    { "overlay", KMR_SHARED_NO, false },
-    { "ramfs", KMR_SHARED_NO, false },
-    { "reiserfs", KMR_SHARED_NO, false },
-    { "tmpfs", KMR_SHARED_NO, false },
-    { "vfat", KMR_SHARED_NO, false },
-    { "xfs", KMR_SHARED_NO, false },
-    { "zfs", KMR_SHARED_NO, false },
+    { "bcachefs", KMR_SHARED_NO },
+    { "btrfs", KMR_SHARED_NO },
+    { "ext2", KMR_SHARED_NO },
+    { "ext3", KMR_SHARED_NO },
+    { "ext4", KMR_SHARED_NO },
+    { "exfat", KMR_SHARED_NO },
+    { "f2fs", KMR_SHARED_NO },
+    { "jfs", KMR_SHARED_NO },
+    { "nilfs2", KMR_SHARED_NO },
+    { "ntfs3", KMR_SHARED_NO },
+    { "overlay", KMR_SHARED_NO },
+    { "ramfs", KMR_SHARED_NO },
+    { "reiserfs", KMR_SHARED_NO },
+    { "tmpfs", KMR_SHARED_NO },
+    { "vfat", KMR_SHARED_NO },
+    { "xfs", KMR_SHARED_NO },
+    { "zfs", KMR_SHARED_NO },
     /* Cluster file systems on a shared disk */
-    { "gfs2", KMR_SHARED_YES, false },
-    { "gpfs", KMR_SHARED_YES, false },
-    { "ocfs2", KMR_SHARED_YES, false },
+    { "gfs2", KMR_SHARED_YES },
+    { "gpfs", KMR_SHARED_YES },
+    { "ocfs2", KMR_SHARED_YES },
     /* Network file systems */
-    { "beegfs", KMR_SHARED_YES, true },
-    { "ceph", KMR_SHARED_YES, true },
-    { "cifs", KMR_SHARED_YES, true },
-    { "lustre", KMR_SHARED_YES, true },
-    { "nfs", KMR_SHARED_YES, true },
-    { "nfs4", KMR_SHARED_YES, true },
-    { "smb3", KMR_SHARED_YES, true },
-    { "fuse.ceph", KMR_SHARED_YES, true },
-    { "fuse.ceph-fuse", KMR_SHARED_YES, true },
-    { "fuse.glusterfs", KMR_SHARED_YES, true },
-    { "fuse.mfs", KMR_SHARED_YES, true },
+    { "beegfs", KMR_SHARED_YES },
+    { "ceph", KMR_SHARED_YES },
+    { "cifs", KMR_SHARED_YES },
+    { "lustre", KMR_SHARED_YES },
+    { "nfs", KMR_SHARED_YES },
+    { "nfs4", KMR_SHARED_YES },
+    { "smb3", KMR_SHARED_YES },
+    { "fuse.ceph", KMR_SHARED_YES },
+    { "fuse.ceph-fuse", KMR_SHARED_YES },
+    { "fuse.glusterfs", KMR_SHARED_YES },
+    { "fuse.mfs", KMR_SHARED_YES },
 };
 
 static void classify(struct kmr_sharedfs *fs)
@@ -57,7 +56,6 @@ static void classify(struct kmr_sharedfs *fs)
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         if (strcmp(types[i].type, fs->type) == 0) {
             fs->shared = types[i].shared;
-            fs->late_writes = types[i].late_writes;
         }
     }
 }

@@ -18,8 +18,6 @@ enum kmr_shared {
 
 struct kmr_sharedfs {
     enum kmr_shared shared;
-    /* The kernel may send a killed thread's write later, as with NFS. */
-    bool late_writes;
     char type[KMR_SHAREDFS_TEXT]; /* "ext4", "nfs4", "fuse.glusterfs" */
 };
 

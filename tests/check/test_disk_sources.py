@@ -62,21 +62,9 @@ def assert_refused(reason):
 
 
 def test_local_file_is_not_shared():
-    define(driver="io='threads'")
+    define()
     assert (f"error: {XML}:8: disk vda: {IMAGE} is on local storage (tmpfs)"
             in findings())
-    assert "io='threads'" not in findings()
-
-
-@cases("replicated, cache, advice",
-       page_cache=(True, "writeback", "threads"),
-       direct=(True, "none", "native"),
-       unsafe_becomes_direct=(True, "unsafe", "native"),
-       shared_becomes_direct=(False, "writeback", "native"))
-def test_native_aio_is_advised_only_with_direct_io(replicated, cache, advice):
-    define(driver=f"io='io_uring' cache='{cache}'")
-    options = ["--disks=replicated"] if replicated else []
-    assert f"set io='{advice}'" in kemarictl("check", XML, *options, status=1)
 
 
 def test_missing_file_is_a_warning():
@@ -166,7 +154,7 @@ def test_symlink_must_belong_to_root(use):
     assert_refused("a symbolic link that root does not own")
 
 
-def test_nfs_is_shared_but_needs_native_io():
+def test_nfs_is_shared():
     # A forged mount table presents the tmpfs as NFS.
     forged = Path("/run/proc/self/mountinfo")
     forged.parent.mkdir(parents=True)
@@ -174,8 +162,4 @@ def test_nfs_is_shared_but_needs_native_io():
                              Path("/proc/thread-self/mountinfo").read_text()))
     run("mount", "--bind", "/run/proc", "/proc")
     define(driver="cache='none' io='threads'")
-    assert (f"error: {XML}:7: disk vda: with io='threads' on nfs4 a write"
-            in findings())
-    assert "on local storage" not in findings()
-    define(driver="cache='none'")
     assert "disk vda" not in findings()

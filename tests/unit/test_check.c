@@ -117,7 +117,7 @@ static void test_check_disks(void **state)
     accepts("<disk device='cdrom'><target dev='sda' bus='sata'/></disk>");
     accepts("<disk><target dev='vdb'/><readonly/></disk>");
     rejects("<disk><target dev='hda' bus='ide'/><readonly/></disk>",
-            "[disk hda]", "ide-hd) is ");
+            "[disk hda]", "no read-only disks");
     accepts(VIRTIO_SCSI "<disk device='cdrom'><target dev='sda' "
                         "bus='scsi'/></disk>");
     accepts("<disk><target dev='sda' bus='scsi'/></disk>" VIRTIO_SCSI);
@@ -132,25 +132,16 @@ static void test_check_disks(void **state)
         "[disk sda]", "set device='disk'");
     accepts(DISK("", "type='qcow2'"));
     accepts(DISK("", "type='qcow2' cache='directsync'"));
-    rejects(DISK("", "type='qcow2' cache='none'"), "[disk vda]",
-            "set cache='directsync'");
-    rejects(DISK("", "type='qcow2' cache='writethrough'"), "[disk vda]",
-            "set cache='directsync'");
     rejects(DISK("", "type='vmdk'"), "[disk vda]", "convert");
-    rejects(DISK("", "type='raw' cache='writeback'"), "[disk vda]",
-            "cache='none'");
-    rejects(DISK("", "type='raw' cache='unsafe'"), "[disk vda]", "unsafe");
-    rejects(DISK("", "type='raw' io='io_uring'"), "[disk vda]", "native");
-    accepts(DISK("", "type='raw' iothread='1'"));
-    rejects("<disk><driver><iothreads/></driver><target dev='vda'/></disk>",
-            "[disk vda]", "iothread=");
+    accepts(DISK("", "type='qcow2' cache='unsafe' io='io_uring'"));
+    accepts(DISK("", "type='raw' iothread='1' copy_on_read='on'"));
     rejects("<disk><target dev='sda' bus='usb'/></disk>", "[disk sda]",
             "usb-storage) is ");
-    rejects("<disk><target dev='hda'/></disk>", "[disk hda]",
-            "bus='ide' (QEMU device ide-hd) is not supported: its writes "
-            "cannot be buffered; specify <target dev='vda' bus='virtio'/>");
-    rejects("<disk device='floppy'><target dev='fda'/></disk>", "[disk fda]",
-            "floppy");
+    accepts("<disk><target dev='hda'/></disk>");
+    accepts("<disk device='floppy'><target dev='fda'/></disk>");
+    rejects(
+        "<disk device='floppy'><source file='/a'/><target dev='fda'/></disk>",
+        "[disk fda]", "specify <readonly/>");
     rejects("<disk type='nvme'><target dev='vda'/></disk>", "[disk vda]",
             "nvme");
     rejects("<disk><target dev='vda'/><transient/></disk>", "[disk vda]",
@@ -164,20 +155,13 @@ static void test_check_network(void **state)
             "<driver name='qemu'/></interface>");
     accepts("<interface type='bridge'><model type='e1000'/></interface>");
     accepts("<interface type='bridge'><model type='e1000e'/></interface>");
-    rejects("<interface type='bridge'><model type='rtl8139'/></interface>",
-            "[interface]", "type='virtio'");
-    rejects("<interface type='bridge'/>", "[interface]",
-            "the default type (QEMU device rtl8139) is not tested");
+    rejects("<interface type='bridge'><mac address='52:54:00:1:2:3'/>"
+            "<model type='pcnet'/></interface>",
+            "[interface 52:54:00:1:2:3]", "type='virtio'");
     accepts("<interface type='user'><model type='virtio'/></interface>");
     assert_has(findings, "w 6 [interface]");
-    rejects("<interface type='bridge'><mac address='52:54:00:1:2:3'/>"
-            "<model type='virtio'/></interface>",
-            "[interface 52:54:00:1:2:3]", "<driver name='qemu'/>");
-    rejects("<interface type='bridge'><model type='virtio'/>"
-            "<driver name='vhost'/></interface>",
-            "[interface]", "vhost");
     accepts("<interface type='bridge'><model type='virtio'/>"
-            "<driver name='qemu' queues='2'/></interface>");
+            "<driver name='vhost' queues='2'/></interface>");
     rejects("<interface type='hostdev'/>", "[interface]", "hostdev");
     rejects("<interface type='vhostuser'/>", "[interface]", "vhostuser");
 }
@@ -185,9 +169,8 @@ static void test_check_network(void **state)
 static void test_check_others(void **state)
 {
     static const char *const devices[] = {
-        "hostdev", "redirdev", "filesystem", "shmem",  "tpm",
-        "vsock",   "memory",   "smartcard",  "crypto", "iommu",
-        "nvram",   "sound",    "hub",
+        "hostdev", "redirdev",  "filesystem", "shmem", "tpm",   "vsock",
+        "memory",  "smartcard", "crypto",     "iommu", "nvram",
     };
 
     (void)state;
@@ -200,38 +183,32 @@ static void test_check_others(void **state)
     }
     accepts("<memballoon model='none'/>");
     accepts("<memballoon model='virtio'/><rng model='virtio'/>");
-    rejects("<memballoon model='virtio-transitional'/>", "[memballoon]",
-            "replace this element with <memballoon model='virtio'/>");
-    accepts("<video><model type='vga'/></video><graphics type='vnc'/>");
-    rejects("<video><model type='qxl'/></video>", "[video]", "'vga'");
-    rejects("<graphics type='vnc'/>", "[graphics]", "vga");
+    rejects("<hostdev><source><address bus='0x0a' slot='0' function='1'/>"
+            "</source></hostdev>",
+            "[hostdev PCI 0000:0a:00.1]", "cannot be replicated");
+    rejects("<hostdev><source><vendor id='0x46d'/><product id='0xc52b'/>"
+            "</source></hostdev>",
+            "[hostdev USB 046d:c52b]", "cannot be replicated");
+    rejects("<filesystem><source dir='/srv'/></filesystem>",
+            "[filesystem /srv]", "cannot be buffered");
     accepts("<channel><target type='virtio'/></channel>"
             "<controller type='virtio-serial'/>"
             "<console type='pty'><target type='virtio'/></console>");
     accepts("<controller type='scsi' model='virtio-scsi'/>");
     rejects("<controller type='scsi' model='lsilogic'/>", "[controller]",
             "lsi53c895a) is ");
-    rejects("<controller type='pci' model='pcie-switch-upstream-port'>"
-            "<model name='x3130-upstream'/></controller>",
-            "[controller]", "name='x3130-upstream' is not tested");
     rejects("<controller type='new'/>", "[controller]",
             "type='new' is unknown to this version of Kemari");
-    rejects(
-        "<input type='tablet' bus='virtio'/>", "[input]",
-        "type='tablet' (QEMU device virtio-tablet-pci) is not tested with "
-        "Kemari; replace this element with <input type='tablet' bus='usb'/>");
     rejects("<input type='x' bus='xen'/>", "[input]", "is unknown");
-    rejects("<panic model='hyperv'/>", "[panic]", "is unknown");
-    rejects("<video><model type='bochs'/></video>", "[video]",
-            "bochs-display) is not tested");
-    rejects("<serial type='pty'><target type='pci-serial'/></serial>",
+    rejects("<panic model='s390'/>", "[panic]", "is unknown");
+    rejects("<serial type='pty'><target type='usb-serial'/></serial>",
             "[serial]", "replace this element with <serial type='pty'/>");
     rejects("<memory model='nvdimm'/>", "[memory]", "nvdimm");
     rejects("<shmem name='a'><model type='ivshmem-doorbell'/></shmem>",
             "[shmem]", "ivshmem-doorbell'");
     rejects("<sound model='virtio'/>", "[sound]",
             "virtio-sound-pci) is not supported: QEMU cannot save");
-    rejects("<controller type='usb' model='ehci'/>", "[controller]",
+    rejects("<controller type='usb' model='pci-ohci'/>", "[controller]",
             "qemu-xhci");
     accepts("<controller type='usb' model='qemu-xhci'/>"
             "<controller type='pci' model='pcie-root'/>"
@@ -244,26 +221,58 @@ static void test_check_others(void **state)
             "<controller type='pci' model='dmi-to-pci-bridge'/>"
             "<input type='keyboard' bus='ps2'/><input type='mouse'/>"
             "<parallel type='null'/><video><model type='none'/></video>");
-    rejects("<controller type='scsi' model='virtio-scsi'><driver iothread='1'/>"
-            "</controller>",
-            "[controller]", "iothread");
-    assert_int_equal(check(HEAD "<vcpu>9</vcpu><devices/></domain>"), 1);
-    assert_has(findings, "E 5 [vcpu] 9 vCPUs");
-    assert_int_equal(check(HEAD "<vcpu current='1'>2</vcpu><devices/>"
+}
+
+static void test_check_desktop(void **state)
+{
+    (void)state;
+    accepts("<video><model type='vga'/></video><graphics type='vnc'/>");
+    accepts("<graphics type='spice'/><channel type='spicevmc'/>"
+            "<redirdev type='spicevmc'/><sound model='ich9'/>");
+    accepts("<audio type='pipewire'/>");
+    assert_has(findings, "w 6 [audio]");
+    rejects("<video><model type='qxl'/></video>", "[video]",
+            "<model type='vga'/>");
+    rejects("<video/><video><model type='qxl'/></video>", "[video]",
+            "'virtio'");
+    rejects("<video/><video><model type='qxl' primary='yes'/></video>",
+            "[video]", "'vga' primary");
+    rejects("<video><model type='virtio'><acceleration accel3d='yes'/></model>"
+            "</video>",
+            "[video]", "3D");
+    rejects("<video><model type='virtio' blob='on'/></video>", "[video]",
+            "blob");
+    rejects("<video><driver name='vhostuser'/></video>", "[video]",
+            "vhost-user");
+    rejects("<graphics type='spice'><gl enable='yes'/></graphics>",
+            "[graphics]", "OpenGL");
+    rejects("<graphics type='sdl'/>", "[graphics]", "type='vnc'");
+    rejects("<graphics type='egl-headless'/><graphics type='spice'/>",
+            "[graphics]", "remove this");
+    rejects("<redirdev type='tcp'/>", "[redirdev]", "cannot be replicated");
+    rejects("<channel type='qemu-vdagent'/>", "[channel]", "not supported");
+}
+
+static void test_check_machine(void **state)
+{
+    (void)state;
+    assert_int_equal(check(HEAD "<vcpu>65</vcpu><devices/></domain>"), 1);
+    assert_has(findings, "E 5 [vcpu] 65 vCPUs");
+    assert_int_equal(check(HEAD "<vcpu current='1'>240</vcpu><devices/>"
                                 "</domain>"),
-                     1);
-    assert_int_equal(check(HEAD "<vcpu>8</vcpu><devices/></domain>"), 0);
+                     0);
+    assert_int_equal(check(HEAD "<vcpu>64</vcpu><devices/></domain>"), 0);
     assert_int_equal(check("<domain type='qemu'><name>a</name>"
-                           "<memory>1</memory><features><acpi/><vmcoreinfo/>"
-                           "<hyperv><synic state='on'/><vapic state='on'/>"
+                           "<memory>1</memory><features><acpi/><new/>"
+                           "<hyperv><synic state='on'/><reenlightenment/>"
                            "</hyperv></features><devices/></domain>"),
                      2);
-    assert_has(findings, "<vmcoreinfo> is not tested");
-    assert_has(findings, "enlightenment <synic> is not tested");
+    assert_has(findings, "<new> is not tested");
+    assert_has(findings, "<reenlightenment> cannot migrate");
     assert_int_equal(check(HEAD "<iothreads>1</iothreads><devices/>"
                                 "</domain>"),
                      0);
-    assert_int_equal(check(HEAD "<maxMemory>9</maxMemory><devices/>"
+    assert_int_equal(check(HEAD "<launchSecurity/><devices/>"
                                 "</domain>"),
                      1);
     assert_int_equal(check(HEAD "</domain>"), 1);
@@ -293,8 +302,7 @@ static void test_check_firmware(void **state)
     assert_has(findings, "[os] a writable pflash loader");
     assert_int_equal(check(UEFI("readonly='yes' secure='yes' type='pflash'",
                                 "<nvram>y</nvram>")),
-                     1);
-    assert_has(findings, "[os] Secure Boot");
+                     0);
     assert_int_equal(check(UEFI("readonly='yes' type='pflash'",
                                 "<nvram type='network'><source/></nvram>")),
                      1);
@@ -379,7 +387,7 @@ static void test_check_file(void **state)
     write_xml(xml, HEAD "<os><type machine='pc-q35-9'>hvm</type></os><devices>"
                         "\n<serial/></devices></domain>");
     assert_true(check_with(xml, NULL) >= 1);
-    assert_has(findings, "neither kemari.conf nor the XML names an emulator");
+    assert_has(findings, "Kemari's emulator is not installed");
     assert_true(check_with(xml, "/nonexistent/qemu") >= 1);
     assert_has(findings, "/nonexistent/qemu: No such file");
     assert_has(findings, "qemu-patches/build");
@@ -440,9 +448,9 @@ static void test_suggested_target_is_free(void **state)
         g_string_append_printf(text, "<disk><target dev='vd%c'/></disk>",
                                letter);
     }
-    g_string_append(text,
-                    "<disk><target dev='hda'/></disk>"
-                    "<disk><target dev='hdb'/></disk></devices></domain>");
+    g_string_append(text, "<disk><target dev='sda' bus='usb'/></disk>"
+                          "<disk><target dev='sdb' bus='usb'/></disk>"
+                          "</devices></domain>");
     check(text->str);
     assert_has(findings, "<target dev='vdaa' bus='virtio'/>");
     assert_has(findings, "<target dev='vdab' bus='virtio'/>");
@@ -453,7 +461,7 @@ static void test_ide_disk_on_q35(void **state)
     (void)state;
     check(HEAD "<os><type machine='q35'>hvm</type></os><devices>"
                "<disk><target dev='hda' bus='ide'/></disk></devices></domain>");
-    assert_has(findings, "<target dev='vda' bus='virtio'/>");
+    assert_has(findings, "<target dev='sda' bus='sata'/>");
 }
 
 int main(void)
@@ -462,6 +470,8 @@ int main(void)
         cmocka_unit_test(test_check_disks),
         cmocka_unit_test(test_check_network),
         cmocka_unit_test(test_check_others),
+        cmocka_unit_test(test_check_desktop),
+        cmocka_unit_test(test_check_machine),
         cmocka_unit_test(test_check_firmware),
         cmocka_unit_test(test_check_file),
         cmocka_unit_test(test_edits),

@@ -70,10 +70,8 @@ static void files(void **state)
     (void)state;
     fs = file_on("nfs4");
     assert_int_equal(fs.shared, KMR_SHARED_YES);
-    assert_true(fs.late_writes);
     fs = file_on("gfs2");
     assert_int_equal(fs.shared, KMR_SHARED_YES);
-    assert_false(fs.late_writes);
     fs = file_on("xfs");
     assert_int_equal(fs.shared, KMR_SHARED_NO);
     fs = file_on("fuse.new");

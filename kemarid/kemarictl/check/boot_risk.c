@@ -14,10 +14,6 @@ static const struct {
       "the TPM is removed: Windows 11 requires one, and a disk that it "
       "unlocks stays locked. Save the recovery key, and turn off BitLocker "
       "or add a LUKS passphrase" },
-    { "//os/loader | //os/loader/@secure | "
-      "//os[not(loader/text())]/firmware/feature/@*",
-      "the firmware changes, and Secure Boot is off: make sure that the "
-      "guest boots without it" },
     { "//os/nvram",
       "the UEFI variables are reset, and the boot entries with them: install "
       "the fallback boot loader EFI/BOOT/BOOTX64.EFI" },

@@ -4,7 +4,7 @@
 
 /*
  * Detects the changes by `kemarictl import` after which a guest may no longer
- * boot, such as a new disk controller. The user has to consent to them.
+ * boot, such as a new disk controller. The user has to prepare it for them.
  */
 
 #include <glib.h>

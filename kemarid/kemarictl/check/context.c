@@ -113,27 +113,15 @@ void kmr_check_add_advice(json_t *edits,
 void kmr_check_driver_attrs(struct kmr_check *check, const xmlNode *device,
                             const char *label)
 {
-    /* disk.c and device.c check the values of some of these attributes. */
+    /* kemarid overrides some of these (hypervisor/domxml_backends.h). */
     static const char *const tested[] = {
-        "cache",
-        "cmd_per_lun",
-        "detect_zeroes",
-        "discard",
-        "error_policy",
-        "event_idx",
-        "io",
-        "ioeventfd",
-        "iothread",
-        "max_sectors",
-        "name",
-        "queue_size",
-        "queues",
-        "rerror_policy",
-        "rx_queue_size",
-        "tx_queue_size",
-        "txmode",
-        "type",
-        NULL,
+        "cache",         "cmd_per_lun",   "copy_on_read",
+        "detect_zeroes", "discard",       "discard_no_unref",
+        "error_policy",  "event_idx",     "io",
+        "ioeventfd",     "iothread",      "max_sectors",
+        "name",          "queue_size",    "queues",
+        "rerror_policy", "rx_queue_size", "tx_queue_size",
+        "txmode",        "type",          NULL,
     };
     const xmlNode *driver = kmr_xml_child(device, "driver");
     json_t *edits = NULL;

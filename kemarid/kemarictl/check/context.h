@@ -30,6 +30,7 @@ struct kmr_check {
     const xmlNode *root;                 /* the <domain> element */
     bool replicated_disks;               /* false for shared storage */
     const struct kmr_emulator *emulator; /* capabilities, or NULL if unknown */
+    const char *libvirt_uri;             /* NULL if libvirt is not asked */
     unsigned emulator_errors;   /* errors about the emulator binary itself */
     GHashTable *rejected_types; /* set of the QEMU device types reported */
     unsigned next_disk_letter;  /* for suggested disk names; 0 is 'a' */

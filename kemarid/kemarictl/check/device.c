@@ -9,11 +9,11 @@
  */
 #include "kemarictl/check/device.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "kemarictl/check/device_map.h"
 
-#define VGA_XML "<video><model type='vga'/></video>"
 #define XHCI_XML \
     "<controller type='usb' index='%s' model='qemu-xhci' ports='15'/>"
 
@@ -30,10 +30,19 @@ static bool is_only_of_kind(const xmlNode *node)
 
 /* ---- Replacements for unsupported models ---- */
 
-static void use_virtio_net(json_t *edits)
+/* The device keeps its PCI address. Only the primary one can be a VGA. */
+static void replace_video(json_t *edits, const xmlNode *video)
 {
-    kmr_edit_set_child(edits, "<model type='virtio'/>");
-    kmr_edit_set_child(edits, "<driver name='qemu'/>");
+    const xmlNode *marked =
+        kmr_xml_find(video, "../video[model/@primary='yes']");
+
+    if (video != (marked ? marked : kmr_xml_child(video->parent, "video"))) {
+        kmr_edit_set_child(edits, "<model type='virtio'/>");
+    } else if (is_only_of_kind(video)) {
+        kmr_edit_set_child(edits, "<model type='vga'/>");
+    } else {
+        kmr_edit_set_child(edits, "<model type='vga' primary='yes'/>");
+    }
 }
 
 static void replace_input(json_t *edits, const xmlNode *input)
@@ -75,13 +84,13 @@ static void replace_controller(json_t *edits, const xmlNode *controller)
 static void replace_model(json_t *edits, const xmlNode *node)
 {
     if (kmr_xml_is(node, "interface")) {
-        use_virtio_net(edits);
+        kmr_edit_set_child(edits, "<model type='virtio'/>");
     } else if (kmr_xml_is(node, "input")) {
         replace_input(edits, node);
     } else if (kmr_xml_is(node, "controller")) {
         replace_controller(edits, node);
     } else if (kmr_xml_is(node, "video")) {
-        kmr_edit_replace(edits, VGA_XML);
+        replace_video(edits, node);
     } else if (kmr_xml_is(node, "memballoon")) {
         kmr_edit_replace(edits, "<memballoon model='virtio'/>");
     } else if (kmr_xml_is(node, "serial")) {
@@ -134,26 +143,6 @@ static void check_model(struct kmr_check *check, const xmlNode *node,
 
 /* ---- NICs ---- */
 
-/* libvirt uses vhost-net for a virtio NIC unless the driver is 'qemu'. */
-static void check_vhost(struct kmr_check *check, const xmlNode *nic,
-                        const char *label)
-{
-    const xmlNode *driver = kmr_xml_child(nic, "driver");
-    json_t *edits;
-
-    if (kmr_xml_prop_is(driver, "name", "qemu")) {
-        return;
-    }
-    edits = kmr_check_error(
-        check, driver ? driver : nic, label,
-        "vhost-net bypasses QEMU, so outgoing packets cannot be buffered");
-    if (driver) {
-        kmr_edit_set_attribute(edits, "name", "qemu");
-    } else {
-        kmr_edit_set_child(edits, "<driver name='qemu'/>");
-    }
-}
-
 /* Warns of backends whose connections may not survive a takeover. */
 static void check_nic_backend(struct kmr_check *check, const xmlNode *nic,
                               const char *label, const char *type)
@@ -185,7 +174,7 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
     static const char *const supported[] = { "bridge",   "network", "direct",
                                              "ethernet", "user",    NULL };
     g_autofree char *label = kmr_check_label(nic, "mac", "address");
-    char type[KMR_CHECK_VALUE_MAX], model[KMR_CHECK_VALUE_MAX];
+    char type[KMR_CHECK_VALUE_MAX];
     json_t *edits;
 
     kmr_check_attr_or(nic, "type", "user", type);
@@ -195,7 +184,7 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
             "buffering outgoing packets is not supported with type='%s'", type);
         kmr_edit_set_attribute(edits, "type", "bridge");
         kmr_edit_set_child(edits, "<source bridge='br0'/>");
-        use_virtio_net(edits);
+        kmr_edit_set_child(edits, "<model type='virtio'/>");
         kmr_edit_manual(edits, "replace br0 with the name of your bridge");
         return;
     }
@@ -207,157 +196,98 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
     }
     check_nic_backend(check, nic, label, type);
     check_model(check, nic, label);
-    kmr_check_attr_or(kmr_xml_child(nic, "model"), "type", "", model);
-    if (g_str_has_prefix(model, "virtio") && strcmp(type, "user") != 0) {
-        check_vhost(check, nic, label);
-    }
 }
 
 /* ---- Graphics and audio ---- */
 
 static void check_graphics(struct kmr_check *check, const xmlNode *graphics)
 {
+    const xmlNode *gl = kmr_xml_find(graphics, "gl[@enable='yes']");
     char type[KMR_CHECK_VALUE_MAX];
-    bool redundant = false;
     json_t *edits;
 
     kmr_xml_prop(graphics, "type", type, sizeof(type));
-    if (strcmp(type, "vnc") == 0) {
-        return;
-    }
-    /* If no <graphics> is VNC, the first one is converted. */
-    for (const xmlNode *n = graphics->parent->children; n; n = n->next) {
-        redundant |= kmr_xml_is(n, "graphics") &&
-                     (kmr_xml_prop_is(n, "type", "vnc") ||
-                      kmr_xml_line(n) < kmr_xml_line(graphics));
-    }
-    edits = kmr_check_error(
-        check, graphics, "graphics",
-        "type='%s' is not available: Kemari's emulator has only VNC", type);
-    if (redundant) {
+    if (strcmp(type, "vnc") != 0 && strcmp(type, "spice") != 0) {
+        edits = kmr_check_error(
+            check, graphics, "graphics",
+            "type='%s' is not supported, only VNC and SPICE are", type);
+        /* Unless there is a supported display, the first one is converted. */
+        if (kmr_xml_find(graphics,
+                         "preceding-sibling::graphics | "
+                         "../graphics[@type='vnc' or @type='spice']")) {
+            kmr_edit_remove(edits);
+        } else {
+            kmr_edit_replace(edits, "<graphics type='vnc' autoport='yes'/>");
+        }
+    } else if (gl) {
+        edits = kmr_check_error(check, gl, "graphics",
+                                "OpenGL ties the display to this host's GPU");
         kmr_edit_remove(edits);
-    } else {
-        kmr_edit_replace(edits, "<graphics type='vnc' autoport='yes'/>");
     }
 }
 
-/*
- * Allows only one video device. A VGA must have one head, and none of the
- * attributes that belong to QXL.
- */
 static void check_video(struct kmr_check *check, const xmlNode *video)
 {
-    static const char *const qxl_attrs[] = { "ram", "vgamem", "vram64" };
     const xmlNode *model = kmr_xml_child(video, "model");
-    char value[KMR_CHECK_VALUE_MAX];
+    const xmlNode *accel = kmr_xml_find(model, "acceleration[@accel3d='yes']");
+    const xmlNode *vhost = kmr_xml_find(video, "driver[@name='vhostuser']");
     json_t *edits;
 
-    if (kmr_xml_child(video->parent, "video") != video) {
-        edits =
-            kmr_check_error(check, video, "video",
-                            "a second video device is not tested with Kemari");
-        kmr_edit_remove(edits);
-        return;
-    }
     check_model(check, video, "video");
-    if (!kmr_xml_prop_is(model, "type", "vga")) {
-        return;
+    if (accel) {
+        edits = kmr_check_error(
+            check, accel, "video",
+            "with 3D acceleration, state is in the host's GPU, and cannot be replicated");
+        kmr_edit_remove(edits);
     }
-    for (size_t i = 0; i < G_N_ELEMENTS(qxl_attrs); i++) {
-        if (kmr_xml_prop(model, qxl_attrs[i], value, sizeof(value))) {
-            edits = kmr_check_error(
-                check, video, "video",
-                "libvirt rejects the %s attribute for type='vga'",
-                qxl_attrs[i]);
-            kmr_edit_replace(edits, VGA_XML);
-            return;
-        }
+    if (vhost) {
+        edits = kmr_check_error(
+            check, vhost, "video",
+            "the state of a vhost-user process cannot be replicated");
+        kmr_edit_remove(edits);
     }
-    kmr_check_attr_or(model, "heads", "1", value);
-    if (strcmp(value, "1") != 0) {
-        edits = kmr_check_error(check, video, "video",
-                                "type='vga' supports only one head");
-        kmr_edit_replace(edits, VGA_XML);
+    if (kmr_xml_prop_is(model, "blob", "on")) {
+        edits = kmr_check_error(check, model, "video",
+                                "blob resources are not supported");
+        kmr_edit_remove_attribute(edits, "blob");
+    }
+    if (kmr_xml_prop_is(model, "type", "vga") &&
+        kmr_xml_find(model, "@ram | @vgamem | @vram64 | @heads[.!=1]")) {
+        edits = kmr_check_error(
+            check, video, "video",
+            "type='vga' has one head, and no ram, vgamem or vram64 attribute");
+        replace_video(edits, video);
     }
 }
 
 static void check_audio(struct kmr_check *check, const xmlNode *audio)
 {
-    char id[KMR_CHECK_VALUE_MAX];
-    json_t *edits;
+    char type[KMR_CHECK_VALUE_MAX];
 
-    if (kmr_xml_prop_is(audio, "type", "none")) {
-        return;
+    kmr_check_attr_or(audio, "type", "none", type);
+    if (strcmp(type, "none") != 0 && strcmp(type, "spice") != 0) {
+        kmr_check_warning(check, audio, "audio",
+                          "type='%s' is local to this host, so only a SPICE "
+                          "client will play the guest's sound",
+                          type);
     }
-    /* The backend is kept, because other elements may refer to its id. */
-    kmr_check_attr_or(audio, "id", "1", id);
-    edits = kmr_check_error(check, audio, "audio", "audio is not supported");
-    kmr_edit_replace(edits, "<audio id='%s' type='none'/>", id);
 }
 
 /* ---- Controllers ---- */
 
-static bool is_usb_controller(const xmlNode *node, const char *index)
-{
-    char value[KMR_CHECK_VALUE_MAX];
-
-    if (!kmr_xml_is(node, "controller") ||
-        !kmr_xml_prop_is(node, "type", "usb")) {
-        return false;
-    }
-    kmr_check_attr_or(node, "index", "0", value);
-    return strcmp(value, index) == 0;
-}
-
-/*
- * A USB 2 controller consists of an EHCI and up to three UHCI companions with
- * the same index. Returns true if `node` belongs to such a group. The error is
- * reported once, at the first member.
- */
-static bool check_usb_companions(struct kmr_check *check, const xmlNode *node)
-{
-    char index[KMR_CHECK_VALUE_MAX];
-    unsigned count = 0;
-    json_t *edits;
-
-    kmr_check_attr_or(node, "index", "0", index);
-    if (!is_usb_controller(node, index)) {
-        return false;
-    }
-    /* Count the group, but stop if its first member is not `node`. */
-    for (const xmlNode *n = node->parent->children; n; n = n->next) {
-        if (is_usb_controller(n, index) && count++ == 0 && n != node) {
-            return true;
-        }
-    }
-    if (count == 1) {
-        return false;
-    }
-    edits = kmr_check_error(
-        check, node, "controller",
-        "%u USB controllers share index='%s', which is not supported", count,
-        index);
-    kmr_edit_remove_companions(edits);
-    kmr_edit_replace(edits, XHCI_XML, index);
-    return true;
-}
-
 static void check_controller(struct kmr_check *check, const xmlNode *node)
 {
-    const xmlNode *driver = kmr_xml_child(node, "driver");
-    char value[KMR_CHECK_VALUE_MAX];
     json_t *edits;
 
-    if (check_usb_companions(check, node)) {
-        return;
+    /* libvirt would accept this, and QEMU would then fail to start. */
+    if (kmr_xml_find(node, "self::*[master][@index = "
+                           "../controller[contains(@model, 'xhci')]/@index]")) {
+        edits = kmr_check_error(check, node, "controller",
+                                "an xHCI controller cannot have a companion");
+        kmr_edit_remove(edits);
+    } else {
+        check_model(check, node, "controller");
     }
-    if (kmr_xml_prop(driver, "iothread", value, sizeof(value))) {
-        edits =
-            kmr_check_error(check, driver, "controller",
-                            "an IOThread for a controller is not supported");
-        kmr_edit_remove_attribute(edits, "iothread");
-    }
-    check_model(check, node, "controller");
 }
 
 /* ---- Other devices ---- */
@@ -365,9 +295,10 @@ static void check_controller(struct kmr_check *check, const xmlNode *node)
 static void check_chardev(struct kmr_check *check, const xmlNode *node,
                           const char *label)
 {
-    static const char *const supported[] = { "dev",  "file", "null",
-                                             "pipe", "pty",  "tcp",
-                                             "udp",  "unix", NULL };
+    static const char *const supported[] = { "dev",      "file", "null",
+                                             "pipe",     "pty",  "tcp",
+                                             "udp",      "unix", "spiceport",
+                                             "spicevmc", NULL };
     char type[KMR_CHECK_VALUE_MAX];
     json_t *edits;
 
@@ -382,6 +313,21 @@ static void check_chardev(struct kmr_check *check, const xmlNode *node,
     check_model(check, node, label);
 }
 
+/* SPICE redirects a device only on request. Other backends do so at once. */
+static void check_redirdev(struct kmr_check *check, const xmlNode *node)
+{
+    json_t *edits;
+
+    if (kmr_xml_prop_is(node, "type", "spicevmc")) {
+        check_model(check, node, "redirdev");
+        return;
+    }
+    edits = kmr_check_error(
+        check, node, "redirdev",
+        "the state of a redirected USB device cannot be replicated");
+    kmr_edit_remove(edits);
+}
+
 /*
  * These elements are errors whatever their model is. They depend on the host,
  * or Kemari's emulator is built without them.
@@ -391,7 +337,6 @@ static const struct {
     const char *problem;
 } forbidden[] = {
     { "hostdev", "the state of a host device cannot be replicated" },
-    { "redirdev", "the state of a redirected USB device cannot be replicated" },
     { "filesystem", "writes to a shared directory cannot be buffered, so the "
                     "data belongs on a virtio disk" },
     { "tpm", "the state of a TPM cannot be replicated" },
@@ -403,6 +348,36 @@ static const struct {
     { "pstore", "writes to the pstore file cannot be buffered" },
 };
 
+static unsigned long number_at(const xmlNode *node, const char *path)
+{
+    g_autofree char *text = kmr_xml_text(kmr_xml_find(node, path));
+
+    return text ? strtoul(text, NULL, 0) : 0;
+}
+
+/* Names a host's device as lspci or lsusb does, or its path, for g_free(). */
+static char *host_resource_label(const xmlNode *node)
+{
+    const xmlNode *source = kmr_xml_child(node, "source");
+    const xmlNode *pci = kmr_xml_find(source, "address[@slot]");
+    const char *tag = (const char *)node->name;
+    g_autofree char *name = kmr_xml_text(
+        kmr_xml_find(source, "@dir | @name | address/@uuid | adapter/@name"));
+
+    if (pci) {
+        return g_strdup_printf("%s PCI %04lx:%02lx:%02lx.%lx", tag,
+                               number_at(pci, "@domain"),
+                               number_at(pci, "@bus"), number_at(pci, "@slot"),
+                               number_at(pci, "@function"));
+    }
+    if (kmr_xml_child(source, "vendor")) {
+        return g_strdup_printf("%s USB %04lx:%04lx", tag,
+                               number_at(source, "vendor/@id"),
+                               number_at(source, "product/@id"));
+    }
+    return g_strjoin(" ", tag, name, NULL);
+}
+
 /* Returns true if `node` is forbidden, and then reports it. */
 static bool check_forbidden(struct kmr_check *check, const xmlNode *node)
 {
@@ -410,8 +385,10 @@ static bool check_forbidden(struct kmr_check *check, const xmlNode *node)
 
     for (size_t i = 0; i < G_N_ELEMENTS(forbidden); i++) {
         if (kmr_xml_is(node, forbidden[i].tag)) {
-            edits = kmr_check_error(check, node, forbidden[i].tag, "%s",
-                                    forbidden[i].problem);
+            g_autofree char *label = host_resource_label(node);
+
+            edits =
+                kmr_check_error(check, node, label, "%s", forbidden[i].problem);
             kmr_edit_remove(edits);
             return true;
         }
@@ -443,6 +420,8 @@ void kmr_check_device(struct kmr_check *check, const xmlNode *node)
         check_video(check, node);
     } else if (kmr_xml_is(node, "audio")) {
         check_audio(check, node);
+    } else if (kmr_xml_is(node, "redirdev")) {
+        check_redirdev(check, node);
     } else if (kmr_check_is_one_of(node, chardevs)) {
         check_chardev(check, node, tag);
     } else if (kmr_device_map_find(node, &device)) {

@@ -70,6 +70,7 @@ static const struct {
 
     { "panic", 0, 0, NULL, "model", "isa", "pvpanic" },
     { "panic", 0, 0, NULL, "model", "pvpanic", "pvpanic-pci" },
+    { "panic", 0, 0, NULL, "model", "hyperv", NOTHING }, /* MSRs */
     { "panic", 0, 0, NULL, "model", NULL, "pvpanic" },
     { "rng", 0, 0, NULL, "model", ANY, "virtio-rng-pci" },
     { "rng", 0, 0, NULL, "model", NULL, "virtio-rng-pci" },
@@ -98,6 +99,7 @@ static const struct {
     { "memory", 0, 0, NULL, "model", NULL, "pc-dimm" },
     { "shmem", 0, 0, "model", "type", ANY, SAME },
     { "shmem", 0, 0, "model", "type", NULL, "ivshmem-plain" },
+    { "redirdev", 0, 0, NULL, "type", ANY, "usb-redir" },
     { "hub", 0, 0, NULL, "type", ANY, "usb-hub" },
     { "hub", 0, 0, NULL, "type", NULL, "usb-hub" },
 

@@ -1,14 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Checks the bus and the driver options of a <disk>; disk_source.c checks its
- * storage. A write that the guest saw complete must survive the loss of the
- * host, and no write of a failed primary may land after a takeover (R6).
+ * Checks the bus and the format of a <disk>; disk_source.c checks its storage.
+ * kemarid sets the cache and I/O modes itself (hypervisor/domxml_backends.h).
  *
- * Safety rule R6 is defined in docs/design/ownership.md.
- *
- * In a takeover, a standby QEMU on another node resumes the guest, on the same
- * images or, with replicated disks, on its own copy. `kemarictl check` prints
- * the `edits` of each error as its fix (edit.h).
+ * `kemarictl check` prints the `edits` of each error as its fix (edit.h).
  */
 #include "kemarictl/check/disk.h"
 
@@ -161,14 +156,13 @@ static void check_bus_conflicts(struct kmr_check *check, const xmlNode *disk,
 
 /*
  * Checks that Kemari supports the disk's QEMU device, and that libvirt accepts
- * the bus: virtio-blk has no CD-ROMs, and q35 has no IDE. An IDE hard disk is
- * unsupported on every machine type.
+ * the bus: virtio-blk has no CD-ROMs, and q35 has no IDE.
  */
 static void check_bus(struct kmr_check *check, const xmlNode *disk,
                       const char *label, const char *device)
 {
     bool cdrom = strcmp(device, "cdrom") == 0, q35 = kmr_check_is_q35(check);
-    const char *cdrom_bus = q35 ? "sata" : "ide", *type;
+    const char *ata_bus = q35 ? "sata" : "ide", *type;
     struct kmr_device_rejection rejection;
     char bus[KMR_CHECK_VALUE_MAX];
     json_t *edits;
@@ -182,14 +176,15 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
         if (strcmp(device, "floppy") == 0) {
             kmr_edit_remove(edits);
         } else {
-            move_to_bus(check, edits, disk, cdrom ? cdrom_bus : "virtio");
+            move_to_bus(check, edits, disk, cdrom ? ata_bus : "virtio");
         }
-    } else if (cdrom && (strcmp(bus, "virtio") == 0 ||
-                         (strcmp(bus, "ide") == 0 && q35))) {
+    } else if ((cdrom && strcmp(bus, "virtio") == 0) ||
+               (q35 && strcmp(bus, "ide") == 0)) {
         edits = kmr_check_error(
             check, disk, label,
-            "libvirt rejects bus='%s' for a CD-ROM on this machine type", bus);
-        move_to_bus(check, edits, disk, cdrom_bus);
+            "libvirt rejects bus='%s' for a %s on this machine type", bus,
+            cdrom ? "CD-ROM" : "disk");
+        move_to_bus(check, edits, disk, ata_bus);
     } else {
         check_bus_conflicts(check, disk, label, bus);
         if (strcmp(bus, "scsi") == 0) {
@@ -198,57 +193,9 @@ static void check_bus(struct kmr_check *check, const xmlNode *disk,
     }
 }
 
-/* ---- Driver options ---- */
+/* ---- The <disk> element ---- */
 
-/*
- * Checks the cache mode; if there is none, kemarid sets a safe one.
- * - A replicated disk only has to honor flushes.
- * - A shared qcow2 image needs 'directsync', which also writes its metadata.
- * - A shared raw image may also use 'none'.
- */
-static void check_cache(struct kmr_check *check, const xmlNode *driver,
-                        const char *label)
-{
-    char cache[KMR_CHECK_VALUE_MAX];
-    json_t *edits;
-
-    if (!kmr_xml_prop(driver, "cache", cache, sizeof(cache)) ||
-        strcmp(cache, "directsync") == 0) {
-        return;
-    }
-    if (check->replicated_disks) {
-        if (strcmp(cache, "unsafe") == 0) {
-            edits = kmr_check_error(check, driver, label,
-                                    "cache='unsafe' ignores flushes, so a "
-                                    "power failure can corrupt the replica");
-            kmr_edit_set_attribute(edits, "cache", "none");
-        }
-    } else if (kmr_xml_prop_is(driver, "type", "qcow2")) {
-        edits = kmr_check_error(
-            check, driver, label,
-            "with cache='%s', cached qcow2 metadata is lost if the host fails",
-            cache);
-        kmr_edit_set_attribute(edits, "cache", "directsync");
-    } else if (strcmp(cache, "none") != 0) {
-        edits = kmr_check_error(
-            check, driver, label,
-            "with cache='%s', completed writes can be lost if the host fails",
-            cache);
-        kmr_edit_set_attribute(edits, "cache", "none");
-    }
-}
-
-/* Returns true if the disk uses O_DIRECT after the edits of check_cache(). */
-static bool will_use_direct_io(const struct kmr_check *check,
-                               const xmlNode *driver)
-{
-    return !check->replicated_disks ||
-           !(kmr_xml_prop_is(driver, "cache", "default") ||
-             kmr_xml_prop_is(driver, "cache", "writeback") ||
-             kmr_xml_prop_is(driver, "cache", "writethrough"));
-}
-
-static void check_driver(struct kmr_check *check, const xmlNode *driver,
+static void check_format(struct kmr_check *check, const xmlNode *driver,
                          const char *label)
 {
     char format[KMR_CHECK_VALUE_MAX];
@@ -264,26 +211,7 @@ static void check_driver(struct kmr_check *check, const xmlNode *driver,
                         "convert the image with `qemu-img convert -O raw`");
         kmr_edit_set_attribute(edits, "type", "raw");
     }
-    check_cache(check, driver, label);
-    if (kmr_xml_prop_is(driver, "io", "io_uring")) {
-        edits = kmr_check_error(
-            check, driver, label,
-            "with io='io_uring', writes can complete after QEMU has exited");
-        /* libvirt rejects native AIO without O_DIRECT. */
-        kmr_edit_set_attribute(edits, "io",
-                               will_use_direct_io(check, driver) ? "native"
-                                                                 : "threads");
-    }
-    if (kmr_xml_child(driver, "iothreads")) {
-        edits = kmr_check_error(
-            check, driver, label,
-            "multiple IOThreads for one disk are not supported");
-        kmr_edit_set_attribute(edits, "iothread", "1");
-        kmr_edit_remove_child(edits, "iothreads");
-    }
 }
-
-/* ---- The <disk> element ---- */
 
 static void check_children(struct kmr_check *check, const xmlNode *disk,
                            const char *label)
@@ -334,6 +262,33 @@ static void reject_lun(struct kmr_check *check, const xmlNode *disk,
     }
 }
 
+static void check_floppy(struct kmr_check *check, const xmlNode *disk,
+                         const char *label)
+{
+    json_t *edits;
+
+    if (kmr_xml_find(disk, "source/@*[name()!='startupPolicy'][.!='']") &&
+        !kmr_xml_child(disk, "readonly")) {
+        edits = kmr_check_error(check, disk, label,
+                                "writes to a floppy disk cannot be buffered");
+        kmr_edit_set_child(edits, "<readonly/>");
+    }
+}
+
+static void check_read_only(struct kmr_check *check, const xmlNode *disk,
+                            const char *label)
+{
+    char bus[KMR_CHECK_VALUE_MAX];
+    json_t *edits;
+
+    get_bus(disk, "disk", bus);
+    if (strcmp(kmr_device_map_disk(bus, ""), "ide-hd") == 0) {
+        edits = kmr_check_error(check, disk, label,
+                                "QEMU has no read-only disks on bus='%s'", bus);
+        move_to_bus(check, edits, disk, "virtio");
+    }
+}
+
 void kmr_check_disk(struct kmr_check *check, const xmlNode *disk)
 {
     g_autofree char *label = kmr_check_label(disk, "target", "dev");
@@ -343,11 +298,15 @@ void kmr_check_disk(struct kmr_check *check, const xmlNode *disk)
     kmr_xml_prop(disk, "device", device, sizeof(device));
     if (strcmp(device, "lun") == 0) {
         reject_lun(check, disk, label);
+    } else if (strcmp(device, "floppy") == 0) {
+        check_floppy(check, disk, label);
+    } else if (strcmp(device, "cdrom") != 0 && !writable) {
+        check_read_only(check, disk, label);
     }
     check_bus(check, disk, label, device);
     check_children(check, disk, label);
     if (writable) {
-        check_driver(check, kmr_xml_child(disk, "driver"), label);
+        check_format(check, kmr_xml_child(disk, "driver"), label);
     }
     kmr_check_driver_attrs(check, disk, label);
     kmr_check_disk_source(check, disk, label, writable);

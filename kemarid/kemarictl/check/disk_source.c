@@ -17,6 +17,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "kemarictl/check/libvirt.h"
 #include "storage/image.h"
 #include "storage/shareddisk.h"
 #include "storage/sharedfs.h"
@@ -98,20 +99,10 @@ static void check_file(struct kmr_check *check, const struct layer *layer,
                        const char *path)
 {
     struct kmr_sharedfs fs = { 0 };
-    json_t *edits;
 
     /* If the lookup fails, `fs` describes an unknown file system. */
     kmr_sharedfs_find(path, NULL, &fs);
     check_sharing(check, layer, path, fs.shared, fs.type);
-    /* With `late_writes`, as on NFS, a write can outlive its killed thread. */
-    if (layer->writable && fs.late_writes &&
-        kmr_xml_prop_is(layer->driver, "io", "threads")) {
-        edits = kmr_check_error(check, layer->driver, layer->label,
-                                "with io='threads' on %s a write of a killed "
-                                "QEMU can complete after the takeover",
-                                fs.type);
-        kmr_edit_set_attribute(edits, "io", "native");
-    }
 }
 
 static void check_block_device(struct kmr_check *check,
@@ -225,9 +216,6 @@ static void check_path(struct kmr_check *check, const struct layer *layer)
             kmr_check_warning(check, layer->source, layer->label,
                               "cannot access %s: %s", path, strerror(errno));
         kmr_edit_manual(edits, "provide the image on every node");
-        if (kmr_xml_prop_is(layer->driver, "io", "threads")) {
-            kmr_edit_manual(edits, "set io='native' if it is on NFS");
-        }
     } else if (S_ISBLK(status.stx_mode) && is_file) {
         edits = kmr_check_error(check, layer->node, layer->label,
                                 "%s is a block device, but the XML declares "
@@ -367,6 +355,7 @@ static void check_network_disk(struct kmr_check *check,
 static void reject_volume(struct kmr_check *check, const struct layer *layer)
 {
     char pool[KMR_CHECK_VALUE_MAX], volume[KMR_CHECK_VALUE_MAX];
+    g_autofree char *path = NULL;
     json_t *edits;
 
     kmr_xml_prop(layer->source, "pool", pool, sizeof(pool));
@@ -375,6 +364,16 @@ static void reject_volume(struct kmr_check *check, const struct layer *layer)
         kmr_check_error(check, layer->node, layer->label,
                         "the storage pool '%s' may differ between the nodes",
                         pool);
+    /* Without a declared format, libvirt may take that of the volume. */
+    if (kmr_xml_find(layer->driver, "@type") &&
+        (path = kmr_check_libvirt_volume_path(check, pool, volume))) {
+        bool block = g_str_has_prefix(path, "/dev/");
+
+        kmr_edit_set_attribute(edits, "type", block ? "block" : "file");
+        kmr_edit_set_child(edits, "<source %s='%s'/>", block ? "dev" : "file",
+                           path);
+        return;
+    }
     kmr_edit_manual(edits,
                     "use type='file' or 'block' with the path that `virsh "
                     "vol-path --pool %s %s` prints",

@@ -30,8 +30,6 @@ struct file_check {
 static void check_devices(struct kmr_check *check)
 {
     const xmlNode *devices = kmr_xml_child(check->root, "devices");
-    const xmlNode *graphics = kmr_xml_child(devices, "graphics");
-    json_t *edits;
 
     if (!devices) {
         kmr_check_error(check, check->root, "domain",
@@ -44,12 +42,6 @@ static void check_devices(struct kmr_check *check)
         } else if (n->type == XML_ELEMENT_NODE) {
             kmr_check_device(check, n);
         }
-    }
-    if (graphics && !kmr_xml_child(devices, "video")) {
-        edits =
-            kmr_check_error(check, graphics, "graphics",
-                            "libvirt would add an unsupported video device");
-        kmr_edit_add_device(edits, "<video><model type='vga'/></video>");
     }
 }
 
@@ -145,10 +137,9 @@ static void check_without_emulator(struct file_check *file)
 
     check_xml(&file->check, file->dom);
     kmr_check_host(&file->check);
-    if (!file->emulator) {
-        edits = kmr_check_error(
-            &file->check, NULL, "emulator",
-            "neither kemari.conf nor the XML names an emulator");
+    if (!file->emulator || access(file->emulator, F_OK) != 0) {
+        edits = kmr_check_error(&file->check, NULL, "emulator",
+                                "Kemari's emulator is not installed");
         advise_installation(edits);
     } else {
         edits = kmr_check_error(&file->check, file->emulator_node, "emulator",
@@ -202,6 +193,7 @@ static GPtrArray *check_all(const struct kmr_domxml *dom,
 
     check_init(&file.check, dom);
     file.check.replicated_disks = options->replicated_disks;
+    file.check.libvirt_uri = geteuid() == 0 ? options->libvirt_uri : NULL;
     if (!file.emulator) {
         file.emulator = kmr_domxml_emulator(dom);
         file.emulator_node =
@@ -214,9 +206,8 @@ static GPtrArray *check_all(const struct kmr_domxml *dom,
     } else {
         check_without_emulator(&file);
     }
-    if (options->libvirt_uri && file.probed && geteuid() == 0) {
-        kmr_check_libvirt(&file.check, dom, file.emulator,
-                          options->libvirt_uri);
+    if (file.check.libvirt_uri && file.probed) {
+        kmr_check_libvirt(&file.check, dom, file.emulator);
     }
     return check_finish(&file.check);
 }

@@ -14,7 +14,6 @@ enum op {
     OP_REMOVE_CHILD,
     OP_REPLACE,
     OP_REMOVE,
-    OP_REMOVE_COMPANIONS,
     OP_REMOVE_ALL,
     OP_ADD_DEVICE,
     OP_MANUAL,
@@ -27,7 +26,6 @@ static const char *const op_names[] = {
     [OP_REMOVE_CHILD] = "remove-child",
     [OP_REPLACE] = "replace",
     [OP_REMOVE] = "remove",
-    [OP_REMOVE_COMPANIONS] = "remove-companions",
     [OP_REMOVE_ALL] = "remove-all",
     [OP_ADD_DEVICE] = "add-device",
     [OP_MANUAL] = "manual",
@@ -122,11 +120,6 @@ void kmr_edit_remove(json_t *edits)
     append(edits, OP_REMOVE, NULL, NULL);
 }
 
-void kmr_edit_remove_companions(json_t *edits)
-{
-    append(edits, OP_REMOVE_COMPANIONS, NULL, NULL);
-}
-
 void kmr_edit_remove_all(json_t *edits, const char *tag, const char *type)
 {
     json_t *edit = append(edits, OP_REMOVE_ALL, "tag", tag);
@@ -197,9 +190,6 @@ static void describe_one(const json_t *edit, const char *target, GString *text)
         break;
     case OP_REMOVE:
         g_string_append_printf(text, "remove this <%s> element", target);
-        break;
-    case OP_REMOVE_COMPANIONS:
-        g_string_append(text, "remove the companion controllers");
         break;
     case OP_REMOVE_ALL:
         if (*type) {
@@ -301,24 +291,6 @@ static void remove_children(xmlNode *parent, const char *tag)
     }
 }
 
-static void remove_companions(const xmlNode *controller)
-{
-    char index[64], other[64];
-    xmlNode *next;
-
-    kmr_xml_prop(controller, "index", index, sizeof(index));
-    for (xmlNode *n = controller->parent->children; n; n = next) {
-        next = n->next;
-        if (n != controller && kmr_xml_is(n, "controller") &&
-            kmr_xml_prop_is(n, "type", "usb")) {
-            kmr_xml_prop(n, "index", other, sizeof(other));
-            if (strcmp(index, other) == 0) {
-                kmr_xml_drop(n);
-            }
-        }
-    }
-}
-
 /* Returns the target for the next edit, or NULL if it may be deleted. */
 static xmlNode *apply_one(const json_t *edit, xmlDoc *doc, xmlNode *target)
 {
@@ -352,9 +324,6 @@ static xmlNode *apply_one(const json_t *edit, xmlDoc *doc, xmlNode *target)
     case OP_REMOVE:
         kmr_xml_drop(target);
         return NULL;
-    case OP_REMOVE_COMPANIONS:
-        remove_companions(target);
-        break;
     case OP_REMOVE_ALL:
         remove_all(root, operand(edit, "tag"), operand(edit, "type"));
         return NULL;

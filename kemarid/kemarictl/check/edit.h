@@ -17,8 +17,6 @@
  *   remove-child       tag               removes children of the target
  *   replace            xml               replaces the target
  *   remove                               removes the target
- *   remove-companions                    removes the other USB controllers
- *                                        that have the target's index
  *   remove-all         tag, [type]       removes elements in the whole domain
  *   add-device         xml               appends an element to <devices>
  *   manual             text              a step that the user has to take
@@ -44,7 +42,6 @@ void kmr_edit_remove_child(json_t *edits, const char *tag);
 void kmr_edit_replace(json_t *edits, const char *xml_format, ...)
     G_GNUC_PRINTF(2, 3);
 void kmr_edit_remove(json_t *edits);
-void kmr_edit_remove_companions(json_t *edits);
 void kmr_edit_add_device(json_t *edits, const char *xml_format, ...)
     G_GNUC_PRINTF(2, 3);
 void kmr_edit_manual(json_t *edits, const char *format, ...)

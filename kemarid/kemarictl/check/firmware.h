@@ -6,7 +6,7 @@
 
 #include "kemarictl/check/context.h"
 
-/* Checks the firmware selection, the <loader> and the <nvram> in <os>. */
+/* Checks the <loader> and the <nvram> in <os>. */
 void kmr_check_firmware(struct kmr_check *check);
 
 #endif

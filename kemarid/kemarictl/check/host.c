@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Checks that this host has the bridges, TUN and KVM that a domain needs.
+ * Checks that this host has a domain's bridges and firmware, TUN and KVM.
  *
  * kmr_edit_manual() adds the advice that `kemarictl check` prints with a
  * problem.
@@ -46,6 +46,22 @@ static void check_bridges(struct kmr_check *check, const xmlNode *devices)
     }
 }
 
+/* Each distribution has its own paths for OVMF. */
+static void check_loader(struct kmr_check *check)
+{
+    const xmlNode *loader = kmr_xml_find(check->root, "os/loader");
+    g_autofree char *path = kmr_xml_text(loader);
+    json_t *edits;
+
+    if (path && path[0] == '/' && access(path, F_OK) != 0) {
+        edits = kmr_check_warning(check, loader, "host",
+                                  "cannot access the firmware %s: %s", path,
+                                  strerror(errno));
+        kmr_edit_manual(edits, "provide it on every node, or choose one that "
+                               "`virsh domcapabilities` lists");
+    }
+}
+
 /*
  * Returns 0 if `path` can be opened for writing, or -errno. EPERM comes from
  * the device policy of kemarid's unit, which does not apply to libvirt.
@@ -68,6 +84,7 @@ void kmr_check_host(struct kmr_check *check)
     int err;
 
     check_bridges(check, devices);
+    check_loader(check);
     if (geteuid() != 0) {
         edits = kmr_check_error(check, NULL, "host",
                                 "only root can check the host");

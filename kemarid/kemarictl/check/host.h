@@ -7,8 +7,8 @@
 #include "kemarictl/check/context.h"
 
 /*
- * Reports the bridges and device nodes that the domain needs and this host
- * lacks. Running as a user other than root is an error, too.
+ * Reports the bridges, firmware and device nodes that the domain needs and this
+ * host lacks. Running as a user other than root is an error, too.
  */
 void kmr_check_host(struct kmr_check *check);
 

@@ -157,14 +157,6 @@ static void report_rejection(struct kmr_check *check, const char *text)
     }
 }
 
-static bool has_loader_path(const struct kmr_check *check)
-{
-    g_autofree char *path =
-        kmr_xml_text(kmr_xml_child(kmr_xml_child(check->root, "os"), "loader"));
-
-    return path != NULL;
-}
-
 static void on_virsh_done(const struct kmr_child_result *res, void *user)
 {
     struct kmr_check *check = user;
@@ -178,14 +170,6 @@ static void on_virsh_done(const struct kmr_child_result *res, void *user)
             check, NULL, "libvirt",
             "libvirtd does not respond, so it has not validated the domain");
         kmr_edit_manual(edits, "run `systemctl restart libvirtd`");
-    } else if (!has_domain_errors(check) && has_loader_path(check) &&
-               strstr(res->err, "when firmware autoselection is enabled")) {
-        /* Newer versions of libvirt record their choice in the XML. */
-        edits = kmr_check_error(check, kmr_xml_child(check->root, "os"), "os",
-                                "this version of libvirt rejects "
-                                "firmware='efi' together with a <loader> path");
-        kmr_edit_remove_attribute(edits, "firmware");
-        kmr_edit_remove_child(edits, "firmware");
     } else {
         report_rejection(check, last_error(res->err));
     }
@@ -201,7 +185,6 @@ static char *xml_without_nics(const struct kmr_domxml *dom,
     /* A plain domain lacks Kemari's metadata and QEMU arguments. */
     static const struct kmr_domxml_pair plain = { .role = KMR_DOMXML_PLAIN };
     g_autofree char *derived = NULL;
-    xmlNode *devices, *nic;
     xmlDoc *doc;
     char *text;
 
@@ -209,32 +192,95 @@ static char *xml_without_nics(const struct kmr_domxml *dom,
         return NULL;
     }
     doc = kmr_xml_parse(derived, strlen(derived));
-    devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
-    while ((nic = kmr_xml_child(devices, "interface"))) {
-        kmr_xml_drop(nic);
-    }
+    kmr_xml_drop_all(xmlDocGetRootElement(doc), "devices/interface");
     text = kmr_xml_dump(doc, NULL);
     xmlFreeDoc(doc);
     return text;
 }
 
-void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
-                       const char *emulator, const char *uri)
+static void run_virsh(const char *const *argv, const char *input,
+                      kmr_child_cb cb, void *user)
 {
     static const char *const env[] = { "LC_ALL", "C", NULL };
-    const char *argv[] = { "virsh", "--quiet",          "--connect",
-                           uri,     "domxml-to-native", "qemu-argv",
-                           "--xml", "/dev/stdin",       NULL };
-    struct kmr_child_spec spec = {
+    const struct kmr_child_spec spec = {
         .argv = argv,
         .env = env,
+        .input = input,
         .timeout_ms = TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
+
+    kmr_child_run(&spec, cb, user);
+}
+
+static void to_native(const struct kmr_domxml *dom, const char *emulator,
+                      const char *uri, kmr_child_cb cb, void *user)
+{
+    const char *argv[] = { "virsh", "--quiet",          "--connect",
+                           uri,     "domxml-to-native", "qemu-argv",
+                           "--xml", "/dev/stdin",       NULL };
     g_autofree char *text = xml_without_nics(dom, emulator);
 
     if (text) {
-        spec.input = text;
-        kmr_child_run(&spec, on_virsh_done, check);
+        run_virsh(argv, text, cb, user);
     }
+}
+
+void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
+                       const char *emulator)
+{
+    to_native(dom, emulator, check->libvirt_uri, on_virsh_done, check);
+}
+
+/* ---- Queries ---- */
+
+static void keep_output(const struct kmr_child_result *res, void *user)
+{
+    char **ret_out = user;
+
+    if (res->end == KMR_CHILD_EXITED && res->code == 0) {
+        *ret_out = g_strchomp(g_strdup(res->out));
+    }
+}
+
+char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
+                                    const char *pool, const char *volume)
+{
+    const char *argv[] = { "virsh",    "--connect", check->libvirt_uri,
+                           "vol-path", "--pool",    pool,
+                           "--vol",    volume,      NULL };
+    g_autofree char *path = NULL;
+
+    if (check->libvirt_uri) {
+        run_virsh(argv, NULL, keep_output, &path);
+    }
+    return path && path[0] == '/' ? g_steal_pointer(&path) : NULL;
+}
+
+char *kmr_check_libvirt_loader(const struct kmr_domxml *dom,
+                               const char *emulator, const char *uri,
+                               bool *ret_secure)
+{
+    g_autofree char *command = NULL;
+    g_auto(GStrv) args = NULL;
+
+    to_native(dom, emulator, uri, keep_output, &command);
+    if (!command || !g_shell_parse_argv(command, NULL, &args, NULL)) {
+        return NULL;
+    }
+    for (char **arg = args; *arg; arg++) {
+        json_auto_t *blockdev = json_loads(*arg, 0, NULL);
+        const char *node, *path;
+
+        if (json_unpack(blockdev, "{s:s, s:s}", "node-name", &node, "filename",
+                        &path) == 0 &&
+            strcmp(node, "libvirt-pflash0-storage") == 0 &&
+            !g_str_has_suffix(path, ".qcow2")) {
+            *ret_secure =
+                g_strv_contains((const char *const *)args,
+                                "driver=cfi.pflash01,property=secure,value=on");
+            return g_strdup(path);
+        }
+    }
+    return NULL;
 }

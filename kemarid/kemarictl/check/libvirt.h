@@ -8,12 +8,23 @@
 #include "kemarictl/check/context.h"
 
 /*
- * Has the libvirt at `uri` generate the QEMU command line for `dom` and
- * `emulator`. Reports libvirt's error, or the unsupported devices on the
- * command line that are not reported yet. Must be called last, and blocks for
- * up to 20 s.
+ * Has libvirt generate the QEMU command line for `dom` and `emulator`. Reports
+ * libvirt's error, or the unsupported devices on the command line that are not
+ * reported yet. Must be called last. Each call here blocks for up to 20 s.
  */
 void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
-                       const char *emulator, const char *uri);
+                       const char *emulator);
+
+/* Returns the local path of a storage volume, to g_free(), or NULL. */
+char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
+                                    const char *pool, const char *volume);
+
+/*
+ * Returns the path of the raw UEFI image that the libvirt at `uri` selects for
+ * `dom`, to g_free(), or NULL. `ret_secure` tells whether it requires SMM.
+ */
+char *kmr_check_libvirt_loader(const struct kmr_domxml *dom,
+                               const char *emulator, const char *uri,
+                               bool *ret_secure);
 
 #endif

@@ -12,7 +12,7 @@
 #include <string.h>
 
 /* The patched QEMU refuses to protect a machine with more vCPUs. */
-#define VCPUS_MAX 8u
+#define VCPUS_MAX 64u
 
 /* ---- CPUs ---- */
 
@@ -95,29 +95,19 @@ static void check_vcpus(struct kmr_check *check, const struct kmr_domxml *dom)
 {
     const xmlNode *vcpu = kmr_xml_child(check->root, "vcpu");
     char current[KMR_CHECK_VALUE_MAX];
-    unsigned maximum = kmr_domxml_vcpus(dom), count = maximum;
+    unsigned count = kmr_domxml_vcpus(dom);
     json_t *edits;
 
     if (kmr_xml_prop(vcpu, "current", current, sizeof(current))) {
         count = (unsigned)strtoul(current, NULL, 10);
     }
-    if (count != maximum) {
-        edits = kmr_check_error(
-            check, vcpu, "vcpu",
-            "vCPU hotplug is not supported (%u of %u vCPUs are enabled)", count,
-            maximum);
-    } else if (count > VCPUS_MAX) {
+    if (count > VCPUS_MAX) {
         edits = kmr_check_error(check, vcpu, "vcpu",
                                 "%u vCPUs exceed the maximum of %u", count,
                                 VCPUS_MAX);
-    } else {
-        return;
+        replace_vcpu(edits, vcpu, VCPUS_MAX);
+        remove_conflicts(edits, check->root, VCPUS_MAX);
     }
-    if (count == 0 || count > VCPUS_MAX) {
-        count = VCPUS_MAX;
-    }
-    replace_vcpu(edits, vcpu, count);
-    remove_conflicts(edits, check->root, count);
 }
 
 /* With an explicit frequency, the TSC runs at the same rate on every host. */
@@ -172,15 +162,9 @@ static void check_cpu_model(struct kmr_check *check)
 
 static void check_memory(struct kmr_check *check)
 {
-    const xmlNode *node = kmr_xml_child(check->root, "maxMemory");
+    const xmlNode *node = kmr_xml_child(check->root, "launchSecurity");
     json_t *edits;
 
-    if (node) {
-        edits = kmr_check_error(check, node, "maxMemory",
-                                "memory hotplug is not supported");
-        kmr_edit_remove(edits);
-    }
-    node = kmr_xml_child(check->root, "launchSecurity");
     if (node) {
         edits = kmr_check_error(check, node, "launchSecurity",
                                 "encrypted guest memory cannot be replicated");
@@ -192,13 +176,14 @@ static void check_memory(struct kmr_check *check)
 
 /* These features are stateless, or their state is in every checkpoint. */
 static const char *const supported_features[] = {
-    "acpi", "apic", "hap", "hyperv", "ioapic",     "kvm",    "msrs",
-    "pae",  "pmu",  "smm", "tcg",    "vmcoreinfo", "vmport", NULL,
+    "acpi",   "apic",    "hap", "hyperv",     "ioapic",   "kvm",
+    "msrs",   "pae",     "pmu", "smm",        "tcg",      "vmcoreinfo",
+    "vmport", "privnet", "ps2", "pvspinlock", "viridian", NULL,
 };
 static const char *const supported_enlightenments[] = {
-    "frequencies", "ipi",         "relaxed",   "reset",   "runtime",
-    "spinlocks",   "tlbflush",    "vapic",     "vpindex", "avic",
-    "vendor_id",   "emsr_bitmap", "xmm_input", NULL,
+    "frequencies", "ipi",   "relaxed", "reset", "runtime",   "spinlocks",
+    "tlbflush",    "vapic", "vpindex", "avic",  "vendor_id", "emsr_bitmap",
+    "xmm_input",   "synic", "stimer",  "evmcs", NULL,
 };
 
 static bool is_enabled(const xmlNode *node)
@@ -227,10 +212,12 @@ static void check_hyperv(struct kmr_check *check, const xmlNode *hyperv)
             (kmr_xml_is(n, "reenlightenment") && has_tsc_frequency(check))) {
             continue;
         }
-        edits = kmr_check_error(check, n, "features",
-                                "the Hyper-V enlightenment <%s> is not tested "
-                                "with Kemari, or depends on the host's clock",
-                                (const char *)n->name);
+        edits = kmr_check_error(
+            check, n, "features", "the Hyper-V enlightenment <%s> %s",
+            (const char *)n->name,
+            kmr_xml_is(n, "reenlightenment")
+                ? "cannot migrate without <timer name='tsc' frequency='...'/>"
+                : "is not tested with Kemari");
         kmr_edit_remove(edits);
     }
 }

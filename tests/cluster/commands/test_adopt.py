@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.parallel,
               pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
 STOCK_QEMU = "/usr/bin/qemu-system-x86_64"
-# virt-install adds such devices. The guest does not see the display protocol.
+# virt-install adds such devices.
 DEVICES = """<graphics type='spice' autoport='yes'/>
 <video><model type='vga'/></video>
 <controller type='usb' model='qemu-xhci' ports='15'/>
@@ -62,9 +62,11 @@ def test_reboot_needs_consent(lab):
     serving_client().verify()
     pid = plain.qemu_pid("node1")
     reason = "has to reboot, because its hardware changes (video)"
-    assert_kemarictl("node1", "adopt vm0 --dry-run", 0, reason)
-    assert "add --reboot" in assert_kemarictl("node1", "adopt vm0", 1, reason)
-    on_terminal = "echo {} | script -qec 'kemarictl adopt vm0' /dev/null"
+    assert_kemarictl("node1", "adopt vm0", 1, "add --allow-guest-changes")
+    adopt = "adopt vm0 --allow-guest-changes"
+    assert_kemarictl("node1", f"{adopt} --dry-run", 0, reason)
+    assert "add --reboot" in assert_kemarictl("node1", adopt, 1, reason)
+    on_terminal = f"echo {{}} | script -qec 'kemarictl {adopt}' /dev/null"
     assert "not adopted" in pair.output("node1", on_terminal.format("n"))
     assert plain.qemu_pid("node1") == pid
     assert not disks.live_path("node2", disks.image("node1")).exists()
