@@ -398,6 +398,8 @@ static void parse_parameter(struct workload_config *config, const char *arg)
                sscanf(arg, "workload.extra_drivers=%u",
                       &config->extra_drivers) == 1 ||
                sscanf(arg, "workload.rng=%u", &config->rng) == 1 ||
+               sscanf(arg, "workload.ata=%u", &config->ata) == 1 ||
+               sscanf(arg, "workload.trim=%u", &config->trim) == 1 ||
                sscanf(arg, "workload.cd=%u", &config->cd) == 1 ||
                sscanf(arg, "workload.agent=%u", &config->agent) == 1 ||
                sscanf(arg, "workload.flash=%lx", &config->flash) == 1 ||
@@ -482,8 +484,9 @@ int main(int argc, char **argv)
         if (config.extra_drivers) {
             workload_boot_modules("/modules/extra", "");
         }
-        if (config.cd) {
-            workload_boot_modules("/modules/cd", config.cd == 1 ? "" : "dma=0");
+        if (config.ata || config.cd) {
+            workload_boot_modules("/modules/ata",
+                                  config.cd == 2 ? "dma=0" : "");
         }
     }
     for (int i = 1; i < argc && !is_init; i++) {
@@ -518,6 +521,8 @@ int main(int argc, char **argv)
         ret = ret ? ret
                   : workload_disk_start_writers(config.writers,
                                                 config.random_data);
+        ret = ret || !config.trim ? ret
+                                  : workload_disk_start_trim(config.trim == 2);
         ret = ret || !config.meter_mib
                   ? ret
                   : workload_meter_start(config.meter_mib, config.port);

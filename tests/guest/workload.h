@@ -35,6 +35,8 @@ struct workload_config {
     unsigned clocks;
     unsigned port_load;
     unsigned extra_drivers;
+    unsigned ata;
+    unsigned trim; /* 1: a discard must zero; 2: it may be ignored */
     unsigned rng;
     unsigned cd; /* 1: read with DMA; 2: read with PIO */
     unsigned agent;
@@ -109,6 +111,12 @@ void workload_disk_check_table(void);
 
 /* Starts `count` background writers, at most WORKLOAD_MAX_WRITERS. */
 int workload_disk_start_writers(unsigned count, bool random_data);
+
+/*
+ * Starts writing, discarding and verifying the first disk. This uses the range
+ * of the last possible writer. With `may_ignore`, a discard need not zero.
+ */
+int workload_disk_start_trim(bool may_ignore);
 
 /* Starts watching the power button. Fails with -ENODEV if there is none. */
 int workload_power_start(void);

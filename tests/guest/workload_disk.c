@@ -22,6 +22,7 @@
 
 #define RING_MAX 8192
 #define WRITER_BLOCKS_MAX 2048
+#define TRIM_BYTES 65536 /* qcow2 discards only whole clusters. */
 
 /* Entry N of the table describes the last record written to block N. */
 struct entry {
@@ -368,4 +369,53 @@ int workload_disk_start_writers(unsigned count, bool random_data)
         pthread_detach(thread);
     }
     return 0;
+}
+
+/* Returns the byte that fills the range, or -1 if there is none. */
+static int read_filler(uint8_t *data, off_t offset)
+{
+    if (pread(disk_fds[0], data, TRIM_BYTES, offset) != TRIM_BYTES ||
+        memcmp(data, data + 1, TRIM_BYTES - 1) != 0) {
+        return -1;
+    }
+    return data[0];
+}
+
+static void *trim_main(void *may_ignore)
+{
+    uint64_t first = writer_start + (WORKLOAD_MAX_WRITERS - 1) * writer_blocks;
+    uint64_t range[] = { first * WORKLOAD_BLOCK, TRIM_BYTES };
+    uint8_t *data = aligned_alloc(WORKLOAD_BLOCK, TRIM_BYTES);
+    off_t offset = (off_t)range[0];
+    uint64_t logged_ns = 0;
+
+    for (int filler = 1; data; filler = filler % 255 + 1) {
+        memset(data, filler, TRIM_BYTES);
+        if (pwrite(disk_fds[0], data, TRIM_BYTES, offset) != TRIM_BYTES ||
+            read_filler(data, offset) != filler) {
+            workload_log("LOST write, or EARLY discard");
+        }
+        if (ioctl(disk_fds[0], BLKDISCARD, range) < 0) {
+            workload_log("FAILED: discard: %s", strerror(errno));
+        }
+        int found = read_filler(data, offset);
+        if (found == 0) {
+            workload_log_alive("trim", &logged_ns);
+        } else if (!may_ignore || (data[0] != 0 && data[0] != filler)) {
+            workload_log("LOST discard: found %d after %d", found, filler);
+        }
+    }
+    return NULL;
+}
+
+int workload_disk_start_trim(bool may_ignore)
+{
+    pthread_t thread;
+    int error =
+        pthread_create(&thread, NULL, trim_main, (void *)(uintptr_t)may_ignore);
+
+    if (!error) {
+        pthread_detach(thread);
+    }
+    return -error;
 }

@@ -123,7 +123,7 @@ class Extras:
         if "agent" in self._names:
             self._agent.verify(self._agent_socket())
         console = primary.console_text()
-        for name in {"rng", "flash", "cd"}.intersection(self._names):
+        for name in {"rng", "flash", "cd", "trim"}.intersection(self._names):
             line = f"alive: {name}"
             primary.wait_console(line, TIMEOUT_S, console.count(line) + 1)
         if "flash" in self._names:

@@ -17,7 +17,7 @@ from kmrtest.wait import assert_stays, wait_for
 CONSOLE_ERRORS = re.compile(
     r"EARLY|LOST|TWICE|CLOCK went|I/O error|MEMORY page|PORT |TABLE damaged|"
     r"FAILED|Kernel panic|BUG:|Oops|blocked for more than|soft lockup|"
-    r"rcu_sched")
+    r"rcu_sched|ata[\d.]+: exception")
 
 PAGE = 4096
 START_S = 60  # This is enough for nested KVM under emulation.

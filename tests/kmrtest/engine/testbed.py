@@ -154,6 +154,8 @@ class Testbed(contextlib.ExitStack):
         arguments = []
         for disk in range(len(config.disks)):
             for node in self._block_nodes(disk, side):
+                if "trim" in config.extras:
+                    node += ",discard=unmap"
                 arguments += ["-blockdev", node]
             arguments += config.disk_arguments(disk)
         for nic in range(len(config.nics)):

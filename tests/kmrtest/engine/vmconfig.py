@@ -48,7 +48,7 @@ class VmConfig:
     accel: str = "tcg"
     vcpus: int = 1
     load: str = "client"
-    disks: tuple = ("blk",)
+    disks: tuple = ("blk",)  # of DISKS, or "ata": IDE on pc, SATA on q35
     formats: tuple = ("raw", "raw")  # Replicated disks are always raw.
     replicated: bool = False
     storage_paths: bool = False  # Each side has a StoragePath to one disk.
@@ -91,7 +91,8 @@ class VmConfig:
     @property
     def needs_generic_kernel(self):
         return (any(nic != "virtio" for nic in self.nics)
-                or ("cd" in self.extras and self.board == "q35"))
+                or (self.board == "q35"
+                    and ("cd" in self.extras or "ata" in self.disks)))
 
     @property
     def memory_mib(self):
@@ -106,7 +107,10 @@ class VmConfig:
     def kernel_command_line(self):
         names = {"blk": iter(("/dev/vda", "/dev/vdb")),
                  "scsi": iter(("/dev/sda", "/dev/sdb"))}
+        names["ata"] = names["scsi"]
         extras = {
+            # A replicated disk ignores discards during a resync.
+            "trim": f"workload.trim={2 if self.replicated else 1}",
             "rng": "workload.rng=1",
             "agent": "workload.agent=1",
             # The pages that the balloon takes must not be zero already.
@@ -125,6 +129,8 @@ class VmConfig:
             LOADS[self.load].kernel_args, self.kernel_args]
         if not self.is_minimal:
             args.append("workload.extra_drivers=1")
+        if "ata" in self.disks:
+            args.append("workload.ata=1")
         if len(self.nics) > 1:
             args.append(f"workload.ip2={network.GUEST_IPS[1]}")
         if self.default_tcp:
@@ -136,6 +142,10 @@ class VmConfig:
         options = f"drive=disk{disk}"
         if self.stop_on_io_error:
             options += ",rerror=stop,werror=stop"
+        if self.disks[disk] == "ata":
+            # On IDE, two disks are the master and the slave of one bus.
+            bus = 1 + disk if self.board == "q35" else 1
+            return ["-device", f"ide-hd,bus=ide.{bus},{options}"]
         if self.disks[disk] == "scsi":
             return ["-device",
                     f"virtio-scsi-pci,id=scsi{disk},num_queues={self.queues}",
