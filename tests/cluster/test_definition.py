@@ -135,7 +135,7 @@ def test_bad_edits_change_nothing(defined):
         "s|<uuid>........|<uuid>00000000|": "already exists with the UUID",
         "s|</devices>||": "mismatch",
         f"s|<os>|<description>{'x' * 65536}</description>&|": "the limit is",
-        "s|virtio|sata|": "cannot be protected",
+        "s|virtio|usb|": "cannot be protected",
     }.items():
         printed = edit(defined, script)
         assert message in printed and "Your version is kept" in printed

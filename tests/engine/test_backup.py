@@ -5,6 +5,7 @@ import nbd
 import pytest
 
 from kmrtest.engine import image
+from kmrtest.engine.ata import SataVm
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BLOCK, DISCARD, KIB, MIB, OUT, SIZE,
                                        Node, Vm)
@@ -229,3 +230,25 @@ def test_old_primary_delivers_nothing_of_a_shared_disk(qemu):
     with pytest.raises(nbd.Error):
         while not backup.client.aio_command_completed(read):
             backup.client.poll(-1)
+
+
+@each_storage
+def test_backup_starts_while_a_trim_is_held(qemu, storage):
+    a, b = nodes(qemu, storage)
+    for node in a, b:
+        SataVm.equip(node)
+    vm = SataVm(a)
+    data = b"x" * BLOCK
+    vm.run("write_ncq", 0, 8, data)
+    vm.protect(b)
+    b.machine.freeze()
+    vm.trim((8192, 128), (0, 128))
+    assert vm.is_held()
+    backup = Backup(a)  # This drains the disk.
+    b.machine.thaw()
+    vm.wait_done()
+    vm.run("write_ncq", 0, 8, data.upper())
+    assert backup.client.pread(BLOCK, 0) == data
+    fail_over(vm)
+    vm.run("read_ncq", 0, 8)
+    assert vm.received(8) == data.upper()

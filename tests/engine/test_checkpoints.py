@@ -82,6 +82,23 @@ def test_ahci_does_not_repeat_a_failed_command(qemu):
     assert standby.result_pages() == before, "the takeover repeated it"
 
 
+def test_cd_read_survives_two_takeovers_without_running(qemu):
+    first = AhciCdrom(qemu, latency_ms=TIMEOUT_S * 1000)
+    second, third = AhciCdrom(qemu, *INCOMING), AhciCdrom(qemu, *INCOMING)
+    first.machine.command("stop")
+    first.prepare_read(0)
+    first.issue()
+    for generation, old, new in (1, first, second), (3, second, third):
+        old.machine.clear_events()
+        synchronize(qemu, old.machine, new.machine, generation=generation)
+        old.machine.kill()
+        new.machine.command("x-kemari-takeover", generation=generation + 1,
+                            instance=new.machine.instance)
+        new.machine.wait_state("none")
+    third.machine.command("cont")
+    poll("the read to complete", lambda: third.bytes_read() == third.BYTES)
+
+
 @pytest.mark.ci
 def test_large_dma_causes_a_checkpoint_of_an_idle_guest(qemu):
     bus = qemu.bus()

@@ -62,7 +62,7 @@ def prepare_qcow2(qemu, path, device=BLK, file="", fmt="",
     pytest.param("virtio-scsi-pci,iothread=i0", "iothread", id="scsi_iothread"),
     pytest.param(BLK, "has format 'null-co'", id="blk_format"),
     pytest.param(SCSI, "has format 'null-co'", id="scsi_format"),
-    pytest.param("ide-hd,drive=d0", "'ide-hd'", id="ide_disk"),
+    pytest.param("ide-hd,drive=d0", "has format 'null-co'", id="ide_format"),
     pytest.param("virtio-balloon-pci,free-page-hint=on,iothread=i0", "iothread",
                  id="free_page_hint")])
 def test_device_is_refused(qemu, device, reason):

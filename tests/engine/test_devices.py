@@ -31,7 +31,7 @@ EXTRAS = {
     "pc": ["pci-bridge,id=b1,chassis_nr=9", "piix3-usb-uhci,id=u1",
            "piix4-usb-uhci", "usb-mouse,bus=u1.0", "VGA", "vmgenid",
            "pvpanic", "i6300esb", "isa-parallel,chardev=p0",
-           "ide-cd,bus=ide.1,drive=cd0",
+           "ide-cd,bus=ide.1,drive=cd0", "ide-hd,bus=ide.0,drive=d3",
            "virtio-blk-pci-transitional,drive=d1,bus=b1,addr=1",
            "virtio-net-pci-transitional,netdev=n1,romfile=",
            "virtio-scsi-pci,id=s0", "scsi-hd,bus=s0.0,drive=d2",
@@ -48,6 +48,7 @@ EXTRAS = {
             "pcie-pci-bridge,id=x1,bus=r3", "qemu-xhci,id=u1,bus=r1",
             "usb-tablet,bus=u1.0", "usb-kbd,bus=u1.0", "VGA",
             "pvpanic-pci", "ide-cd,bus=ide.0,drive=cd0",
+            "ide-hd,bus=ide.1,drive=d3",
             "virtio-blk-pci-non-transitional,drive=d1,bus=x1,addr=1",
             "virtio-net-pci-non-transitional,netdev=n1,bus=r2,romfile=",
             "virtio-scsi-pci-non-transitional,id=s0",
@@ -143,7 +144,7 @@ def start_full_machine(qemu, workdir, request):
             kernel_args="workload.extra_drivers=1").kernel_command_line(),
         "-device", "virtio-net-pci,netdev=n0,romfile=",
         "-device", "virtio-blk-pci,drive=d0"]
-    for n in range(3):
+    for n in range(4):
         server = nbd.Server(workdir, f"disk{n}", "memory", "16M")
         request.addfinalizer(server.close)
         common += [

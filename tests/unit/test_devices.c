@@ -78,8 +78,8 @@ static void messages(void **state)
     assert_false(kmr_device_accepted("rtl8139", text, sizeof(text)));
     assert_string_equal(text, "rtl8139: not tested with Kemari; use "
                               "virtio-net-pci");
-    assert_false(kmr_device_accepted("ide-hd", text, sizeof(text)));
-    assert_string_equal(text, "ide-hd: not supported: its writes cannot be "
+    assert_false(kmr_device_accepted("ide-cf", text, sizeof(text)));
+    assert_string_equal(text, "ide-cf: not supported: its writes cannot be "
                               "buffered; use virtio-blk-pci");
     assert_false(kmr_device_accepted("edu", text, sizeof(text)));
     assert_non_null(strstr(text, "edu: not meant for guests: "));

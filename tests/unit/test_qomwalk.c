@@ -116,7 +116,7 @@ static void refusals(void **state)
         { "/machine", CHILD("peripheral-anon", "container") },
         { "/machine/peripheral-anon", CHILD("device[0]", "VGA") },
         { "/machine/peripheral-anon/device[0]", CHILD("x", "PCI") },
-        { "/machine/peripheral-anon/device[0]/x", CHILD("y", "ide-hd") },
+        { "/machine/peripheral-anon/device[0]/x", CHILD("y", "ide-cf") },
         { NULL, NULL },
     };
 
@@ -125,7 +125,7 @@ static void refusals(void **state)
                         "device disk0 is pvscsi: not tested with Kemari; "
                         "use virtio-blk-pci");
     assert_string_equal(walk_tree(deep, TYPES("")),
-                        "ide-hd: not supported: its writes cannot be buffered; "
+                        "ide-cf: not supported: its writes cannot be buffered; "
                         "use virtio-blk-pci");
 }
 
@@ -250,7 +250,7 @@ static void rom_sizes(void **state)
 static void peripheral_scope(void **state)
 {
     static const struct object tree[] = {
-        { "/machine", CHILD("built-in", "ide-hd") },
+        { "/machine", CHILD("built-in", "ide-cf") },
         { "/machine/peripheral", CHILD("disk0", "pvscsi") },
         { NULL, NULL },
     };

@@ -70,17 +70,17 @@ class FailingDisk(_Server):
 class ScriptedDisk(_Server):
     """Runs a rule before each request.
 
-    A rule is shell code. $1 is pread, pwrite, zero or flush, $at and $end are
-    the request's range, and $f is the image.
+    A rule is shell code. $1 is pread, pwrite, zero, trim or flush, $at and $end
+    are the request's range, and $f is the image.
     """
 
     def __init__(self, path):
         self._path = path
         self.set_rule("")
         write = "dd of=$f bs=1M seek=$4B conv=notrunc"
+        zero = f"head -c $3 /dev/zero | {write}"
         methods = {"pread": "dd if=$f bs=1M skip=$4B count=$3B",
-                   "pwrite": write, "flush": ":",
-                   "zero": f"head -c $3 /dev/zero | {write}"}
+                   "pwrite": write, "flush": ":", "zero": zero, "trim": zero}
         super().__init__(
             path, "eval", f"get_size=stat -c %s {path}",
             "thread_model=echo parallel", "can_fast_zero=:",
@@ -97,9 +97,11 @@ class ScriptedDisk(_Server):
         new.write_text(code)
         new.rename(f"{self._path}.rule")
 
+    def is_hung(self):
+        return os.path.exists(f"{self._path}.hangs")
+
     def wait_hung(self):
-        hung = Path(f"{self._path}.hangs")
-        poll("a disk request to hang", hung.exists)
+        poll("a disk request to hang", self.is_hung)
 
     def resume(self):
         """Resumes the requests that hang now."""

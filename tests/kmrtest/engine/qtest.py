@@ -80,8 +80,9 @@ def synchronize(qemu, primary, standby, connect=None, **settings):
     """
     for one, other in (standby, primary), (primary, standby):
         one.command("x-kemari-prepare", instance=one.instance,
-                    peer=other.instance, generation=1, confirm=True,
-                    **{"timeout_ms": TIMEOUT_S * 1000, **settings})
+                    peer=other.instance, confirm=True,
+                    **{"generation": 1, "timeout_ms": TIMEOUT_S * 1000,
+                       **settings})
         one.enable_kemari()
     if connect:
         connect(primary, standby)

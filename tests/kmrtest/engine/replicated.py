@@ -39,6 +39,9 @@ class Node:
         self.path = qemu.image(f"{name}.{fmt}", size, fmt)
         self.data_id = str(uuid.uuid4())
         self.protocol = f"file,filename={self.path}"
+        self.board = "pc"
+        self.disk_device = ("virtio-blk-pci,id=vda,addr=5,disable-modern=on,"
+                            f"queue-size={QUEUE}")
         self.device = ""
         self.memory_mib = 16
         self.arguments = []
@@ -64,13 +67,12 @@ class Node:
                      f"{'l' if self.volatile_cache else 'f'}")
         self.bus = self.qemu.bus()
         self.machine = self.qemu.start(
-            *self.bus.arguments, "-M", "pc",
+            *self.bus.arguments, "-M", self.board,
             "-m", str(self.memory_mib), *self.arguments,
             *(word for node in nodes
               for word in ("-blockdev", node + ",discard=unmap")),
             "-object", "iothread,id=io", "-device",
-            "virtio-blk-pci,id=vda,addr=5,disable-modern=on,werror=stop,"
-            f"queue-size={QUEUE},drive=d{self.device}", *more)
+            f"{self.disk_device},werror=stop,drive=d{self.device}", *more)
         return self.machine
 
     def kill(self, rng=None):

@@ -82,6 +82,7 @@ static const AllowedDevice allowlist[] = {
     { "smbus-eeprom", REPLICATED, "memory, not written to a file" },
     { "fw_cfg_io", REPLICATED, "registers only" },
     { "isa-fdc", REPLICATED, "drives are checked separately" },
+    { "ide-hd", BUFFERED, "requests held in the block layer" },
     { "ide-cd", REPLICATED, "reads only" },
     { "vmgenid", REPLICATED, "memory only" },
     { "pvpanic", REPLICATED, "registers only" },
@@ -368,6 +369,7 @@ bool kemari_blk_can_hold_writes(BlockBackend *blk)
     DeviceState *dev = blk_get_attached_dev(blk);
 
     return dev && (object_dynamic_cast(OBJECT(dev), "virtio-blk-device") ||
+                   object_dynamic_cast(OBJECT(dev), "ide-hd") ||
                    object_dynamic_cast(OBJECT(dev), "scsi-hd"));
 }
 
@@ -391,8 +393,8 @@ static bool check_disk(BlockBackend *blk, bool replicated, Error **errp)
     }
     if (!kemari_blk_can_hold_writes(blk)) {
         error_setg(errp, "disk '%s' of type '%s' is writable and can't be "
-                   "protected yet: use virtio-blk or scsi-hd, or make it "
-                   "read-only", name, type);
+                   "protected yet: use virtio-blk, scsi-hd or ide-hd, or make "
+                   "it read-only", name, type);
         return false;
     }
     if (blk_get_aio_context(blk) != qemu_get_aio_context() &&
