@@ -71,9 +71,9 @@ def test_device_is_refused(qemu, device, reason):
                 nodes=["null-co,node-name=d0,size=1048576"])
 
 
-def test_nine_vcpus_are_refused(qemu):
-    with refused("9 vCPUs"):
-        prepare(qemu, "-smp", "9")
+def test_65_vcpus_are_refused(qemu):
+    with refused("65 vCPUs"):
+        prepare(qemu, "-smp", "65")
 
 
 @pytest.mark.parametrize("device", [BLK, SCSI], ids=["blk", "scsi"])

@@ -12,6 +12,7 @@ from kmrtest.engine import bare_metal, qtest
 from kmrtest.engine.kept import KeepingNode, KeepingVm, keep_for, open_ram
 from kmrtest.engine.machine import PAGE, assert_same_memory, dirty_ring_sizes
 from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, synchronize
+from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.nested_kvm
@@ -226,6 +227,57 @@ def test_dirty_logs_outlast_the_pair(qemu, firmware, options, monkeypatch):
         vm.assert_equal()
 
 
+@pytest.mark.parametrize("ppm", [-1000, 100, 1000])
+def test_tsc_frequency_must_fit(qemu, firmware, ppm):
+    """The guest seems to come from another host. This one has no scaling."""
+    guest = Guest(qemu, firmware)
+    for cpu in guest.primary.command("query-cpus-fast"):
+        rate = {"path": cpu["qom-path"], "property": "tsc-frequency"}
+        hz = guest.primary.command("qom-get", **rate)
+        guest.primary.command("qom-set", **rate, value=hz + hz * ppm // 10**6)
+    if abs(ppm) < 250:
+        guest.protect()
+        guest.take_over()
+    else:
+        with pytest.raises(QemuError, match="TSC runs at .* can't be scaled"):
+            guest.protect()
+    guest.send(CMD_INIT)
+
+
+def test_host_must_have_the_address_bits(qemu, firmware):
+    guest = Guest(qemu, firmware, "-cpu", "qemu64,phys-bits=46")
+    with pytest.raises(QemuError, match="46 physical address bits .* only 40"):
+        guest.protect()
+    guest.send(CMD_INIT)
+
+
+def test_64_vcpus(qemu, firmware):
+    guest = Guest(qemu, firmware, "-smp", "64", *RING)
+    guest.protect(interval_ms=2000)
+    guest.take_over()
+    guest.send(CMD_INIT, CMD_SIPI)
+    guest.expect("STARTS", 1)
+
+
+@pytest.mark.parametrize("cells, log", [(1, RING), (2, ())],
+                         ids=["dirty_ring", "numa"])
+def test_huge_pages(qemu, firmware, cells, log):
+    """The memory is locked and bound. It can't be kept, which does no harm."""
+    Path("/proc/sys/vm/nr_hugepages").write_text(str(WRITER_MIB))
+    options = ["-overcommit", "mem-lock=on", *keep_for(), *log]
+    for cell in range(cells):
+        options += ["-object", f"memory-backend-memfd,id=m{cell},hugetlb=on,"
+                    f"size={WRITER_MIB // cells}M,prealloc=on,policy=bind,"
+                    "host-nodes=0"]
+        options += (["-numa", f"node,memdev=m{cell},cpus={cell}"] if cells > 1
+                    else ["-M", "memory-backend=m0"])
+    guest = Guest(qemu, firmware, *options, mib=WRITER_MIB)
+    guest.out(COMMAND_PORT, CMD_WRITE)
+    guest.protect(staging=STAGING, sync_channels=cells)
+    guest.assert_standby_is_equal()
+    assert guest.primary.memory_kib("HugetlbPages") == WRITER_MIB << 10
+
+
 @pytest.fixture
 def guest(qemu, firmware):
     """A protected guest whose second vCPU has started once."""
@@ -293,6 +345,18 @@ def test_latched_init(guest):
 
     wait_for("the second vCPU to start again", starts, EVENT_S)
     assert guest.count("STARTS") == 2
+
+
+def test_smi_before_sipi(guest):
+    """KVM refuses to restore a pending SMI of a vCPU that waits for a SIPI."""
+    guest.send(CMD_INIT)
+    guest.primary.wait_checkpoints(2)
+    guest.send(CMD_SMI)
+    guest.primary.wait_checkpoints(2)
+    guest.take_over()
+    guest.send(CMD_SIPI)
+    guest.expect("SMIS", 1)
+    guest.expect("STARTS", 2)
 
 
 def test_paused_smi(qemu, firmware):

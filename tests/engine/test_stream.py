@@ -266,8 +266,24 @@ def test_refuses_a_standby_that_lacks_a_cpu_feature(qemu):
     peers.assert_refused(peers.listen(), "the CPU has no feature 'sse2' here")
 
 
+@pytest.mark.parametrize("primary, standby, reason", [
+    pytest.param("vendor=GenuineIntel", "vendor=CentaurHauls",
+                 "'vendor' is 'GenuineIntel'", id="vendor"),
+    pytest.param("phys-bits=46", "phys-bits=39", "46 physical address bits",
+                 id="phys_bits", marks=pytest.mark.ci),
+    pytest.param("hv-stimer=on", "hv-stimer=off", "'hv-stimer' is 'true'",
+                 id="hyperv"),
+    pytest.param("pmu=on,model=1", "pmu=on,model=2", "'model' is '1'",
+                 id="pmu")])
+def test_refuses_a_different_cpu(qemu, primary, standby, reason):
+    peers = Peers(qemu, ["-cpu", f"qemu64,{primary}"],
+                  ["-cpu", f"qemu64,{standby}"])
+    peers.assert_refused(peers.listen(), f"the CPU.* {reason}")
+
+
 def test_accepts_a_standby_with_more_cpu_features(qemu):
-    peers = Peers(qemu, ["-cpu", "qemu64,-sse2"], ["-cpu", "qemu64"])
+    peers = Peers(qemu, ["-cpu", "qemu64,-sse2,phys-bits=39,model=1"],
+                  ["-cpu", "qemu64,phys-bits=46,model=2"])
     peers.protect(peers.listen())
 
 

@@ -78,6 +78,7 @@ def synchronize(qemu, primary, standby, connect=None, **settings):
 
     `connect(primary, standby)` replaces the migration over a Unix socket.
     """
+    primary.clear_events()
     for one, other in (standby, primary), (primary, standby):
         one.command("x-kemari-prepare", instance=one.instance,
                     peer=other.instance, confirm=True,
@@ -90,7 +91,9 @@ def synchronize(qemu, primary, standby, connect=None, **settings):
         uri = "unix:" + qemu.path("stream")
         standby.command("migrate-incoming", uri=uri)
         primary.command("migrate", uri=uri)
-    primary.wait_state("in-sync", timeout=TIMEOUT_S)
+    event = primary.wait_state("in-sync", "none", timeout=TIMEOUT_S)
+    if event["state"] == "none":
+        raise QemuError(f"{primary.name} has no standby: {event['reason']}")
 
 
 class Bus:

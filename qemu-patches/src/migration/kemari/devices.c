@@ -21,13 +21,14 @@
 #include "qom/qom-qobject.h"
 #include "system/block-backend.h"
 #include "system/cpus.h"
+#include "system/kvm.h"
 #include "system/replay.h"
 #include "compat.h"
 #include "backup.h"
 #include "devices.h"
 
 /* More vCPUs have not been tested. */
-#define KEMARI_MAX_CPUS 8
+#define KEMARI_MAX_CPUS 64
 
 typedef enum {
     REPLICATED,     /* The device has state, but no output of its own. */
@@ -68,6 +69,7 @@ static const AllowedDevice allowlist[] = {
     { "kvm-pit", REPLICATED, "registers and a timer" },
     { "hpet", REPLICATED, "registers and timers" },
     { "kvmclock", REPLICATED, "a clock" },
+    { "hyperv-synic", REPLICATED, "registers, timers and two pages" },
     { "kvmvapic", REPLICATED, "registers only" },
     { "mc146818rtc", REPLICATED, "registers and a timer" },
     { "i8257", REPLICATED, "registers only" },
@@ -437,6 +439,14 @@ bool kemari_devices_check(bool replicated_disks, Error **errp)
     if (ms->smp.cpus > KEMARI_MAX_CPUS) {
         error_setg(errp, "%u vCPUs can't be protected yet: use %d at most",
                    ms->smp.cpus, KEMARI_MAX_CPUS);
+        return false;
+    }
+    /* Only the device "kvmclock" saves Hyper-V's reference counter. */
+    if (kvm_enabled() && first_cpu &&
+        object_property_get_bool(OBJECT(first_cpu), "hv-time", NULL) &&
+        !object_resolve_path_type("", "kvmclock", NULL)) {
+        error_setg(errp, "this machine type does not save the Hyper-V clock: "
+                   "use version 5.2 or newer, or enable kvmclock");
         return false;
     }
     if (icount_enabled() || replay_mode != REPLAY_MODE_NONE) {

@@ -16,10 +16,18 @@
 #include "qapi/error.h"
 #include "qemu/cutils.h"
 #include "qemu/main-loop.h"
+#include "system/kvm.h"
 #include "disks.h"
 #include "machine.h"
 #include "shared-images.h"
 #include "state.h"
+#include "wire.h"
+
+/* KVM treats TSC frequencies as equal if NTP can correct their difference. */
+#define TSC_TOLERANCE_PPM 250
+
+/* QEMU's default may exceed the host's width, so firmware does not trust it. */
+#define DEFAULT_PHYS_BITS 40
 
 /*
  * Returns true if @prop is visible to the guest or affects the device state.
@@ -110,6 +118,26 @@ static void add_features(GHashTable *machine, CPUState *cpu)
     }
 }
 
+static void add_cpu_properties(GHashTable *machine, Object *cpu)
+{
+    static const char *const names[] = {
+        "avx10-version", "family", "kvm", "lmce", "model", "phys-bits", "pmu",
+        "tsc-frequency", "vendor", NULL,
+    };
+    ObjectPropertyIterator iter;
+    ObjectProperty *prop;
+
+    object_class_property_iter_init(&iter, object_get_class(cpu));
+    while ((prop = object_property_iter_next(&iter))) {
+        if (g_strv_contains(names, prop->name) ||
+            g_str_has_prefix(prop->name, "hv-")) {
+            g_hash_table_insert(
+                machine, g_strconcat(KEMARI_CPU_PROPERTY, prop->name, NULL),
+                object_property_print(cpu, prop->name, false, &error_abort));
+        }
+    }
+}
+
 static int add_device(Object *obj, void *machine)
 {
     DeviceState *dev = (DeviceState *)object_dynamic_cast(obj, TYPE_DEVICE);
@@ -144,13 +172,16 @@ static int add_device(Object *obj, void *machine)
     return 0;
 }
 
-GHashTable *kemari_machine_describe(void)
+GHashTable *kemari_machine_describe(uint32_t version)
 {
     GHashTable *machine = g_hash_table_new_full(g_str_hash, g_str_equal,
                                                 g_free, g_free);
 
     g_assert(bql_locked());
     object_child_foreach_recursive(qdev_get_machine(), add_device, machine);
+    if (first_cpu && version >= KEMARI_CPU_VERSION) {
+        add_cpu_properties(machine, OBJECT(first_cpu));
+    }
     if (kemari.replicated_disks) {
         kemari_disks_describe(machine);
     }
@@ -173,15 +204,81 @@ static bool is_unknown_property(GHashTable *machine, const char *name)
            !g_hash_table_contains(machine, name);
 }
 
+static uint64_t cpu_number(const char *name)
+{
+    return object_property_get_uint(OBJECT(first_cpu), name, &error_abort);
+}
+
+/* A guest calibrates its TSC only once.  Under TCG, the rate is unknown. */
+static bool check_tsc_frequency(uint64_t theirs, Error **errp)
+{
+    uint64_t ours = cpu_number("tsc-frequency");
+
+    if (kvm_enabled() && !cpu_number("x-host-tsc-scaling") &&
+        MAX(ours, theirs) - MIN(ours, theirs) >
+        ours / 1000000 * TSC_TOLERANCE_PPM) {
+        error_setg(errp, "the guest's TSC runs at %" PRIu64 " kHz, but this "
+                   "host's runs at %" PRIu64 " kHz and can't be scaled",
+                   theirs / 1000, ours / 1000);
+        return false;
+    }
+    return true;
+}
+
+static bool check_phys_bits(uint64_t theirs, Error **errp)
+{
+    uint64_t ours = cpu_number("phys-bits");
+
+    if (kvm_enabled() && ours != DEFAULT_PHYS_BITS) {
+        ours = MIN(ours, cpu_number("x-host-phys-bits"));
+    }
+    if (ours < theirs) {
+        error_setg(errp, "the CPU has %" PRIu64 " physical address bits in the "
+                   "primary, and only %" PRIu64 " here", theirs, ours);
+        return false;
+    }
+    return true;
+}
+
+static bool check_cpu_property(const char *name, const char *theirs,
+                               const char *ours, Error **errp)
+{
+    uint64_t number = g_ascii_strtoull(theirs, NULL, 10);
+    bool fits = !strcmp(theirs, ours);
+
+    if (!strcmp(name, "tsc-frequency")) {
+        return check_tsc_frequency(number, errp);
+    } else if (!strcmp(name, "phys-bits")) {
+        return check_phys_bits(number, errp);
+    } else if (!strcmp(name, "avx10-version")) {
+        fits = number <= cpu_number(name);
+    } else if (!strcmp(name, "family") || !strcmp(name, "model")) {
+        /* The features describe all but the performance counters. */
+        fits |= !object_property_get_bool(OBJECT(first_cpu), "pmu", NULL);
+    }
+    if (!fits) {
+        error_setg(errp, "the CPU's '%s' is '%s' in the primary, and '%s' here",
+                   name, theirs, ours);
+    }
+    return fits;
+}
+
 bool kemari_machine_compare(GHashTable *theirs, Error **errp)
 {
-    g_autoptr(GHashTable) ours = kemari_machine_describe();
+    g_autoptr(GHashTable) ours = kemari_machine_describe(KEMARI_VERSION);
     GHashTableIter iter;
     const char *name, *value, *other;
 
     g_hash_table_iter_init(&iter, theirs);
     while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {
         other = g_hash_table_lookup(ours, name);
+        if (strstart(name, KEMARI_CPU_PROPERTY, &name)) {
+            /* A newer peer may describe more properties. */
+            if (other && !check_cpu_property(name, value, other, errp)) {
+                return false;
+            }
+            continue;
+        }
         /* Shared images are left to kemari_shared_images_compare(). */
         if ((other && !strcmp(other, value)) ||
             is_unknown_property(ours, name) ||
@@ -201,12 +298,13 @@ bool kemari_machine_compare(GHashTable *theirs, Error **errp)
     }
     /*
      * An extra CPU feature is harmless, because the guest does not know about
-     * it.
+     * it.  An older peer describes no CPU properties.
      */
     g_hash_table_iter_init(&iter, ours);
     while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {
         if (!g_hash_table_contains(theirs, name) &&
             !is_unknown_property(theirs, name) &&
+            !g_str_has_prefix(name, KEMARI_CPU_PROPERTY) &&
             !g_str_has_prefix(name, KEMARI_FEATURE)) {
             error_setg(errp, "'%s' is '%s' here, and missing in the primary",
                        name, value);

@@ -12,18 +12,19 @@
 #ifndef MIGRATION_KEMARI_MACHINE_H
 #define MIGRATION_KEMARI_MACHINE_H
 
-/* The prefixes of the keys for CPU features and for replicated disks */
+/* The prefixes of the keys for the CPU and for replicated disks */
 #define KEMARI_FEATURE "cpu feature "
+#define KEMARI_CPU_PROPERTY "cpu property "
 #define KEMARI_DISK_SIZE "size of disk "
 
 /**
  * kemari_machine_describe:
  *
- * Returns a new string table of the devices, their properties, the CPU
- * features and the replicated disks.  The caller frees it.  Called with the
- * BQL held.
+ * Returns a new string table of the devices, their properties, the CPU and the
+ * replicated disks, for a peer with the stream version @version.  The caller
+ * frees it.  Called with the BQL held.
  */
-GHashTable *kemari_machine_describe(void);
+GHashTable *kemari_machine_describe(uint32_t version);
 
 /**
  * kemari_machine_compare:

@@ -53,7 +53,7 @@ static bool hello_needed(void *opaque)
 
 static int hello_pre_save(void *opaque)
 {
-    g_autoptr(GHashTable) machine = kemari_machine_describe();
+    g_autoptr(GHashTable) machine = kemari_machine_describe(KEMARI_VERSION);
     GByteArray *text;
 
     bql_unlock();

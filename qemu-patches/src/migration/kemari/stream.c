@@ -79,12 +79,16 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
  */
 #define KEMARI_DEVICE_PAGE(n) KEMARI_PAGE(UINT16_MAX, n)
 
+/* This suffices for 64 vCPUs with AMX and nested state. */
+#define DEVICE_DELTA_MAX (2 * MiB)
+
 /* Returns how many whole pages of the device state are delta-encoded. */
 static uint32_t device_pages(const KemariCheckpoint *c)
 {
-    return c->delta ? MIN(c->device_len, DEVICE_BUFFER_SIZE) /
-                          qemu_target_page_size() :
-                      0;
+    uint32_t max = kemari.version >= KEMARI_DEVICE_DELTA_VERSION ?
+                   DEVICE_DELTA_MAX : DEVICE_BUFFER_SIZE;
+
+    return c->delta ? MIN(c->device_len, max) / qemu_target_page_size() : 0;
 }
 
 KemariDelta *kemari_stream_records_delta(const KemariCheckpoint *c)

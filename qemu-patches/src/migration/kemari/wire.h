@@ -33,11 +33,13 @@
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
  */
-#define KEMARI_VERSION 21
+#define KEMARI_VERSION 22
 #define KEMARI_OLDEST_VERSION 8
 #define KEMARI_DELTA_VERSION 11 /* adds delta encoding of pages */
 #define KEMARI_DATA_DELTA_VERSION 13 /* adds it for journal data */
 #define KEMARI_PARTS_VERSION 20 /* adds checkpoints in parts */
+#define KEMARI_CPU_VERSION 22 /* adds CPU properties to the description */
+#define KEMARI_DEVICE_DELTA_VERSION 22 /* delta-encodes large device state */
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
