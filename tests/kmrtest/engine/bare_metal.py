@@ -22,12 +22,24 @@ def assemble(source, output, link=MULTIBOOT, **defines):
     return output
 
 
-def counters(machine):
+def counters(machine, address=COUNTERS):
     """Returns the guest's counts of iterations and of errors."""
-    return struct.unpack("<2I", machine.memory(8, COUNTERS))
+    return struct.unpack("<2I", machine.memory(8, address))
 
 
 def wait_progress(machine, timeout=TIMEOUT_S):
     before = counters(machine)[0]
     wait_for("the guest to make progress",
              lambda: counters(machine)[0] != before, timeout, 0.05)
+
+
+def assert_iterates(machine, count, address, timeout=TIMEOUT_S):
+    """Waits for `count` more iterations without an error. Returns the total."""
+    goal = counters(machine, address)[0] + count
+
+    def total():
+        iterations, errors = counters(machine, address)
+        assert not errors, f"the guest reports the error {errors}"
+        return iterations >= goal and iterations
+
+    return wait_for("the guest to make progress", total, timeout, timeout / 400)

@@ -112,6 +112,17 @@ def random_scenario(rng):
     return rng.choices(list(SCENARIOS), SCENARIOS.values())[0]
 
 
+def kill_repeatedly(times):
+    """Returns a scenario in which the same connections survive many kills."""
+    def kills_in_a_row(run, pair):
+        for _ in range(times):
+            run.protect()
+            pair.wait_replies()
+            run.work()
+            run.fail_over()
+    return kills_in_a_row
+
+
 def guest_rng(campaign, seed):
     """Returns a generator that is the same for SEEDS_PER_GUEST seeds in a row.
 

@@ -43,6 +43,28 @@ def is_inside():
     return "NESTED_COMMAND" in os.environ
 
 
+@contextlib.contextmanager
+def trace(event, until=None):
+    """Traces a KVM event on the L1 host, up to the first event `until`.
+
+    Yields a function that returns the trace.
+    """
+    top = Path("/sys/kernel/debug/tracing")
+    enable = top / f"events/kvm/{event}/enable"
+    trigger = top / f"events/kvm/{until}/trigger"
+    (top / "trace").write_text("")
+    (top / "tracing_on").write_text("1")
+    enable.write_text("1")
+    if until:
+        trigger.write_text("traceoff")
+    try:
+        yield (top / "trace").read_text
+    finally:
+        if until:
+            trigger.write_text("!traceoff")
+        enable.write_text("0")
+
+
 def _environment(kernel, results, command, cwd):
     inherited = {name: value for name, value in os.environ.items()
                  if name.startswith("KEMARI_")}

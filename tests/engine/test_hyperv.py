@@ -1,0 +1,87 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Kills guests that use Hyper-V's clock, timers and interrupt controller."""
+
+import random
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from kmrtest.engine import bare_metal, kills, nested
+from kmrtest.engine.chain import Chain
+from kmrtest.engine.vmconfig import VmConfig
+from kmrtest.qmp import QemuError
+from kmrtest.wait import wait_for
+
+pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(3600)]
+
+# virt-manager also sets hv-evmcs, which needs an Intel host. Linux uses the
+# timers only in direct mode, and only if it does not see KVM.
+CPU = ("-cpu", "qemu64,kvm=off,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=8191,"
+       "hv-vpindex,hv-runtime,hv-synic,hv-stimer,hv-stimer-direct,"
+       "hv-frequencies,hv-tlbflush,hv-ipi,hv-avic")
+COUNTERS = 0x1000
+KILLS = 20
+
+
+@pytest.fixture(scope="module")
+def arguments(tmp_path_factory):
+    firmware = bare_metal.assemble(
+        Path(__file__).with_name("hyperv.S"),
+        tmp_path_factory.mktemp("hyperv") / "firmware", bare_metal.ROM,
+        COUNTERS=COUNTERS)
+    return ("-accel", "kvm", *CPU, "-bios", firmware, "-m", "4",
+            "-global", "apic-common.vapic=off")
+
+
+def assert_ticks(guest):
+    return bare_metal.assert_iterates(guest.primary, 4, COUNTERS)
+
+
+def test_timer_messages(qemu, arguments, seed):
+    rng = random.Random(seed)
+    guest = Chain(qemu, *arguments)
+    for _ in range(KILLS):
+        guest.protect()
+        assert_ticks(guest)
+        time.sleep(rng.uniform(0, 0.2))
+        guest.fail_over()
+    assert_ticks(guest)
+
+
+def test_reset_clears_the_synic_of_the_standby(qemu, arguments):
+    guest = Chain(qemu, *arguments)
+    guest.protect()
+    assert_ticks(guest)
+    for command in "stop", "system_reset":
+        guest.primary.command(command)
+        guest.primary.wait_checkpoints(3)
+    guest.fail_over()
+    guest.primary.command("cont")
+    assert_ticks(guest)
+
+
+def test_clock_that_is_not_saved_is_refused(qemu, arguments):
+    guest = Chain(qemu, *arguments, "-M", "pc-q35-5.1")
+    with pytest.raises(QemuError, match="does not save the Hyper-V clock"):
+        guest.protect()
+
+
+def assert_uses_hyperv(pair):
+    # The console is quiet, but the kernel's log is in the guest's memory.
+    memory = pair.primary.memory(pair.config.memory_mib << 20, 0)
+    sources = re.findall(rb"Switched to clocksource (\w+)", memory)
+    assert set(sources) == {b"hyperv_clocksource_tsc_page"}
+    event = "kvm_hv_stimer_expiration"
+    with nested.trace(event) as trace:
+        wait_for("a synthetic timer", lambda: event in trace(), 60, 1)
+
+
+def test_linux_on_hyperv(boot_guest, run_scenario):
+    pair = boot_guest(VmConfig(accel="kvm", board="q35", vcpus=2, load="idle",
+                               kernel_args="workload.clocks=1", qemu_args=CPU))
+    pair.configure(tls=None)  # TLS is slow on an emulated host.
+    assert_uses_hyperv(pair)
+    run_scenario(pair, kills.kill_repeatedly(KILLS))
+    assert_uses_hyperv(pair)
