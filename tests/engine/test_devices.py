@@ -10,7 +10,7 @@ import tempfile
 import pytest
 
 from kmrtest import build
-from kmrtest.engine import nbd, series
+from kmrtest.engine import nbd, series, tpm, trial
 from kmrtest.engine.pair import BOOT_S, LONG_TIMEOUT_MS, READY, SYNC_S
 from kmrtest.engine.qtest import FIRMWARE, INCOMING, Launcher
 from kmrtest.engine.tls import Keys
@@ -158,9 +158,15 @@ def start_full_machine(qemu, workdir, request):
     for name in "cd0", "cd1":
         common += ["-blockdev", f"null-co,node-name={name},read-only=on,"
                                 "read-zeroes=on,size=1048576"]
+    state = nbd.Server(workdir, "tpm", "memory", "1M")
+    request.addfinalizer(state.close)
+    common += tpm.store_arguments(state.socket)
 
     def start(board, *more):
-        arguments = ["-machine", MACHINE_TYPES[board], *common, *more]
+        swtpm = tpm.Swtpm(workdir)
+        request.addfinalizer(swtpm.close)
+        arguments = ["-machine", MACHINE_TYPES[board], *common, *more,
+                     *swtpm.arguments(board)]
         if board == "q35":
             arguments += flash_arguments(workdir / "flash")
         for device in EXTRAS[board]:
@@ -198,7 +204,7 @@ def protect(primary, standby, workdir):
                                     (primary, standby, "client")):
         machine.command("x-kemari-prepare", instance=machine.instance,
                         peer=peer.instance, generation=1,
-                        timeout_ms=LONG_TIMEOUT_MS)
+                        timeout_ms=LONG_TIMEOUT_MS, trial_ms=trial.TRIAL_MS)
         machine.enable_kemari()
         keys.use(machine, endpoint)
     standby.command("migrate-incoming", uri=f"unix:{workdir}/stream")
@@ -224,6 +230,7 @@ def test_takeover_with_all_devices(start_full_machine, verdicts, qemu, workdir,
     assert not {name for name in devices if not verdicts[name]["accepted"]}
     with pytest.raises(QemuError, match="not allowed while migrating"):
         primary.command("device_add", driver="usb-tablet", id="late")
+    trial.assert_trials_keep_memory(primary, standby)
 
     with contextlib.closing(Screen(f"{workdir}/old.vnc")) as before:
         primary.kill()

@@ -402,6 +402,7 @@ static void parse_parameter(struct workload_config *config, const char *arg)
                sscanf(arg, "workload.trim=%u", &config->trim) == 1 ||
                sscanf(arg, "workload.cd=%u", &config->cd) == 1 ||
                sscanf(arg, "workload.agent=%u", &config->agent) == 1 ||
+               sscanf(arg, "workload.tpm=%u", &config->tpm) == 1 ||
                sscanf(arg, "workload.flash=%lx", &config->flash) == 1 ||
                sscanf(arg, "workload.random_data=%u", &config->random_data) ==
                    1 ||
@@ -531,6 +532,7 @@ int main(int argc, char **argv)
         ret = ret || !config.rng ? ret : workload_rng_start();
         ret = ret || !config.cd ? ret : workload_cd_start();
         ret = ret || !config.agent ? ret : workload_agent_start();
+        ret = ret || !config.tpm ? ret : workload_tpm_start();
         ret = ret || !config.flash ? ret : workload_flash_start(config.flash);
     }
     if (ret == 0 && is_init && workload_power_start() < 0) {

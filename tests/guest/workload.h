@@ -38,6 +38,7 @@ struct workload_config {
     unsigned ata;
     unsigned trim; /* 1: a discard must zero; 2: it may be ignored */
     unsigned rng;
+    unsigned tpm;
     unsigned cd; /* 1: read with DMA; 2: read with PIO */
     unsigned agent;
     unsigned default_tcp; /* Use default TCP timers and no heartbeats. */
@@ -144,6 +145,9 @@ int workload_port_start(void);
 
 /* Starts reading /dev/hwrng. */
 int workload_rng_start(void);
+
+/* Starts relaying TPM commands from TCP port 2321 to /dev/tpm0. */
+int workload_tpm_start(void);
 
 /* Starts writing and verifying the flash sector at a physical address. */
 int workload_flash_start(unsigned long address);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * These background loads exercise the RNG, flash memory and virtio-serial. The
- * first two log "alive" while their device works, so that a test can detect a
+ * These background loads exercise the RNG, flash memory, virtio-serial and the TPM. The first two log "alive" while their device works, so that a test can detect a
  * device that hangs after a takeover.
  */
 #include "workload.h"
@@ -9,15 +8,18 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
 #define INTERVAL_NS (5 * 1000 * 1000)
 #define ALIVE_NS (200 * 1000 * 1000)
 #define PORT_WAIT_MS 5000
+#define TPM_PORT 2321
 
 void workload_log_alive(const char *what, uint64_t *last_ns)
 {
@@ -224,4 +226,41 @@ int workload_agent_start(void)
         sleep_interval();
     }
     return -ENODEV;
+}
+
+/* A message is so small that it arrives in one piece. */
+static bool relay_message(int from, int to)
+{
+    uint8_t message[4096];
+    ssize_t bytes = read(from, message, sizeof(message));
+
+    return bytes > 0 && write(to, message, (size_t)bytes) == bytes;
+}
+
+static void *tpm_main(void *arg)
+{
+    int tpm = open("/dev/tpm0", O_RDWR | O_CLOEXEC);
+
+    while (tpm >= 0) {
+        int client = accept((int)(intptr_t)arg, NULL, NULL);
+        while (relay_message(client, tpm) && relay_message(tpm, client)) {
+            /* Continue until the client disconnects. */
+        }
+        close(client);
+    }
+    workload_log("FAILED: tpm0: %s", strerror(errno));
+    return NULL;
+}
+
+int workload_tpm_start(void)
+{
+    struct sockaddr_in address = { .sin_family = AF_INET,
+                                   .sin_port = htons(TPM_PORT) };
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    if (fd < 0 || bind(fd, (struct sockaddr *)&address, sizeof(address)) < 0 ||
+        listen(fd, 1) < 0) {
+        return -errno;
+    }
+    return start_thread(tpm_main, fd);
 }

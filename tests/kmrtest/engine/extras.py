@@ -9,6 +9,7 @@ import struct
 import threading
 import time
 
+from kmrtest.engine import tpm
 from kmrtest.engine.vmconfig import FLASH_ADDRESS, FLASH_SIZE
 from kmrtest.wait import wait_for
 
@@ -82,6 +83,8 @@ class Extras:
         self._names = pair.config.extras
         if "agent" in self._names:
             self._agent = AgentClient(self._agent_socket())
+        if "tpm" in self._names:
+            self._tpm = tpm.Ledger()
 
     def _agent_socket(self):
         return self._pair.testbed.agent_socket(self._pair.primary.name)
@@ -122,6 +125,8 @@ class Extras:
         primary = self._pair.primary
         if "agent" in self._names:
             self._agent.verify(self._agent_socket())
+        if "tpm" in self._names:
+            self._tpm.verify()
         console = primary.console_text()
         for name in {"rng", "flash", "cd", "trim"}.intersection(self._names):
             line = f"alive: {name}"

@@ -6,6 +6,7 @@ import os
 import select
 import socket
 import struct
+import uuid
 
 from kmrtest.engine import image
 from kmrtest.engine.machine import Machine
@@ -73,13 +74,16 @@ def poll(what, condition, timeout=TIMEOUT_S):
     return wait_for(what, condition, timeout, 0.001)
 
 
-def synchronize(qemu, primary, standby, connect=None, **settings):
+def synchronize(qemu, primary, standby, connect=None, replicated=False,
+                **settings):
     """Brings a pair in sync. Output is held until x-kemari-confirm.
 
     `connect(primary, standby)` replaces the migration over a Unix socket.
     """
     primary.clear_events()
     for one, other in (standby, primary), (primary, standby):
+        if replicated:
+            settings["data_id"] = str(uuid.uuid4())
         one.command("x-kemari-prepare", instance=one.instance,
                     peer=other.instance, confirm=True,
                     **{"generation": 1, "timeout_ms": TIMEOUT_S * 1000,

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from kmrtest import build
-from kmrtest.engine import image, nbd, network
+from kmrtest.engine import image, nbd, network, tpm
 from kmrtest.engine.client import Client
 from kmrtest.engine.machine import Machine
 from kmrtest.engine.qtest import FIRMWARE
@@ -88,6 +88,11 @@ class Testbed(contextlib.ExitStack):
             self._base = self._serve("base", "memory", f"{image.SIZE_MIB}M")
             image.fill_base(self._base)
         self._disks = [self._create_disk(disk) for disk in disks]
+        if "tpm" in config.extras:
+            self._tpm_images = (
+                [self._create_file(f"tpm-side{side}", 1) for side in SIDES]
+                if config.replicated
+                else [self._serve("tpm", "memory", "1M")] * len(SIDES))
         if "cd" in config.extras:
             # With this delay, a read is in flight when the primary dies.
             self._cd = self._serve("cd", "-r", "--filter=delay", "pattern",
@@ -170,6 +175,10 @@ class Testbed(contextlib.ExitStack):
             arguments += [
                 "-blockdev", _nbd_node("cd", self._cd, "read-only=on"),
                 "-device", "ide-cd,drive=cd,bus=ide.0"]
+        if "tpm" in config.extras:
+            swtpm = self._own(tpm.Swtpm(self.directory))
+            arguments += swtpm.arguments(config.board)
+            arguments += tpm.store_arguments(self._tpm_images[side])
         if "agent" in config.extras:
             arguments += [
                 "-device", "virtio-serial-pci",

@@ -113,6 +113,7 @@ class VmConfig:
             "trim": f"workload.trim={2 if self.replicated else 1}",
             "rng": "workload.rng=1",
             "agent": "workload.agent=1",
+            "tpm": "workload.tpm=1",
             # The pages that the balloon takes must not be zero already.
             "balloon": "workload.predirty=48 init_on_alloc=0",
             "flash": f"workload.flash={FLASH_ADDRESS:x}",

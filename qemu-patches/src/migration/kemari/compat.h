@@ -10,14 +10,23 @@
 /* These headers moved after QEMU 10.0. */
 #if QEMU_VERSION_MAJOR == 10 && QEMU_VERSION_MINOR == 0
 #define KEMARI_QEMU_10_0
+#include "exec/address-spaces.h"
 #include "exec/memory.h"
 #include "exec/ramblock.h"
 #include "system/cpu-timers.h"
 #else
 #include "exec/icount.h"
+#include "system/address-spaces.h"
 #include "system/cpu-timers.h"
 #include "system/memory.h"
 #include "system/ramblock.h"
+#endif
+
+/* This is the type of the second parameter of class_init(). */
+#ifdef KEMARI_QEMU_10_0
+typedef void KemariClassData;
+#else
+typedef const void KemariClassData;
 #endif
 
 #endif

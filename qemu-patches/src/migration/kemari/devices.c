@@ -23,6 +23,7 @@
 #include "system/cpus.h"
 #include "system/kvm.h"
 #include "system/replay.h"
+#include "system/tpm_store.h"
 #include "compat.h"
 #include "backup.h"
 #include "devices.h"
@@ -106,6 +107,9 @@ static const AllowedDevice allowlist[] = {
     { "virtio-scsi-pci-non-transitional", BUFFERED, "see virtio-scsi-device" },
     { "scsi-hd", BUFFERED, "requests held in the block layer" },
     { "scsi-cd", REPLICATED, "reads only" },
+    { "tpm-crb", REPLICATED, "see tpm.c" },
+    { "tpm-tis", REPLICATED, "see tpm.c" },
+    { "tpm-store", BUFFERED, "requests held in the block layer" },
     { "e1000", BUFFERED, "packets held on the backend" },
     { "e1000e", BUFFERED, "packets held on the backend" },
     { "virtio-rng-device", REPLICATED, "input" },
@@ -372,6 +376,7 @@ bool kemari_blk_can_hold_writes(BlockBackend *blk)
 
     return dev && (object_dynamic_cast(OBJECT(dev), "virtio-blk-device") ||
                    object_dynamic_cast(OBJECT(dev), "ide-hd") ||
+                   object_dynamic_cast(OBJECT(dev), TYPE_TPM_STORE) ||
                    object_dynamic_cast(OBJECT(dev), "scsi-hd"));
 }
 
@@ -451,6 +456,11 @@ bool kemari_devices_check(bool replicated_disks, Error **errp)
     }
     if (icount_enabled() || replay_mode != REPLAY_MODE_NONE) {
         error_setg(errp, "a VM with -icount can't be protected");
+        return false;
+    }
+    if (!tpm_store_covers_machine()) {
+        error_setg(errp, "the TPM can't be protected: use the backend "
+                   "'emulator', and add a device " TYPE_TPM_STORE);
         return false;
     }
     object_child_foreach_recursive(qdev_get_machine(), check_device, &err);

@@ -411,11 +411,7 @@ static const Property kemari_memory_properties[] = {
     DEFINE_PROP_UINT32("keep-ms", KemariMemory, keep_ms, 0),
 };
 
-#ifdef KEMARI_QEMU_10_0
-static void kemari_memory_class_init(ObjectClass *klass, void *data)
-#else
-static void kemari_memory_class_init(ObjectClass *klass, const void *data)
-#endif
+static void kemari_memory_class_init(ObjectClass *klass, KemariClassData *data)
 {
     DeviceClass *dc = DEVICE_CLASS(klass);
 

@@ -38,6 +38,7 @@ system_ss.add(files(
   'ram-compare.c',
   'ram-digest.c',
   'ram-log.c',
+  'ram-undo.c',
   'records.c',
   'replay.c',
   'resync.c',
@@ -54,3 +55,7 @@ system_ss.add(files(
   'trigger.c',
   'write-intent.c',
 ), gnutls, zlib)
+
+if have_tpm
+  system_ss.add(files('tpm.c', 'tpm-image.c'))
+endif

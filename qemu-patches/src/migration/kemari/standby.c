@@ -18,6 +18,7 @@
 #include "migration/kemari.h"
 #include "migration/migration.h"
 #include "migration/qemu-file.h"
+#include "migration/ram-undo.h"
 #include "migration/trace.h"
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
@@ -138,20 +139,25 @@ static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 
 /*
  * Loads the device state as a trial.  The reset then drops what the devices
- * have loaded, especially requests.  It does not touch the RAM of a VM that
- * has never run.
+ * have loaded, especially requests.  Both may write to RAM, which is undone.
  */
 static void trial_load_bh(void *opaque)
 {
     Error **errp = opaque;
     int64_t begin = g_get_monotonic_time();
+    bool loaded;
 
     if (!kemari_standby.takeover) { /* A takeover loads the state itself. */
         if (stat64_get(&kemari.checkpoint) == 1) {
             kemari_ram_log_start_standby();
         }
-        if (kemari_takeover_load_devices(errp)) {
+        ram_undo_begin();
+        loaded = kemari_takeover_load_devices(errp);
+        if (loaded) {
             qemu_system_reset(SHUTDOWN_CAUSE_SNAPSHOT_LOAD);
+        }
+        ram_undo_rollback();
+        if (loaded) {
             kemari_kept_memory_stamp();
         }
         kemari_stats_add_sample(&kemari.trial, g_get_monotonic_time() - begin);

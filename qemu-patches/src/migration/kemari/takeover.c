@@ -19,6 +19,7 @@
 #include "migration/migration.h"
 #include "migration/misc.h"
 #include "migration/qemu-file.h"
+#include "migration/ram-undo.h"
 #include "migration/savevm.h"
 #include "net/announce.h"
 #include "net/filter-kemari.h"
@@ -117,7 +118,9 @@ void kemari_takeover_start(void)
     }
     if (kemari_standby.takeover_failed) {
         /* Drop the state that the failed attempt has loaded. */
+        ram_undo_begin();
         qemu_system_reset(SHUTDOWN_CAUSE_SNAPSHOT_LOAD);
+        ram_undo_rollback();
         kemari_standby.takeover_failed = false;
     }
     kemari_standby.takeover = true;
