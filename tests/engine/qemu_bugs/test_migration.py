@@ -2,16 +2,19 @@
 """Bugs that an ordinary live migration shows."""
 
 import struct
+from pathlib import Path
 
 import pytest
 
 from kmrtest.engine.machine import PAGE
-from kmrtest.engine.qtest import (INCOMING, PORT_QUEUE, QTEST, TIMEOUT_S,
+from kmrtest.engine.qtest import (INCOMING, PORT, PORT_QUEUE, QTEST, TIMEOUT_S,
                                   AhciCdrom, SerialPort, submit)
 from kmrtest.engine.replicated import GIB, MIB, differing
 from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.parallel
+
+BAR = 0xe0000000
 
 
 def migrate(qemu, source, target, bandwidth):
@@ -166,3 +169,95 @@ def test_miscounted_port(qemu, bug):
         path="/machine/peripheral/serial/virtio-backend")
     with bug():
         assert (queue["inuse"], queue["used-idx"]) == (0, 1)
+
+
+def start_device(qemu, device, *more):
+    """Returns a machine with `device` in slot 5, and its bus."""
+    bus = qemu.bus()
+    return qemu.start(*bus.arguments, "-M", "pc", "-m", "64", "-device",
+                      f"{device},addr=5,romfile=", *more), bus
+
+
+def test_vmware_commands(qemu, bug):
+    """vmware-svga does not log the writes of its commands."""
+    source, bus = start_device(qemu, "vmware-svga")
+    target, target_bus = start_device(qemu, "vmware-svga", *INCOMING)
+    fifo = BAR + 32 * MIB
+
+    def set_register(index, value):
+        bus("outl", PORT, index)
+        bus("outl", PORT + 1, value)
+
+    bus.write_config(5, 0, {0x10: PORT, 0x14: BAR, 0x18: fifo, 0x04: 3})
+    for index, value in (2, 640), (3, 480), (1, 1), (20, 1):
+        set_register(index, value)  # the size, ENABLE and CONFIG_DONE
+    # The FIFO has its four pointers, and a RECT_FILL with the color 7.
+    bus.write(fifo, struct.pack("<10I", 16, 1 << 14, 40, 16, 2, 7, 0, 0, 8, 8))
+    source.command("migrate-set-parameters", downtime_limit=0)
+    migrate_around(qemu, source, bus, target, lambda: set_register(21, 1))
+    assert (bus("readl", BAR), bus("readl", fifo + 12)) == (7, 40)
+    with bug():
+        assert target_bus("readl", BAR) == 7
+        assert target_bus("readl", fifo + 12) == 40
+
+
+def test_busy_blitter(qemu, bug):
+    """cirrus stays busy with a blit that waited for data from the CPU."""
+    source, bus = start_device(qemu, "cirrus-vga")
+    target, target_bus = start_device(qemu, "cirrus-vga", *INCOMING)
+    # the width, the pitch, the CPU as the source, and START
+    for index, value in (0x20, 3), (0x24, 4), (0x30, 4), (0x31, 2):
+        bus("outw", 0x3ce, value << 8 | index)
+    assert bus("inb", 0x3cf) & 1
+    migrate(qemu, source, target, GIB)
+    wait_migrated(source, target)
+    target_bus("writel", 0xa0000, 0)
+    with bug():
+        assert not target_bus("inb", 0x3cf) & 1
+
+
+def test_stalled_ehci(qemu, bug):
+    """EHCI stands still if it was saved just after its timer had fired."""
+    source, bus = start_device(qemu, "usb-ehci")
+    target, target_bus = start_device(qemu, "usb-ehci", *INCOMING)
+    state, async_list = Path(qemu.path("state")), 0x12345660
+    bus.write_config(5, 0, {0x10: BAR, 0x04: 6})
+    bus("writel", BAR + 0x38, async_list)
+    bus("writel", BAR + 0x20, 0x11)  # Run the periodic schedule.
+    source.command("migrate", uri=f"file:{state}")
+    wait_for("the state", lambda: status(source) == "completed", TIMEOUT_S)
+    # That moment is too short to hit, so mark the saved timer as expired.
+    data = bytearray(state.read_bytes())
+    struct.pack_into(">q", data,
+                     data.rindex(struct.pack(">I", async_list)) + 32, -1)
+    state.write_bytes(data)
+    target.command("migrate-incoming", uri=f"file:{state}")
+    wait_migrated(source, target)
+    for _ in range(10):
+        target_bus("clock_step", 10**8)
+    with bug():
+        assert target_bus("readl", BAR + 0x2c), "FRINDEX does not advance"
+
+
+def test_wrapped_log_count(qemu, bug):
+    """virtio-vga stops updating the screen after 254 resets."""
+    machine, bus = start_device(qemu, "virtio-vga")
+    path = Path(qemu.path("screen"))
+    for _ in range(254):
+        machine.command("system_reset")
+        machine.run_state()
+    assert machine.event_names.count("RESET") == 254
+    bus.write_config(5, 0, {0x10: BAR, 0x04: 3})
+    for index, value in (1, 64), (2, 64), (3, 8), (4, 0x41):  # a VBE mode
+        bus("outw", 0x1ce, index)
+        bus("outw", 0x1cf, value)
+    bus("outb", 0x3c0, 0x20)
+    bus("outb", 0x3c8, 1)  # Make color 1 white.
+    for _ in "rgb":
+        bus("outb", 0x3c9, 0x3f)
+    for _ in range(2):  # Only the second update clears the log.
+        machine.command("screendump", filename=path)
+    bus("memset", BAR, 64 * 64, 1)
+    machine.command("screendump", filename=path)
+    with bug():
+        assert path.read_bytes()[-1] == 0xff
