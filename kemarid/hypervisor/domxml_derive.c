@@ -140,6 +140,7 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 #define ASYNC_TEARDOWN "async-teardown=on"
 #define PIN_DISKS "migration.x-kemari-pin-disks="
 #define KEEP_MEMORY "kemari-memory.keep-ms="
+#define ITCO_REBOOT "ICH9-LPC.noreboot=off"
 static const struct {
     const char *name, *value;
 } kemari_args[] = {
@@ -150,6 +151,8 @@ static const struct {
     { "-global", KEEP_MEMORY },
     { "-run-with", ASYNC_TEARDOWN },
     { "-global", DIRTY_RING },
+    { "-global", ITCO_REBOOT },
+    { "-watchdog-action", "" },
 };
 
 static xmlNode *next_element(xmlNode *node)
@@ -235,6 +238,27 @@ static void add_dirty_ring(xmlNode *root, xmlNode *cmd, uint32_t size)
 }
 
 /*
+ * The itco watchdog is built into q35, but libvirt 9.0 rejects its element, so
+ * QEMU arguments replace it. Removes the element, and returns the action, or
+ * NULL if the domain has no itco. The caller frees it.
+ */
+static char *take_itco_action(xmlNode *root)
+{
+    xmlNode *itco = kmr_xml_find(root, "devices/watchdog[@model='itco']");
+    xmlNode *arg = kmr_xml_find(root, "*/*[@value='-watchdog-action']"
+                                      "/following-sibling::*[1]");
+    char action[32];
+    /* The argument wins, because libvirt adds a default element again. */
+    bool found = (arg && kmr_xml_prop(arg, "value", action, sizeof(action))) ||
+                 (itco && kmr_xml_prop(itco, "action", action, sizeof(action)));
+
+    if (itco) {
+        kmr_xml_drop(itco);
+    }
+    return found ? g_strdup(action) : NULL;
+}
+
+/*
  * Removes Kemari's old arguments from <qemu:commandline>. Then, unless the
  * domain is plain, adds kemarid's own QMP monitor and a standby's -incoming.
  */
@@ -243,6 +267,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
 {
     char path[KMR_QMP_CLIENT_PATH_MAX], text[KMR_QMP_CLIENT_PATH_MAX + 64];
     xmlNode *cmd = NULL, *next, *node;
+    g_autofree char *itco_action = take_itco_action(root);
 
     for (node = root->children; node; node = node->next) {
         if (kmr_xml_is_ns(node, KMR_DOMXML_QEMU_NS, "commandline")) {
@@ -289,6 +314,12 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
         add_arg(cmd, ASYNC_TEARDOWN);
     }
     add_dirty_ring(root, cmd, pair->dirty_ring_size);
+    if (itco_action) {
+        add_arg(cmd, "-global");
+        add_arg(cmd, ITCO_REBOOT);
+        add_arg(cmd, "-watchdog-action");
+        add_arg(cmd, itco_action);
+    }
     if (pair->role == KMR_DOMXML_STANDBY) {
         add_arg(cmd, "-incoming");
         add_arg(cmd, "defer");
@@ -337,10 +368,6 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
             derive_disk(n, pair);
         } else if (kmr_xml_is(n, "interface")) {
             derive_nic(n, nics++, pair->role);
-        } else if (kmr_xml_is(n, "watchdog") &&
-                   kmr_xml_prop_is(n, "model", "itco")) {
-            /* This watchdog is built into q35, and libvirt 9.0 rejects it. */
-            kmr_xml_drop(n);
         } else if (kmr_xml_is(n, "watchdog")) {
             derive_watchdog(n);
         } else if (kmr_xml_is(n, "tpm")) {

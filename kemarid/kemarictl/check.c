@@ -82,7 +82,7 @@ static json_t *collect_hints(const char *path)
     static const struct {
         const char *xpath, *text;
     } devices[] = {
-        /* libvirt adds itco to each q35 machine, and kemarid drops it. */
+        /* libvirt adds itco to each q35 machine, but few guests use it. */
         { "devices/watchdog[not(@model='itco' or @action='none')]",
           "a hung guest or service is not noticed; use "
           "<watchdog model='i6300esb'/> in <devices>, and see \"Hung guests\" "

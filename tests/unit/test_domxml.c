@@ -202,6 +202,28 @@ static const char full[] =
     "<qemu:commandline><qemu:arg value='-L'/><qemu:arg value='/fw'/>"
     "</qemu:commandline></domain>";
 
+static void test_itco_keeps_its_action(void **state)
+{
+    char *primary = derive(full, KMR_DOMXML_PRIMARY, NULL);
+    g_autoptr(GString) live = g_string_new(primary);
+    char *standby, *plain;
+
+    (void)state;
+    has(primary, "\"-watchdog-action\"/><qemu:arg value=\"pause\"/>");
+    /* Since 9.1, libvirt adds its default element to the running domain. */
+    g_string_replace(live, "value=\"pause\"", "value=\"none\"", 1);
+    g_string_replace(live, "</devices>",
+                     "<watchdog model='itco' action='reset'/></devices>", 1);
+    standby = derive(live->str, KMR_DOMXML_STANDBY, NULL);
+    has(standby, "\"-watchdog-action\"/><qemu:arg value=\"none\"/>");
+    has(standby, "ICH9-LPC.noreboot=off");
+    plain = derive(standby, KMR_DOMXML_PLAIN, NULL);
+    lacks(plain, "-watchdog-action");
+    free(primary);
+    free(standby);
+    free(plain);
+}
+
 static void test_derive(void **state)
 {
     char *primary = derive(full, KMR_DOMXML_PRIMARY, "/opt/new&better");
@@ -545,6 +567,7 @@ int main(void)
         cmocka_unit_test(test_accessors),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_derive),
+        cmocka_unit_test(test_itco_keeps_its_action),
         cmocka_unit_test(test_derive_minimal),
         cmocka_unit_test(test_disks),
         cmocka_unit_test(test_reserved),
