@@ -111,6 +111,12 @@ def test_image_with_persistent_bitmap_is_refused(qemu, qcow2):
         prepare_qcow2(qemu, qcow2)
 
 
+def test_writable_floppy_is_refused(qemu):
+    with refused("'floppy' is writable"):
+        prepare(qemu, "-device", "isa-fdc", device="floppy,drive=d0",
+                nodes=["null-co,node-name=d0,size=1474560"])
+
+
 @pytest.fixture
 def base_file(workdir):
     return ("file.driver=file,file.cache.direct=on,"

@@ -58,6 +58,24 @@ EXTRAS = {
             "virtio-rng-pci-non-transitional",
             "virtio-balloon-pci-non-transitional",
             "e1000e,netdev=n2,romfile="],
+    # A machine has room for only one VGA-compatible display.
+    "pc-cirrus": [
+        "cirrus-vga", "intel-hda", "hda-micro,audiodev=a0", "AC97,audiodev=a0",
+        "ich9-usb-ehci1", "ich9-usb-uhci1", "ich9-usb-uhci2",
+        "ich9-usb-uhci3,id=u1", "usb-hub,bus=u1.0", "usb-ccid,bus=u1.0",
+        "rtl8139,netdev=n1,romfile=", "floppy", "ib700",
+        "virtio-balloon-pci-transitional", "pxb,bus_nr=128"],
+    "pc-vmware": [
+        "vmware-svga", "vmxnet3,netdev=n1,romfile=", "usb-ehci",
+        "pci-serial,chardev=p0", "virtio-gpu-pci", "bochs-display,romfile="],
+    "q35-virtio": [
+        "virtio-vga", "ich9-intel-hda", "hda-duplex,audiodev=a0",
+        "hda-output,audiodev=a0", "nec-usb-xhci", "usb-redir,chardev=p0",
+        "virtio-keyboard-pci", "virtio-mouse-pci", "virtio-tablet-pci",
+        "vmcoreinfo", "pxb-pcie,id=x1,bus_nr=128",
+        "pcie-root-port,id=r1,bus=x1", "x3130-upstream,id=up,bus=r1",
+        "xio3130-downstream,bus=up,chassis=1"],
+    "q35-ramfb": ["ramfb", "qemu-xhci"],
 }
 
 
@@ -135,9 +153,10 @@ def test_engine_accepts_the_same_types(verdicts):
 
 @pytest.fixture
 def start_full_machine(qemu, workdir, request):
-    """A function that starts the guest with all EXTRAS of a board."""
+    """A function that starts the guest with one list of EXTRAS."""
     common = [
         "-accel", "tcg", "-m", "128", *FIRMWARE,
+        "-audiodev", "none,id=a0",
         "-kernel", build.guest() / "vmlinuz",
         "-initrd", build.guest() / "initrd",
         "-append", VmConfig(
@@ -162,14 +181,15 @@ def start_full_machine(qemu, workdir, request):
     request.addfinalizer(state.close)
     common += tpm.store_arguments(state.socket)
 
-    def start(board, *more):
+    def start(name, *more):
+        board = name.partition("-")[0]
         swtpm = tpm.Swtpm(workdir)
         request.addfinalizer(swtpm.close)
         arguments = ["-machine", MACHINE_TYPES[board], *common, *more,
                      *swtpm.arguments(board)]
         if board == "q35":
             arguments += flash_arguments(workdir / "flash")
-        for device in EXTRAS[board]:
+        for device in EXTRAS[name]:
             arguments += ["-device", device]
         return qemu.start(*arguments)
     return start
@@ -192,7 +212,7 @@ def test_each_accepted_type_is_tested(start_full_machine, verdicts):
     # The class "kvm" is left to test_kills_kvm.py.
     untested = without_cpus(
         types_of_class(verdicts, "protected", "unbuffered", "machine"))
-    for board in BOARDS:
+    for board in EXTRAS:
         untested -= present_types(start_full_machine(board, "-S"))
     assert not untested, "add these types to EXTRAS"
 
@@ -213,10 +233,11 @@ def protect(primary, standby, workdir):
     primary.wait_checkpoints(5)
 
 
-@pytest.mark.parametrize("board", BOARDS)
-@pytest.mark.parametrize("release", [
-    pytest.param("same", marks=pytest.mark.ci),
-    pytest.param("newer", marks=pytest.mark.timeout(3600))])
+@pytest.mark.parametrize("release, board", [
+    *(pytest.param("same", name, marks=pytest.mark.ci if name in BOARDS else ())
+      for name in EXTRAS),
+    *(pytest.param("newer", name, marks=pytest.mark.timeout(3600))
+      for name in EXTRAS)])
 def test_takeover_with_all_devices(start_full_machine, verdicts, qemu, workdir,
                                    board, release):
     emulator = series.newer_emulator() if release == "newer" else qemu.emulator

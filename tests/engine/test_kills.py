@@ -65,6 +65,14 @@ def test_other_devices(boot_guest, run_scenario):
     run_scenario(pair, kills.kill_twice)
 
 
+@pytest.mark.parametrize("scenario", [
+    kills.kill_twice, kills.kill_after_link_loss, kills.handover])
+def test_legacy_nics(boot_guest, run_scenario, scenario):
+    pair = boot_guest(VmConfig(load="network", nics=("vmxnet3", "rtl8139")))
+    pair.configure(trial_ms=200)
+    run_scenario(pair, scenario)
+
+
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("config", [SHARED, REPLICATED],
                          ids=["shared", "replicated"])

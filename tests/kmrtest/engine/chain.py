@@ -13,14 +13,17 @@ class Chain:
         self._qemu = qemu
         self._arguments = arguments
         self._generations = itertools.count(1)
-        self.primary, self.standby = qemu.start(*arguments), None
+        self.primary, self.standby = self._start(), None
+
+    def _start(self, *more):
+        return self._qemu.start(*self._arguments, *more)
 
     def _command(self, machine, name):
         machine.command(f"x-kemari-{name}", instance=machine.instance,
                         generation=next(self._generations))
 
     def protect(self, **settings):
-        self.standby = self._qemu.start(*self._arguments, *INCOMING)
+        self.standby = self._start(*INCOMING)
         synchronize(self._qemu, self.primary, self.standby,
                     generation=next(self._generations), **settings)
         self._command(self.primary, "confirm")

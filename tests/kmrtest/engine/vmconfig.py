@@ -11,7 +11,7 @@ BOARDS = ("pc", "q35")
 # Each supported release of QEMU has these versions of the boards.
 MACHINE_TYPES = {"pc": "pc-i440fx-10.0", "q35": "pc-q35-10.0"}
 DISKS = ("blk", "scsi")
-NICS = ("virtio", "e1000", "e1000e")
+NICS = ("virtio", "e1000", "e1000e", "rtl8139", "vmxnet3")
 EXTRAS = ("rng", "balloon", "agent", "flash", "iothread", "cd")
 BIOS = "/usr/share/seabios/bios-256k.bin"
 FLASH_SIZE = 128 << 10
@@ -71,7 +71,7 @@ class VmConfig:
             board=rng.choice(BOARDS),
             vcpus=rng.choices((1, 2, 4, 8), (3, 3, 2, 1))[0],
             disks=one_or_two(DISKS),
-            nics=one_or_two(NICS, (4, 1, 1)),
+            nics=one_or_two(NICS, (8, 2, 2, 1, 1)),
             queues=rng.choice((1, 2, 4)),
             extras=tuple(name for name in EXTRAS if rng.random() < 0.4),
             formats=tuple(rng.choices(FORMATS, (3, 2, 1), k=2))), **fixed)

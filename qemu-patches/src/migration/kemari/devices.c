@@ -60,6 +60,11 @@ static const AllowedDevice allowlist[] = {
     { "pcie-pci-bridge", REPLICATED, "registers only" },
     { "pci-bridge", REPLICATED, "registers only" },
     { "i82801b11-bridge", REPLICATED, "registers only" },
+    { "x3130-upstream", REPLICATED, "registers only" },
+    { "xio3130-downstream", REPLICATED, "registers only" },
+    { "pxb", REPLICATED, "registers only" },
+    { "pxb-pcie", REPLICATED, "registers only" },
+    { "pxb-host", REPLICATED, "registers only" },
     { "apic", REPLICATED, "registers only" },
     { "kvm-apic", REPLICATED, "registers only" },
     { "ioapic", REPLICATED, "registers only" },
@@ -88,9 +93,11 @@ static const AllowedDevice allowlist[] = {
     { "ide-hd", BUFFERED, "requests held in the block layer" },
     { "ide-cd", REPLICATED, "reads only" },
     { "vmgenid", REPLICATED, "memory only" },
+    { "vmcoreinfo", REPLICATED, "registers only" },
     { "pvpanic", REPLICATED, "registers only" },
     { "pvpanic-pci", REPLICATED, "registers only" },
     { "i6300esb", REPLICATED, "registers and a timer" },
+    { "ib700", REPLICATED, "a timer" },
 
     /* Optional devices */
     { "virtio-blk-device", BUFFERED, "requests held in the block layer" },
@@ -110,8 +117,11 @@ static const AllowedDevice allowlist[] = {
     { "tpm-crb", REPLICATED, "see tpm.c" },
     { "tpm-tis", REPLICATED, "see tpm.c" },
     { "tpm-store", BUFFERED, "requests held in the block layer" },
+    { "floppy", REPLICATED, "must be empty or read-only" },
     { "e1000", BUFFERED, "packets held on the backend" },
     { "e1000e", BUFFERED, "packets held on the backend" },
+    { "rtl8139", BUFFERED, "packets held on the backend" },
+    { "vmxnet3", BUFFERED, "packets held on the backend" },
     { "virtio-rng-device", REPLICATED, "input" },
     { "virtio-rng-pci", REPLICATED, "see virtio-rng-device" },
     { "virtio-rng-pci-transitional", REPLICATED, "see virtio-rng-device" },
@@ -125,6 +135,8 @@ static const AllowedDevice allowlist[] = {
     { "virtserialport", BUFFERED, "held in the queue" },
     { "virtio-balloon-device", REPLICATED, "discarded pages are marked dirty" },
     { "virtio-balloon-pci", REPLICATED, "see virtio-balloon-device" },
+    { "virtio-balloon-pci-transitional", REPLICATED,
+      "see virtio-balloon-device" },
     { "virtio-balloon-pci-non-transitional", REPLICATED,
       "see virtio-balloon-device" },
     { "piix3-usb-uhci", REPLICATED, "registers only" },
@@ -134,9 +146,38 @@ static const AllowedDevice allowlist[] = {
     { "usb-tablet", REPLICATED, "input" },
     { "usb-mouse", REPLICATED, "input" },
     { "usb-kbd", REPLICATED, "input" },
+    { "ich9-usb-ehci1", REPLICATED, "registers only" },
+    { "ich9-usb-uhci1", REPLICATED, "registers only" },
+    { "ich9-usb-uhci2", REPLICATED, "registers only" },
+    { "ich9-usb-uhci3", REPLICATED, "registers only" },
+    { "usb-ehci", REPLICATED, "registers only" },
+    { "nec-usb-xhci", REPLICATED, "registers only" },
+    { "usb-hub", REPLICATED, "registers only" },
+    { "usb-ccid", REPLICATED, "a reader without a card" },
+    { "usb-redir", REPLICATED, "rejects devices while the VM is protected" },
+    { "virtio-keyboard-device", REPLICATED, "input" },
+    { "virtio-keyboard-pci", REPLICATED, "see virtio-keyboard-device" },
+    { "virtio-mouse-device", REPLICATED, "input" },
+    { "virtio-mouse-pci", REPLICATED, "see virtio-mouse-device" },
+    { "virtio-tablet-device", REPLICATED, "input" },
+    { "virtio-tablet-pci", REPLICATED, "see virtio-tablet-device" },
+    { "intel-hda", REPLICATED, "registers only" },
+    { "ich9-intel-hda", REPLICATED, "registers only" },
     { "VGA", UNBUFFERED, "the display may be ahead of the checkpoint" },
+    { "virtio-gpu-device", UNBUFFERED, "see VGA" },
+    { "virtio-gpu-pci", UNBUFFERED, "see VGA" },
+    { "virtio-vga", UNBUFFERED, "see VGA" },
+    { "cirrus-vga", UNBUFFERED, "see VGA" },
+    { "bochs-display", UNBUFFERED, "see VGA" },
+    { "vmware-svga", UNBUFFERED, "see VGA" },
+    { "ramfb", UNBUFFERED, "see VGA" },
+    { "hda-duplex", UNBUFFERED, "sound may be repeated after a takeover" },
+    { "hda-micro", UNBUFFERED, "sound may be repeated after a takeover" },
+    { "hda-output", UNBUFFERED, "sound may be repeated after a takeover" },
+    { "AC97", UNBUFFERED, "sound may be repeated after a takeover" },
     { "isa-serial", UNBUFFERED, "output may be repeated" },
     { "serial", UNBUFFERED, "see isa-serial" },
+    { "pci-serial", UNBUFFERED, "see isa-serial" },
     { "isa-parallel", UNBUFFERED, "output may be repeated" },
     { "virtconsole", UNBUFFERED, "output may be repeated" },
 };
@@ -204,6 +245,20 @@ static int check_device(Object *obj, void *opaque)
                    "device '%s' has free-page-hint, which omits pages from the "
                    "RAM migration: set free-page-hint=off",
                    device_name(DEVICE(dev->parent_bus->parent)));
+        return 1;
+    }
+    if (object_dynamic_cast(obj, "virtio-gpu-device") &&
+        object_property_get_bool(obj, "blob", NULL)) {
+        error_setg(errp, "device '%s' has blob resources, which can't be "
+                   "protected yet: set blob=off",
+                   device_name(DEVICE(dev->parent_bus->parent)));
+        return 1;
+    }
+    if (object_dynamic_cast(obj, "usb-redir") &&
+        object_property_get_bool(obj, "attached", NULL)) {
+        error_setg(errp, "device '%s' redirects a real USB device, which can't "
+                   "be replicated: disconnect it in the client",
+                   device_name(dev));
         return 1;
     }
     if (uses_iothread(obj)) {
