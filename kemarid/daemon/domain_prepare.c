@@ -6,7 +6,8 @@
  * 1. Get the operator's XML, unless this is a standby with shared disks.
  * 2. Derive the XML for this QEMU instance (domain_config.h).
  * 3. Check the files that the XML names (`kemarictl check-files`).
- * 4. With disks=reserved, take or test the reservation (storage_fence.h).
+ * 4. Provide the state of a primary's TPM (`kemarictl prepare-tpm`).
+ * 5. With disks=reserved, take or test the reservation (storage_fence.h).
  *
  * Before that, `kemarictl prepare-boot` must approve the start of a primary.
  */
@@ -22,11 +23,13 @@
 #include "daemon/domain_config.h"
 #include "daemon/local_replica.h"
 #include "daemon/storage_fence.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
 
 struct kmr_domain_prepare {
     struct kmr_child *child; /* reads the XML, or checks its files */
-    char *xml;               /* the result, kept during step 4 */
+    char *xml;               /* the result, kept during steps 4 and 5 */
     bool restores;           /* The guest continues from a saved state. */
     kmr_domain_prepare_cb cb;
 };
@@ -81,18 +84,13 @@ static void start_check(struct kmr_vm *vm, const char *const *argv,
     }
 }
 
-/* Takes the final XML from the output of step 3, and runs step 4. */
-static void on_files_checked(const struct kmr_child_result *result, void *user)
+/* Runs step 5. */
+static void reserve_disks(struct kmr_vm *vm)
 {
-    struct kmr_vm *vm = user;
     bool reserved = vm->pair.consensus.record.reserved;
     char error[KMR_REASON_MAX];
     int err = 0;
 
-    if (!passed(vm, result)) {
-        return;
-    }
-    vm->prepare->xml = g_strdup(result->out);
     if (reserved) {
         err = kmr_storage_fence_save_disks(vm, vm->prepare->xml, error);
     }
@@ -110,6 +108,39 @@ static void on_files_checked(const struct kmr_child_result *result, void *user)
                  strerror(-err));
     }
     finish(vm, err ? error : NULL);
+}
+
+static void on_tpm_prepared(const struct kmr_child_result *result, void *vm)
+{
+    if (passed(vm, result)) {
+        reserve_disks(vm);
+    }
+}
+
+static bool has_tpm(const char *xml)
+{
+    xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
+    bool found = kmr_domxml_tpm(xmlDocGetRootElement(doc));
+
+    xmlFreeDoc(doc);
+    return found;
+}
+
+/* Takes the final XML from the output of step 3, and runs step 4. */
+static void on_files_checked(const struct kmr_child_result *result, void *user)
+{
+    struct kmr_vm *vm = user;
+    const char *argv[] = { "kemarictl", "prepare-tpm", vm->pair.node, NULL };
+
+    if (!passed(vm, result)) {
+        return;
+    }
+    vm->prepare->xml = g_strdup(result->out);
+    if (vm->lifecycle.guest && has_tpm(result->out)) {
+        start_check(vm, argv, vm->prepare->xml, on_tpm_prepared);
+    } else {
+        reserve_disks(vm);
+    }
 }
 
 /* Runs steps 2 and 3. `config` is the result of step 1, or NULL. */

@@ -24,8 +24,10 @@
 #include "daemon/qemu_binary.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
+#include "daemon/stream_setup.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_roms.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/qomwalk.h"
@@ -89,6 +91,14 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
     }
     if (!kmr_local_replica_has_disks(vm, vm->invite->live, reason)) {
         refuse(vm, reason);
+        return;
+    }
+    if (kmr_domxml_tpm(
+            xmlDocGetRootElement(kmr_domxml_doc(vm->invite->live))) &&
+        !kmr_stream_setup_has_tls(vm)) {
+        refuse(
+            vm,
+            "the keys of a TPM are replicated only over TLS; see [replication] tls in kemari.conf");
         return;
     }
     text = describe_domain(vm);

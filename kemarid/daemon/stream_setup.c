@@ -65,3 +65,14 @@ int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
     }
     return err;
 }
+
+bool kmr_stream_setup_has_tls(const struct kmr_vm *vm)
+{
+    uint8_t key[KMR_STREAMKEY_BYTES];
+    bool has_key = kmr_cpg_stream_key(vm->daemon->cpg, vm->pair.instance, key);
+
+    explicit_bzero(key, sizeof(key));
+    return vm->daemon->config.tls == KMR_TLS_AUTO
+               ? has_key
+               : vm->daemon->config.tls != KMR_TLS_NO;
+}

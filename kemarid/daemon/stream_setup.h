@@ -22,4 +22,7 @@ int kmr_stream_setup_port(struct kmr_daemon *daemon);
 int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
                          const char **ret_kind, char *ret_dir, size_t size);
 
+/* Returns true if this node's streams use TLS. */
+bool kmr_stream_setup_has_tls(const struct kmr_vm *vm);
+
 #endif

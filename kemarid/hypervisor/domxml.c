@@ -324,3 +324,15 @@ struct _xmlDoc *kmr_domxml_doc(const struct kmr_domxml *dom)
 {
     return dom->doc;
 }
+
+xmlNode *kmr_domxml_ensure_override(xmlNode *root)
+{
+    xmlNode *override = kmr_xml_find(root, KMR_DOMXML_OVERRIDE);
+
+    if (!override) {
+        override = xmlNewChild(root, NULL, BAD_CAST "override", NULL);
+        xmlSetNs(override, xmlNewNs(override, BAD_CAST KMR_DOMXML_QEMU_NS,
+                                    BAD_CAST "qemu"));
+    }
+    return override;
+}

@@ -32,6 +32,9 @@
     "devices/channel/target[@name='org.qemu.guest_agent.0']"
 #define KMR_DOMXML_AGENT_CONNECTED KMR_DOMXML_AGENT "[@state='connected']"
 
+/* This XPath leads from <domain> to <qemu:override>. */
+#define KMR_DOMXML_OVERRIDE "*[local-name()='override']"
+
 struct kmr_domxml;
 
 struct kmr_domxml_error {
@@ -102,7 +105,7 @@ struct kmr_domxml_pair {
  *   - A reserved NBD export is named NAME@INSTANCE.
  *   - A primary's NICs get aliases, which its standbys inherit.
  *   - A <loader> with a path turns firmware autoselection off.
- *   - An emulated TPM keeps its state when the domain stops.
+ *   - A primary's TPM gets its state image, as in domxml_tpm.h.
  *   - A <kemari:pair> element in <metadata> records `pair`.
  *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),
  *     x-kemari-pin-disks, the option for kept memory, and for a standby
@@ -116,8 +119,12 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
                       const struct kmr_domxml_pair *pair, char **ret_text);
 
 struct _xmlDoc;
+struct _xmlNode;
 
 /* Returns the parsed tree (libxml2's xmlDoc), which belongs to `dom`. */
 struct _xmlDoc *kmr_domxml_doc(const struct kmr_domxml *dom);
+
+/* Returns the <qemu:override> of the <domain> `root`, adding a missing one. */
+struct _xmlNode *kmr_domxml_ensure_override(struct _xmlNode *root);
 
 #endif

@@ -13,6 +13,7 @@
 #include "hypervisor/domxml_backends.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_roms.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/xmltree.h"
 
@@ -82,16 +83,6 @@ static void derive_watchdog(xmlNode *watchdog)
     if (!kmr_xml_prop_is(watchdog, "action", "none") &&
         !kmr_xml_prop_is(watchdog, "action", "inject-nmi")) {
         xmlSetProp(watchdog, BAD_CAST "action", BAD_CAST "pause");
-    }
-}
-
-/* libvirt would delete the TPM state of our transient domains at a stop. */
-static void derive_tpm(xmlNode *tpm)
-{
-    xmlNode *backend = kmr_xml_child(tpm, "backend");
-
-    if (kmr_xml_prop_is(backend, "type", "emulator")) {
-        xmlSetProp(backend, BAD_CAST "persistent_state", BAD_CAST "yes");
     }
 }
 
@@ -352,6 +343,9 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
         return -ENOMEM;
     }
     strip_runtime(root);
+    if (pair->role == KMR_DOMXML_PRIMARY) {
+        kmr_domxml_tpm_add_image(root, NULL, pair->replicated);
+    }
     set_text(root, "uuid", kmr_domxml_uuid(dom));
     set_text(root, "on_poweroff", "destroy");
     set_text(root, "on_reboot", "restart");
@@ -370,12 +364,11 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
             derive_nic(n, nics++, pair->role);
         } else if (kmr_xml_is(n, "watchdog")) {
             derive_watchdog(n);
-        } else if (kmr_xml_is(n, "tpm")) {
-            derive_tpm(n);
         }
     }
     derive_metadata(root, pair);
     derive_arguments(root, pair, kmr_domxml_memory_bytes(dom));
+    kmr_domxml_tpm_derive(root);
     if (pair->role == KMR_DOMXML_PLAIN) {
         kmr_domxml_roms_set_sizes(root, NULL);
     }

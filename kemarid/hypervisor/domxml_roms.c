@@ -7,9 +7,8 @@
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 
-#define OVERRIDE "*[local-name()='override']"
 /* This selects each <qemu:device> that sets nothing but its ROM's size. */
-#define SIZED_DEVICE OVERRIDE "/*[not(*/*[@name!='romsize'])]"
+#define SIZED_DEVICE KMR_DOMXML_OVERRIDE "/*[not(*/*[@name!='romsize'])]"
 
 /* Each new element inherits the namespace of its parent. */
 static void add_size(xmlNode *override, const char *alias, long long bytes)
@@ -27,16 +26,11 @@ static void add_size(xmlNode *override, const char *alias, long long bytes)
 
 void kmr_domxml_roms_set_sizes(xmlNode *root, json_t *sizes)
 {
-    xmlNode *override = kmr_xml_find(root, OVERRIDE);
+    xmlNode *override = kmr_domxml_ensure_override(root);
     const char *alias;
     json_t *bytes;
 
     kmr_xml_drop_all(root, SIZED_DEVICE);
-    if (!override) {
-        override = xmlNewChild(root, NULL, BAD_CAST "override", NULL);
-        xmlSetNs(override, xmlNewNs(override, BAD_CAST KMR_DOMXML_QEMU_NS,
-                                    BAD_CAST "qemu"));
-    }
     json_object_foreach(sizes, alias, bytes) {
         add_size(override, alias, json_integer_value(bytes));
     }

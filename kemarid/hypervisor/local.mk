@@ -12,6 +12,7 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/domxml_derive.c \
 	kemarid/hypervisor/domxml_disks.c kemarid/hypervisor/domxml_disks.h \
 	kemarid/hypervisor/domxml_roms.c kemarid/hypervisor/domxml_roms.h \
+	kemarid/hypervisor/domxml_tpm.c kemarid/hypervisor/domxml_tpm.h \
 	kemarid/hypervisor/guest_ram.c kemarid/hypervisor/guest_ram.h \
 	kemarid/hypervisor/hw_usage.c kemarid/hypervisor/hw_usage.h \
 	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \

@@ -32,6 +32,7 @@
 #include "kemarictl/provision.h"
 #include "kemarictl/release.h"
 #include "kemarictl/transfer_save.h"
+#include "kemarictl/transfer_tpm.h"
 #include "kemarictl/vm_resource.h"
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
@@ -223,12 +224,12 @@ static int check_unchanged(const struct kmr_ctl_transfer *transfer,
 static int take_from_libvirt(struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    int err = 0;
+    int err = kmr_ctl_transfer_tpm_keep(transfer, ret_error);
 
     /*
      * libvirt deletes the TPM's state if a domain stops after it is undefined.
      */
-    if (!adoption->plan.live && transfer->running) {
+    if (!err && !adoption->plan.live && transfer->running) {
         puts("Shutting the guest down");
         err = kmr_ctl_local_domain_shut_down(adoption->vm, ret_error);
     }
@@ -305,6 +306,7 @@ static int finish(struct adoption *adoption, char **ret_error)
                                  "%s has stopped; see `kemarictl events`",
                                  adoption->vm);
     }
+    kmr_ctl_transfer_tpm_end(&adoption->transfer);
     err = kmr_ctl_transfer_save_resume(adoption->vm, domain.state, ret_error);
     return err ? err : kmr_ctl_transfer_end(&adoption->transfer, ret_error);
 }

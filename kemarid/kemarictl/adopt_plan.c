@@ -14,6 +14,7 @@
 #include <glib.h>
 
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
 #include "kemarictl/convert.h"
@@ -25,6 +26,7 @@
 #include "kemarictl/replica_images.h"
 #include "kemarictl/settings.h"
 #include "kemarictl/transfer_save.h"
+#include "kemarictl/transfer_tpm.h"
 #include "kemarictl/vm_resource.h"
 
 #define RESTORE_MIB_S 300u /* a cautious rate for loading a saved state */
@@ -215,6 +217,11 @@ static int build_definition(const struct kmr_ctl_args *args,
     if (!err && transfer->running && !kmr_ctl_command_flag(args, "--reboot")) {
         err = kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
     }
+    /* `virsh edit` can name a volume for the TPM's state without a reboot. */
+    if (live && kmr_domxml_tpm_image(xmlDocGetRootElement(next))) {
+        kmr_domxml_tpm_add_image(xmlDocGetRootElement(live),
+                                 xmlDocGetRootElement(next), false);
+    }
     if (!err) {
         transfer->libvirt_xml = kmr_xml_dump(next, "UTF-8");
         transfer->replicated =
@@ -277,6 +284,7 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
     }
     if ((err = kmr_ctl_definition_pin(plan->definition, NULL, ret_error)) ||
         (err = kmr_ctl_definition_validate(plan->definition, ret_error)) ||
+        (err = kmr_ctl_transfer_tpm_check(plan->definition->xml, ret_error)) ||
         (err =
              kmr_ctl_definition_conflict_check(plan->definition, ret_error))) {
         return err;

@@ -25,6 +25,7 @@
 
 #include "core/text.h"
 #include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
 #include "kemarictl/definition_file.h"
@@ -210,6 +211,20 @@ int kmr_ctl_definition_list(char ***ret_vms, char **ret_error)
     return 0;
 }
 
+/* A file does not have to name the image, which kemarid then adds. */
+static void add_tpm_image(struct kmr_ctl_definition *definition)
+{
+    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
+
+    if (doc && kmr_domxml_tpm_add_image(xmlDocGetRootElement(doc), NULL,
+                                        definition->storage ==
+                                            KMR_CTL_STORAGE_REPLICATED)) {
+        g_free(definition->xml);
+        definition->xml = kmr_xml_dump(doc, "UTF-8");
+    }
+    xmlFreeDoc(doc);
+}
+
 static int read_from_file(const char *vm,
                           const struct kmr_ctl_vm_resource *resource,
                           struct kmr_ctl_definition **ret_definition,
@@ -230,6 +245,7 @@ static int read_from_file(const char *vm,
                                      ret_error) != 0) {
         return -EIO;
     }
+    add_tpm_image(definition);
     definition->vm = g_strdup(vm);
     definition->file = g_strdup(resource->config);
     definition->origin =

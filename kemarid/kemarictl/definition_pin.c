@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Pins a definition's UUID, MAC addresses, machine type and firmware. */
+/* Pins what libvirt or kemarid would otherwise choose at each boot. */
 #include "kemarictl/definition_pin.h"
 
 #include <errno.h>
@@ -9,6 +9,7 @@
 #include <glib.h>
 
 #include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/emulator.h"
@@ -152,6 +153,12 @@ int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
     pin_uuid(root_of(dom), kmr_domxml_uuid(old ? old : dom));
     pin_macs(root_of(dom), root_of(old), xml);
     pin_machine(dom);
+    /* The old image's place may not suit another storage mode. */
+    kmr_domxml_tpm_add_image(root_of(dom),
+                             old && previous->storage == definition->storage
+                                 ? root_of(old)
+                                 : NULL,
+                             definition->storage == KMR_CTL_STORAGE_REPLICATED);
     xml = kmr_edit_serialize(kmr_domxml_doc(dom));
     kmr_domxml_free(dom);
     kmr_domxml_free(old);

@@ -11,10 +11,10 @@
 #include "kemarictl/definition.h"
 
 /*
- * Adds a missing UUID and missing MAC addresses to `definition->xml`. Replaces
- * an alias such as "q35" by the versioned machine type, and firmware='efi' by
- * this node's choice. The UUID and the addresses are those of `previous`, which
- * may be NULL. Returns 0, or -errno and a message to g_free().
+ * Adds a missing UUID, MAC address or TPM state image to `definition->xml`.
+ * They are those of `previous`, which may be NULL. Replaces an alias such as
+ * "q35" by the versioned machine type, and firmware='efi' by this node's
+ * choice. Returns 0, or -errno and a message to g_free().
  */
 int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
                            const struct kmr_ctl_definition *previous,

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "hypervisor/domfile_guard.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/client.h"
@@ -177,6 +178,14 @@ bool kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
         .grow_bytes = grow_bytes,
         .apply = apply,
     });
+}
+
+bool kmr_ctl_device_change_check_name(const char *name)
+{
+    return g_ascii_strcasecmp(name, KMR_DOMXML_TPM_TARGET) != 0 ||
+           kmr_ctl_device_change_fail(
+               "%s is the TPM state image, which cannot change while the VM runs",
+               name);
 }
 
 bool kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,

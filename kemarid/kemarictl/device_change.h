@@ -93,4 +93,7 @@ int kmr_ctl_device_change_virsh(const char *const *args, xmlNode *device,
 xmlNode *kmr_ctl_device_change_prepare(
     const struct kmr_ctl_device_change *change, const char *name);
 
+/* Returns false after an error message if `name` is the TPM state image. */
+bool kmr_ctl_device_change_check_name(const char *name);
+
 #endif

@@ -289,6 +289,31 @@ int kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk, uint64_t *ret_bytes,
     return err;
 }
 
+int kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                           void *ret_data, char **ret_error)
+{
+    SIDE_AUTO struct side side = { .disk = disk };
+    int err = open_side(&side, false, ret_error);
+
+    if (!err && nbd_pread(side.nbd, ret_data, bytes, 0, 0) < 0) {
+        return fail(&side, "read", ret_error);
+    }
+    return err;
+}
+
+int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                           char **ret_error)
+{
+    SIDE_AUTO struct side side = { .disk = disk };
+    int err = open_side(&side, true, ret_error);
+
+    if (!err &&
+        (nbd_zero(side.nbd, bytes, 0, 0) < 0 || nbd_flush(side.nbd, 0) < 0)) {
+        return fail(&side, "write", ret_error);
+    }
+    return err;
+}
+
 int kmr_ctl_disk_copy_create(const struct kmr_ctl_disk *image, uint64_t bytes,
                              const struct kmr_ctl_disk *backing,
                              char **ret_error)

@@ -29,6 +29,14 @@ struct kmr_ctl_disk {
 int kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk, uint64_t *ret_bytes,
                            char **ret_error);
 
+/* Reads the first `bytes` of `disk`. */
+int kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                           void *ret_data, char **ret_error);
+
+/* Zeroes the first `bytes` of `disk`, and flushes it. */
+int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                           char **ret_error);
+
 /*
  * Creates an empty image, in place of any data at its path. `backing` is NULL,
  * or the name and format of a backing image.

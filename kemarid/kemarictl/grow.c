@@ -65,6 +65,9 @@ static bool check_disk(const struct kmr_ctl_device_change *change,
 {
     const xmlNode *disk = kmr_ctl_device_change_find(change->live, target);
 
+    if (!kmr_ctl_device_change_check_name(target)) {
+        return false;
+    }
     if (!kmr_domxml_is_writable(disk)) {
         return kmr_ctl_device_change_fail(
             "%s has no writable disk %s; see virsh domblklist %s", change->vm,

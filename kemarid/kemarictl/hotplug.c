@@ -18,6 +18,7 @@
 #include "common/file.h"
 #include "core/text.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check.h"
 #include "kemarictl/check/edit.h"
@@ -306,7 +307,8 @@ static bool attach_device(struct kmr_ctl_device_change *change, xmlNode *device,
             "restart; add it with: kemarictl edit %s",
             change->vm);
     }
-    if (!check_unique(change->live, device, name) ||
+    if (!kmr_ctl_device_change_check_name(name) ||
+        !check_unique(change->live, device, name) ||
         !check_unique(change->defined, device, name) ||
         (kmr_domxml_is_writable(device) && !check_storage(change, device)) ||
         !check_bus(change, device)) {
@@ -370,8 +372,12 @@ int kmr_ctl_hotplug_attach(const struct kmr_ctl_args *args)
 static bool check_detachable(const struct kmr_ctl_device_change *change,
                              const xmlNode *device, const char *name)
 {
-    if (device == kmr_domxml_next_writable(change->live, NULL) &&
-        !kmr_domxml_next_writable(change->live, device)) {
+    const xmlNode *other = kmr_domxml_next_writable(change->live, NULL);
+
+    while (other == device || kmr_domxml_tpm_is_image(other)) {
+        other = kmr_domxml_next_writable(change->live, other);
+    }
+    if (kmr_domxml_is_writable(device) && !other) {
         return kmr_ctl_device_change_fail("%s is the only writable disk of %s",
                                           name, change->vm);
     }
@@ -419,6 +425,9 @@ static bool detach(struct kmr_ctl_device_change *change)
     xmlNode *defined = kmr_ctl_device_change_find(change->defined, name);
     bool writable = kmr_domxml_is_writable(live), ok = true;
 
+    if (!kmr_ctl_device_change_check_name(name)) {
+        return false;
+    }
     if (!live && !defined) {
         /* A run that was killed after its last change has left a suspension. */
         if (kmr_ctl_protect_is_suspended(change->vm)) {

@@ -53,6 +53,7 @@ kemarictl_SOURCES = \
 	%D%/pair_status.c %D%/pair_status.h \
 	%D%/pair_wait.c %D%/pair_wait.h \
 	%D%/prepare_boot.c %D%/prepare_boot.h \
+	%D%/prepare_tpm.c %D%/prepare_tpm.h \
 	%D%/program.c %D%/program.h \
 	%D%/protect.c %D%/protect.h \
 	%D%/provision.c %D%/provision.h \
@@ -71,10 +72,14 @@ kemarictl_SOURCES = \
 	%D%/site_record.c %D%/site_record.h \
 	%D%/site_ticket.c %D%/site_ticket.h \
 	%D%/status.c %D%/status.h \
+	%D%/swtpm.c %D%/swtpm.h \
 	%D%/timestamp.c %D%/timestamp.h \
+	%D%/tpm_image.c %D%/tpm_image.h \
 	%D%/transfer.c %D%/transfer.h \
 	%D%/transfer_roms.c %D%/transfer_roms.h \
 	%D%/transfer_save.c %D%/transfer_save.h \
+	%D%/transfer_tpm.c %D%/transfer_tpm.h \
+	%D%/transfer_xml.c %D%/transfer_xml.h \
 	%D%/upgrade.c %D%/upgrade.h \
 	%D%/upgrade_node.c %D%/upgrade_node.h \
 	%D%/verify.c %D%/verify.h \
@@ -101,5 +106,6 @@ kemarid_kemarictl_libkmrcheck_a_SOURCES = \
 	%D%/check/finding.c %D%/check/finding.h \
 	%D%/check/firmware.c %D%/check/firmware.h \
 	%D%/check/host.c %D%/check/host.h \
+	%D%/check/tpm.c %D%/check/tpm.h \
 	%D%/check/libvirt.c %D%/check/libvirt.h \
 	%D%/check/machine.c %D%/check/machine.h

@@ -29,6 +29,7 @@
 #include "kemarictl/node_task.h"
 #include "kemarictl/ocf_action.h"
 #include "kemarictl/prepare_boot.h"
+#include "kemarictl/prepare_tpm.h"
 #include "kemarictl/protect.h"
 #include "kemarictl/rebalance.h"
 #include "kemarictl/release.h"
@@ -558,6 +559,14 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 2,
         .summary = "Check that a VM may boot, or resume from its saved memory",
         .run = kmr_ctl_prepare_boot_run,
+    },
+    {
+        .name = "prepare-tpm",
+        .operands = "NODE",
+        .min_operands = 1,
+        .max_operands = 1,
+        .summary = "Provide the TPM's state for the domain XML on stdin",
+        .run = kmr_ctl_prepare_tpm_run,
     },
     { 0 },
 };

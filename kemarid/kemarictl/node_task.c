@@ -11,6 +11,7 @@
 #include <glib.h>
 
 #include "kemarictl/json.h"
+#include "kemarictl/prepare_tpm.h"
 #include "kemarictl/provision_node.h"
 #include "kemarictl/reset.h"
 #include "kemarictl/upgrade_node.h"
@@ -22,6 +23,7 @@ static const struct {
 } tasks[] = {
     { "provision", kmr_ctl_provision_node },
     { "probe-emulator", kmr_ctl_upgrade_node_probe },
+    { "read-tpm", kmr_ctl_prepare_tpm_node },
     { "reset", kmr_ctl_reset_node },
     { "select-emulator", kmr_ctl_upgrade_node_select },
 };

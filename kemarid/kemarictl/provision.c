@@ -6,9 +6,11 @@
 #include "kemarictl/provision.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include <glib.h>
 
+#include "hypervisor/domxml_tpm.h"
 #include "kemarictl/json.h"
 #include "kemarictl/nodes.h"
 #include "kemarictl/replica_images.h"
@@ -27,15 +29,19 @@ static bool measure(const struct kmr_ctl_provision *provision,
     }
     json_object_foreach(images, name, image) {
         uint64_t grown = provision->grow_bytes;
+        const char *path = kmr_ctl_json_str(image, "path");
         struct kmr_image now;
 
         if (!kmr_ctl_json_is(image, "kind", "disk") ||
             (provision->disk && strcmp(provision->disk, name) != 0)) {
             continue;
         }
-        if (kmr_image_inspect(kmr_ctl_json_str(image, "path"),
-                              kmr_ctl_json_str(image, "format"), 0, &now,
-                              ret_error) != 0) {
+        /* kemarid creates this node's TPM state image later. */
+        if (strcmp(name, KMR_DOMXML_TPM_TARGET) == 0 &&
+            access(path, F_OK) != 0) {
+            now = (struct kmr_image){ .virtual_bytes = KMR_DOMXML_TPM_BYTES };
+        } else if (kmr_image_inspect(path, kmr_ctl_json_str(image, "format"), 0,
+                                     &now, ret_error) != 0) {
             return false;
         }
         json_object_set_new(

@@ -18,6 +18,7 @@
 
 #include "common/safepath.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check.h"
 #include "kemarictl/check/finding.h"
@@ -106,6 +107,10 @@ static void check_disk(struct task *task, const xmlNode *disk)
         has_flag(task, "replicated") && kmr_domxml_is_writable(disk);
     char path[PATH_MAX];
 
+    /* kemarid creates this file at the first boot. */
+    if (kmr_domxml_tpm_is_image(disk) && kmr_xml_find(disk, "source/@file")) {
+        return;
+    }
     for (const xmlNode *n = replicated ? kmr_xml_child(disk, "backingStore")
                                        : disk;
          kmr_ctl_replica_images_source_path(n, path);

@@ -14,6 +14,7 @@
 
 #include "common/clock.h"
 #include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/client.h"
@@ -26,6 +27,8 @@
 #include "kemarictl/program.h"
 #include "kemarictl/settings.h"
 #include "kemarictl/transfer_save.h"
+#include "kemarictl/transfer_tpm.h"
+#include "kemarictl/transfer_xml.h"
 #include "kemarictl/vm_resource.h"
 
 #define STOP_TIMEOUT_MS 600000u
@@ -61,7 +64,8 @@ static int restore(struct kmr_ctl_transfer *transfer, char **ret_error)
     g_autofree char *file = kmr_saved_state_path(transfer->vm), *error = NULL;
     int err = kmr_ctl_transfer_save_check(transfer, ret_error);
 
-    if (err) {
+    if (err || (err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
+                                                         ret_error))) {
         return err;
     }
     puts("Restoring the guest in libvirt");
@@ -101,6 +105,9 @@ static int start_in_libvirt(struct kmr_ctl_transfer *transfer, char **ret_error)
     struct kmr_ctl_local_domain domain;
     int err = kmr_ctl_local_domain_get(vm, &domain, ret_error);
 
+    if (!err && domain.state == KMR_CTL_RUN_OFF) {
+        err = kmr_ctl_transfer_tpm_give_back(transfer, ret_error);
+    }
     if (!err && domain.state == KMR_CTL_RUN_OFF && kmr_saved_state_exists(vm)) {
         err = restore(transfer, ret_error);
         domain.state = KMR_CTL_RUN_RESTORED;
@@ -138,6 +145,7 @@ int kmr_ctl_release_finish(struct kmr_ctl_transfer *transfer, char **ret_error)
         (err = start_in_libvirt(transfer, ret_error))) {
         return err;
     }
+    kmr_ctl_transfer_tpm_end(transfer);
     puts("Removing the VM from the cluster");
     transfer->pinned = false; /* The pin is deleted with the resource. */
     if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
@@ -219,7 +227,7 @@ static int check_domain(const struct release *release,
     if (domain->persistent && !is_config) {
         return kmr_ctl_error_set(ret_error, -EEXIST,
                                  "libvirt has another definition of %s; run: "
-                                 "virsh undefine --keep-nvram %s",
+                                 "virsh undefine --keep-nvram --keep-tpm %s",
                                  vm, vm);
     }
     if (domain->managed && domain->state != KMR_CTL_RUN_RUNNING) {
@@ -258,6 +266,7 @@ static int prepare_definition(struct release *release, const char *xml,
         xmlNewTextChild(root, NULL, BAD_CAST "uuid",
                         BAD_CAST kmr_domxml_uuid(dom));
     }
+    kmr_domxml_tpm_remove_image(root);
     if ((emulator = kmr_xml_find(root, "devices/emulator"))) {
         kmr_xml_drop(emulator);
     }

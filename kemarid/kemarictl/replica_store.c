@@ -37,6 +37,7 @@
 #include "common/proc.h"
 #include "core/disks.h"
 #include "core/text.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/definition_cache.h"
 #include "kemarictl/definition_file.h"
@@ -189,6 +190,23 @@ static void list_watched(struct store *store, json_t *images)
 }
 
 /*
+ * Creates a missing TPM state image. The inspection reports a failure. It also
+ * notices if the new image replaces a lost one, and the replica then cannot
+ * boot.
+ */
+static void provide_tpm_image(xmlNode *root)
+{
+    g_autofree char *file = NULL;
+
+    kmr_domxml_tpm_add_image(root, NULL, true);
+    file =
+        kmr_xml_text(kmr_xml_find(kmr_domxml_tpm_image(root), "source/@file"));
+    if (file) {
+        kmr_image_ensure_raw(file, KMR_DOMXML_TPM_BYTES);
+    }
+}
+
+/*
  * Lists the images of the domain XML in `found`, and inspects them. With
  * `exclusive`, an image that a QEMU has locked is an error.
  */
@@ -207,6 +225,7 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
     if (kmr_ctl_definition_file_read(config, NULL, &dom, &error) != 0) {
         return fail(store, error);
     }
+    provide_tpm_image(xmlDocGetRootElement(kmr_domxml_doc(dom)));
     /* The XML may define another VM than the metadata names (`meta.vm`). */
     store->replica.defined_vm = kmr_replica_id(kmr_domxml_uuid(dom));
     xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");

@@ -12,17 +12,16 @@
 #include "kemarictl/transfer_save.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <glib.h>
-#include <libxml/parser.h>
 
 #include "common/file.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/error.h"
@@ -31,12 +30,12 @@
 #include "kemarictl/program.h"
 #include "kemarictl/replica_images.h"
 #include "kemarictl/transfer_roms.h"
+#include "kemarictl/transfer_xml.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
 #define LIBVIRT_LOG "/var/log/libvirt/qemu/%s.log"
 #define COMPLETE_MAGIC "LibvirtQemudSave" /* libvirt writes this header last. */
-#define HEADER_BYTES 92  /* The domain XML follows, and ends with a NUL. */
 #define RESERVE_MIB 256u /* for video memory, and for kemarid's state files */
 
 uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
@@ -114,7 +113,8 @@ static json_t *collect_evidence(const char *vm, xmlDoc *live)
 
     for (xmlNode *n = xmlFirstElementChild(devices); n;
          n = xmlNextElementSibling(n)) {
-        if (!kmr_domxml_is_writable(n)) {
+        /* The saved state includes the TPM's. */
+        if (!kmr_domxml_is_writable(n) || kmr_domxml_tpm_is_image(n)) {
             continue;
         }
         only_files &= kmr_xml_prop_is(n, "type", "file");
@@ -255,63 +255,6 @@ int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
 
 /* ---- Preparing kemarid's restore ---- */
 
-/*
- * Gives each NIC that may use vhost an empty <driver>, which changes nothing.
- * The text loses its indentation, and is padded to its old length `len`.
- * Returns false if it needs no change, or cannot have it.
- */
-static bool add_drivers(char *xml, size_t len)
-{
-    xmlDoc *doc = xmlReadMemory(xml, (int)len, NULL, NULL,
-                                XML_PARSE_NONET | XML_PARSE_NOBLANKS);
-    xmlChar *text = NULL;
-    bool added = false;
-    xmlNode *nic;
-    int new_len = 0;
-
-    while ((nic = kmr_xml_find(xmlDocGetRootElement(doc),
-                               "devices/interface[@type!='user'][not(driver)]"
-                               "[starts-with(model/@type, 'virtio')]"))) {
-        xmlNewChild(nic, NULL, BAD_CAST "driver", NULL);
-        added = true;
-    }
-    if (added) {
-        xmlDocDumpMemoryEnc(doc, &text, &new_len, "UTF-8");
-    }
-    added = text && (size_t)new_len <= len;
-    if (added) {
-        memset(xml, ' ', len);
-        memcpy(xml, text, (size_t)new_len);
-    }
-    xmlFree(text);
-    xmlFreeDoc(doc);
-    return added;
-}
-
-/*
- * Kemari turns vhost off with <driver name='qemu'/>. libvirt takes any new
- * <driver> for a change of the guest's ABI, even in `virsh save-image-define`.
- * So the XML in the saved state is edited in place. libvirt 9.0 to 11.3 have
- * the same header. With another, no XML is found, and nothing is written.
- */
-static int allow_vhost_off(const char *vm, char **ret_error)
-{
-    g_autofree char *file = kmr_saved_state_path(vm);
-    g_autofree char *xml = g_malloc0(KMR_DOMXML_TEXT_MAX + 1);
-    int fd = open(file, O_RDWR | O_CLOEXEC), err = 0;
-
-    if (fd < 0 || pread(fd, xml, KMR_DOMXML_TEXT_MAX, HEADER_BYTES) < 0 ||
-        (add_drivers(xml, strlen(xml)) &&
-         pwrite(fd, xml, strlen(xml), HEADER_BYTES) < 0)) {
-        err = kmr_ctl_error_set(ret_error, -EIO, "cannot edit %s: %s", file,
-                                strerror(errno));
-    }
-    if (fd >= 0) {
-        close(fd);
-    }
-    return err;
-}
-
 int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
                                   char **ret_error)
 {
@@ -325,7 +268,7 @@ int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
                                 node, vm);
     }
     if (!err && !(err = kmr_ctl_transfer_save_check(&transfer, ret_error))) {
-        err = allow_vhost_off(vm, ret_error);
+        err = kmr_ctl_transfer_xml_allow_vhost_off(vm, ret_error);
     }
     kmr_ctl_transfer_clear(&transfer);
     return err;

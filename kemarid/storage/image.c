@@ -256,3 +256,32 @@ int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header)
     }
     return err;
 }
+
+int kmr_image_ensure_raw(const char *path, uint64_t bytes)
+{
+    g_autofree char *parent = g_path_get_dirname(path);
+    g_autofree char *name = g_path_get_basename(path);
+    g_autofree char *draft = g_strdup_printf(".%s.kemari-new", name);
+    int directory, fd, err = 0;
+
+    if (access(path, F_OK) == 0) {
+        return 0;
+    }
+    directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+    if (directory < 0) {
+        return directory;
+    }
+    /* The image gets its name only when it has its size. */
+    unlinkat(directory, draft, 0);
+    fd = openat(directory, draft, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0 || ftruncate(fd, (off_t)bytes) != 0 || fsync(fd) != 0 ||
+        linkat(directory, draft, directory, name, 0) != 0 ||
+        unlinkat(directory, draft, 0) != 0 || fsync(directory) != 0) {
+        err = -errno;
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    close(directory);
+    return err;
+}

@@ -57,4 +57,10 @@ int kmr_image_inspect(const char *path, const char *format, uint32_t scan_ms,
  * image is not qcow2, or another -errno as above. */
 int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header);
 
+/*
+ * Creates an empty raw image that only its owner can read, unless `path`
+ * exists. Returns 0 or -errno.
+ */
+int kmr_image_ensure_raw(const char *path, uint64_t bytes);
+
 #endif

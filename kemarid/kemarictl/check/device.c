@@ -339,7 +339,6 @@ static const struct {
     { "hostdev", "the state of a host device cannot be replicated" },
     { "filesystem", "writes to a shared directory cannot be buffered, so the "
                     "data belongs on a virtio disk" },
-    { "tpm", "the state of a TPM cannot be replicated" },
     { "vsock", "vhost-vsock connects to this host only, and bypasses QEMU" },
     { "smartcard", "the state of a smart card cannot be replicated" },
     { "nvram", "the NVRAM device does not exist on x86_64" },

@@ -16,6 +16,7 @@
 #include "kemarictl/check/host.h"
 #include "kemarictl/check/libvirt.h"
 #include "kemarictl/check/machine.h"
+#include "kemarictl/check/tpm.h"
 
 struct file_check {
     struct kmr_check check;
@@ -39,7 +40,7 @@ static void check_devices(struct kmr_check *check)
     for (const xmlNode *n = devices->children; n; n = n->next) {
         if (kmr_xml_is(n, "disk")) {
             kmr_check_disk(check, n);
-        } else if (n->type == XML_ELEMENT_NODE) {
+        } else if (n->type == XML_ELEMENT_NODE && !kmr_xml_is(n, "tpm")) {
             kmr_check_device(check, n);
         }
     }
@@ -83,6 +84,7 @@ static void check_xml(struct kmr_check *check, const struct kmr_domxml *dom)
     }
     kmr_check_firmware(check);
     check_devices(check);
+    kmr_check_tpm(check);
     check_qemu_namespace(check);
     kmr_domfile_guard_check(check->root, on_unsafe_file, check);
 }

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks a domain's TPM. Its state image is also checked as a disk. */
+#include "kemarictl/check/tpm.h"
+
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
+
+static void check_image(struct kmr_check *check, const xmlNode *image)
+{
+    const char *label = "disk " KMR_DOMXML_TPM_TARGET;
+    json_t *edits;
+
+    if (!kmr_domxml_tpm(check->root)) {
+        edits =
+            kmr_check_error(check, image, label,
+                            "this is a TPM state image, but there is no TPM");
+        kmr_edit_remove(edits);
+    } else if (!kmr_domxml_is_writable(image) ||
+               kmr_xml_find(image, "shareable | driver[@type!='raw']")) {
+        edits = kmr_check_error(check, image, label,
+                                "this disk cannot hold the TPM's state");
+        kmr_edit_manual(edits, "make it raw, writable and not shareable");
+    }
+}
+
+void kmr_check_tpm(struct kmr_check *check)
+{
+    const xmlNode *tpm = kmr_domxml_tpm(check->root);
+    const xmlNode *image = kmr_domxml_tpm_image(check->root);
+    const char *objection = kmr_domxml_tpm_objection(tpm);
+    g_autofree char *path =
+        kmr_domxml_tpm_default_path(check->root, check->replicated_disks);
+    json_t *edits;
+
+    if (objection) {
+        kmr_edit_remove(kmr_check_error(check, tpm, "tpm", "%s", objection));
+    } else if (image) {
+        check_image(check, image);
+    } else if (tpm && !path) {
+        edits =
+            kmr_check_error(check, tpm, "tpm",
+                            "its state needs a volume on the shared storage");
+        kmr_edit_manual(edits, "add a zeroed raw <disk> of at least 1 MiB with "
+                               "<target dev='" KMR_DOMXML_TPM_TARGET
+                               "' bus='virtio'/>");
+    }
+}

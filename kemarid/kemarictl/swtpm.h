@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_SWTPM_H
+#define KMR_KEMARICTL_SWTPM_H
+
+/*
+ * Reads and writes the file in which libvirt's swtpm keeps the permanent state
+ * of a TPM 2.0 on this node. `uuid` is the domain's, in lower case.
+ *
+ * The functions return 0, or -errno and a message to g_free().
+ */
+
+#include <glib.h>
+
+#define KMR_CTL_SWTPM_DIR "/var/lib/libvirt/swtpm"
+
+/* Gets the file's content, or else its spare copy's, or else NULL. */
+int kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state, char **ret_error);
+
+/* Replaces the file durably. swtpm must not be running. */
+int kmr_ctl_swtpm_write(const char *uuid, GBytes *state, char **ret_error);
+
+/* Makes a spare copy of the file, if any, which libvirt does not delete. */
+int kmr_ctl_swtpm_make_spare(const char *uuid, char **ret_error);
+
+/* Replaces a deleted file by its spare copy, if any. */
+int kmr_ctl_swtpm_recover(const char *uuid, char **ret_error);
+
+void kmr_ctl_swtpm_remove_spare(const char *uuid);
+
+/*
+ * Converts a blob of swtpm's CMD_GET_STATEBLOB to the content of the file.
+ * Returns NULL if the blob is encrypted, or has an unknown format.
+ */
+GBytes *kmr_ctl_swtpm_from_blob(const guint8 *blob, size_t len);
+
+#endif
