@@ -42,6 +42,7 @@ Requires:       resource-agents
 Requires:       util-linux
 Recommends:     ipmitool
 Recommends:     pcs
+Recommends:     swtpm-tools
 
 %description
 Kemari keeps a virtual machine running, unnoticed by its clients, through the

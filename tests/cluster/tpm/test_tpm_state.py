@@ -1,0 +1,237 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A guest keeps its TPM, whichever way it enters or leaves the cluster."""
+
+import contextlib
+import re
+import socket
+
+import pytest
+
+from kmrtest.engine import qtest, tpm
+from kmrtest.lab import (admin, backups, base, configure, ledger, pacemaker,
+                         pair, plain)
+from kmrtest.lab.disks import live_path
+from kmrtest.lab.pair import assert_kemarictl
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+TPM = """<tpm model='tpm-crb'><backend type='emulator'/></tpm></devices>
+<commandline xmlns='http://libvirt.org/schemas/domain/qemu/1.0'>
+<arg value='-qtest'/><arg value='unix:/run/{}.qtest,server=on,wait=off'/>
+<arg value='-qtest-log'/><arg value='none'/></commandline>"""
+NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
+<host name='10.77.3.100' port='10809'/></source>
+<target dev='{}' bus='virtio'/></disk>"""
+
+
+class ClientBus(qtest.Bus):
+    """Connects to a QEMU that libvirt has started."""
+
+    def __init__(self, path):
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket.connect(str(path))
+        self._file = self._socket.makefile("rw")
+
+
+class TpmVM:
+    """Gives a LedgerVM a TPM, whose counter the test steps through qtest."""
+
+    def __init__(self, guest):
+        self.guest = guest
+        self.name = guest.name
+        self.image = f"{guest.directory}/{guest.name}.tpm"
+        self.counter = 0
+        guest.define()
+        guest.install("node1")
+        xml = self.edit("</devices>", TPM.format(self.name))
+        self.cache = ("/var/lib/libvirt/swtpm/"
+                      + re.search("<uuid>(.*)</uuid>", xml)[1])
+
+    def edit(self, pattern, replacement):
+        for node in ledger.NODES:
+            path = live_path(node, self.guest.xml)
+            path.write_text(re.sub(pattern, replacement, path.read_text()))
+        return path.read_text()
+
+    def step(self, node):
+        """Asserts that the counter has its last value, and increments it."""
+        self.guest.wait(f"to run on {node}", lambda: (
+            self.name in plain.domains(node, "--state-running")
+            and self.guest.written(node) >= 0))
+        path = live_path(node, f"/run/{self.name}.qtest")
+        with contextlib.closing(ClientBus(path)) as bus:
+            device = tpm.Crb(bus)
+            device.create_counter()
+            self.counter += 1
+            assert device.counter() == self.counter
+
+    def start_in_libvirt(self):
+        pair.shell("node1", f"virsh define {self.guest.xml}; "
+                   f"virsh start {self.name}")
+        self.step("node1")
+
+    def leave_libvirt(self):
+        pair.shell("node1", f"virsh destroy {self.name}; "
+                   f"virsh undefine --keep-tpm {self.name}")
+
+    def deploy(self):
+        """Protects the VM from a file on each node."""
+        self.guest.create_image("node2")
+        self.guest.create()
+        self.step(self.guest.wait_protected()[0])
+
+    def run(self, command, status=0, text="", node="node1"):
+        verb, _, rest = command.partition(" ")
+        return assert_kemarictl(node, f"{verb} {self.name} {rest}", status,
+                                text)
+
+    def swtpms(self, node):
+        return pair.output(node, f"pgrep -f [d]ir={self.cache}/").split()
+
+
+@pytest.fixture
+def machine(guest):
+    return TpmVM(guest)
+
+
+def test_live_adoption_and_release(machine, guest):
+    machine.start_in_libvirt()
+    devices = guest.monitor("node1", "info pci")
+    machine.run("adopt", 0, "memory is saved and restored")
+    assert guest.monitor("node1", "info pci") == devices
+    machine.step("node1")
+    primary, standby = guest.wait_protected()
+    for node in primary, standby:
+        assert live_path(node, machine.image).stat().st_mode & 0o777 == 0o600
+    machine.run("detach vdtpm", 1, "is the TPM state image")
+    machine.run("grow vdtpm 2M", 1, "is the TPM state image")
+    machine.run("detach vda", 1, "only writable disk")
+    machine.run("verify")
+
+    guest.write()
+    guest.kill(primary)
+    machine.step(standby)
+    pacemaker.wait_promoted(standby, guest.resource)
+    guest.wait_protected()
+    machine.run("release", node=standby)
+    machine.step(standby)
+    assert "vdtpm" not in pair.shell(standby, f"""
+        virsh dumpxml {guest.name}; virsh destroy {guest.name}
+        virsh start {guest.name}; virsh dumpxml {guest.name}""")
+    machine.step(standby)
+    assert not machine.swtpms(primary)
+    pair.on(standby, "virsh", "destroy", guest.name)
+
+
+def test_stopped_vm_is_adopted_and_released(machine, guest):
+    """The standby's node gets the state from its replica alone."""
+    machine.start_in_libvirt()
+    pair.on("node1", "virsh", "destroy", guest.name)
+    machine.run("adopt")
+    machine.step("node1")
+    _, node = guest.wait_protected()
+    guest.stop()
+    pair.shell(node, f"rm -r {machine.cache}; cp {machine.image} /run/old")
+    machine.run("release", node=node)
+    pair.on(node, "virsh", "start", guest.name)
+    machine.step(node)
+
+    pair.on(node, "mv", "/run/old", machine.image)
+    machine.run("adopt", 1, "would replace the guest's", node)
+    pair.on(node, "virsh", "destroy", guest.name)
+
+
+@pytest.mark.parametrize("command, memory", [
+    ("adopt", "lost"), ("release", "lost"), ("release", "kept")])
+def test_interrupted_adoption(machine, guest, command, memory):
+    """libvirt deletes the TPM of the undefined domain when it is saved."""
+    machine.start_in_libvirt()
+    backups.intercept("node1", f"adopt {guest.name}", "virsh", ".save",
+                      'virsh "$@"; kill -9 $KEMARICTL; exit')
+    assert not live_path("node1", machine.cache).exists()
+    if memory == "lost":
+        pair.on("node1", "rm", f"/var/lib/kemari/{guest.name}.save")
+    machine.run(command)
+    machine.step("node1")
+    assert not live_path("node1", machine.cache + ".kemari-spare").exists()
+
+
+def test_first_boot_on_another_node_with_shared_disks(machine, guest):
+    volume = f"{guest.name}-tpm"
+    base.run(["qemu-img", "convert", guest.file("node1"),
+              f"{base.DATA}/disks/{guest.name}"])
+    machine.edit("(?s)<disk.*</disk>", NBD_DISK.format(guest.name, "vda"))
+    machine.start_in_libvirt()
+    assert_kemarictl("node1", f"define {guest.xml}", 1, "needs a volume")
+    machine.edit("<devices>", "<devices>" + NBD_DISK.format(volume, "vdtpm"))
+    assert_kemarictl("node1", f"define {guest.xml}", 0)
+    machine.step("node1")
+    machine.leave_libvirt()
+    admin.pcs(f"resource create {guest.name} ocf:kemari:vm promotable "
+              "--disabled")
+    pacemaker.ban(guest.resource, "node1")
+    admin.pcs(f"resource enable {guest.resource}")
+    primary, standby = guest.wait_protected()
+    machine.step(primary)
+
+    guest.stop()
+    path = f"{base.DATA}/disks/{volume}"
+    base.run(["mv", path, path + ".aside"])
+    xml = f"kemarictl dumpxml {guest.name}"
+    assert "have different states" in pair.output(
+        standby, f"{xml} | kemarictl prepare-tpm {standby}")
+    base.run(["mv", path + ".aside", path])
+    pacemaker.ban(guest.resource, primary)
+    guest.start()
+    machine.step(standby)
+    machine.run("release --reboot", node=standby)
+    machine.step(standby)
+    base.run(["cmp", "-n", str(tpm.IMAGE_BYTES), path, "/dev/zero"])
+    pair.on(standby, "virsh", "destroy", guest.name)
+
+
+def test_restore_brings_the_tpm_back(machine, guest):
+    """Before that, the VM is imported, and loses its TPM state images."""
+    machine.start_in_libvirt()
+    machine.run(f"import --disks=replicated --output=/run/{guest.name}.xml")
+    xml = pair.on("node1", "cat", f"/run/{guest.name}.xml")
+    machine.edit("(?s).+", xml)
+    machine.leave_libvirt()
+    machine.deploy()
+    backups.Backup("node1", guest.name)
+    saved = machine.counter
+    machine.step("node1")
+    guest.stop()
+    for node in "node1", "node2":
+        pair.on(node, "rm", "-r", machine.image, machine.cache)
+    guest.start()
+    guest.assert_stays_down("node1", "outside Kemari")
+
+    backups.restore("node1", guest.name)
+    machine.counter = saved
+    machine.step(guest.wait_protected()[0])
+
+
+def test_killed_swtpm_causes_a_takeover(machine, guest):
+    """The next standby also copes with the damaged file that it leaves."""
+    machine.deploy()
+    guest.write()
+    pair.on("node1", "truncate", "-s", "100",
+            f"{machine.cache}/tpm2/tpm2-00.permall")
+    pair.on("node1", "kill", "-9", *machine.swtpms("node1"))
+    machine.step("node2")
+    pacemaker.wait_promoted("node2", guest.resource)
+    guest.write()
+    guest.kill("node2")
+    machine.step("node1")
+
+
+def test_no_standby_without_tls(lab, machine, guest):
+    lab.discard()
+    for node in ledger.NODES:
+        configure.kemarid(node, "[replication]", "tls = no", action="restart")
+    guest.create_image("node2")
+    guest.create()
+    guest.wait_for_output("node1", "status", "only over TLS")
+    assert guest.qemu_nodes() == ["node1"]
