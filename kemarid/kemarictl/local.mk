@@ -58,6 +58,7 @@ kemarictl_SOURCES = \
 	%D%/protect.c %D%/protect.h \
 	%D%/provision.c %D%/provision.h \
 	%D%/provision_node.c %D%/provision_node.h \
+	%D%/rbd_source.c %D%/rbd_source.h \
 	%D%/rebalance.c %D%/rebalance.h \
 	%D%/release.c %D%/release.h \
 	%D%/replica_images.c %D%/replica_images.h \

@@ -14,6 +14,7 @@
 #include "kemarictl/backup_stopped.h"
 #include "kemarictl/disk_copy.h"
 #include "kemarictl/error.h"
+#include "kemarictl/rbd_source.h"
 #include "kemarictl/swtpm.h"
 
 #define MAGIC "QEMUTPM1"
@@ -59,23 +60,36 @@ static char *file_of(const xmlNode *disk)
         kmr_xml_find(disk, "source/@file[not(starts-with(., '/dev/'))]"));
 }
 
+/* Gets the name with which qemu-nbd opens the image. */
+static int find_source(const xmlNode *disk, char **ret_source, char **ret_error)
+{
+    g_autofree char *error = NULL;
+
+    if (kmr_xml_find(disk, "source[@protocol='rbd']")) {
+        kmr_ctl_rbd_source(disk, ret_source, &error);
+    } else if (!(*ret_source = kmr_ctl_backup_stopped_source(disk))) {
+        error = g_strdup("use a file, a block device, NBD or RBD");
+    }
+    return error ? kmr_ctl_error_set(ret_error, -EIO,
+                                     "cannot open disk " KMR_DOMXML_TPM_TARGET
+                                     ": %s",
+                                     error)
+                 : 0;
+}
+
 int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
                            char **ret_error)
 {
     g_autofree char *file = file_of(disk);
-    g_autofree char *source = kmr_ctl_backup_stopped_source(disk);
+    g_autofree char *source = NULL;
     g_autofree struct slot *slots = g_new0(struct slot, SLOTS);
-    const struct kmr_ctl_disk image = { .path = source, .format = "raw" };
+    struct kmr_ctl_disk image = { .format = "raw" };
     const struct slot *newest;
     GBytes *state = NULL;
-    int err = 0;
+    int err = find_source(disk, &source, ret_error);
 
-    if (!source) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "cannot read disk " KMR_DOMXML_TPM_TARGET
-                                 "; use a file, a block device or NBD");
-    }
-    if (!file || access(file, F_OK) == 0 || errno != ENOENT) {
+    image.path = source;
+    if (!err && (!file || access(file, F_OK) == 0 || errno != ENOENT)) {
         err = kmr_ctl_disk_copy_read(&image, KMR_DOMXML_TPM_BYTES, slots,
                                      ret_error);
     }
@@ -101,12 +115,16 @@ int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
 int kmr_ctl_tpm_image_erase(const xmlNode *disk, char **ret_error)
 {
     g_autofree char *file = file_of(disk), *directory = NULL;
-    g_autofree char *source = kmr_ctl_backup_stopped_source(disk);
-    const struct kmr_ctl_disk image = { .path = source, .format = "raw" };
+    g_autofree char *source = NULL;
+    struct kmr_ctl_disk image = { .format = "raw" };
     int err;
 
     if (!file) {
-        return kmr_ctl_disk_copy_zero(&image, KMR_DOMXML_TPM_BYTES, ret_error);
+        err = find_source(disk, &source, ret_error);
+        image.path = source;
+        return err ? err
+                   : kmr_ctl_disk_copy_zero(&image, KMR_DOMXML_TPM_BYTES,
+                                            ret_error);
     }
     directory = g_path_get_dirname(file);
     err = unlink(file) == 0 ? kmr_file_sync(directory) : -errno;
