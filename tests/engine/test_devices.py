@@ -22,6 +22,10 @@ from kmrtest.qmp import QemuError
 pytestmark = pytest.mark.parallel
 
 CPU_SUFFIX = "-x86_64-cpu"
+# The packaged emulator has these types, but that of the tests does not.
+PACKAGE_ONLY = ("usb-host", "ccid-card-emulated", "ccid-card-passthru",
+                "vhost-scsi-pci", "vhost-user-blk-pci", "vhost-user-fs-pci",
+                "vhost-vsock-pci", "virtio-gpu-gl-pci", "virtio-vga-gl")
 TYPES_PER_CALL = 60  # kemarictl limits the number of its arguments.
 CURSOR_PIXELS = 2 * 9 * 16  # The cursor blinks.
 BANNER_PIXELS = 500  # The firmware's banner has more.
@@ -122,8 +126,14 @@ def test_each_type_has_a_verdict(verdicts):
 
 
 @pytest.mark.ci
+def test_types_of_the_package_are_refused():
+    assert {each["class"] for each in query_table(*PACKAGE_ONLY)} == {"refused"}
+
+
+@pytest.mark.ci
 def test_each_line_matches_a_type(verdicts):
-    used = {verdict.get("line") for verdict in verdicts.values()}
+    used = {verdict.get("line")
+            for verdict in (*verdicts.values(), *query_table(*PACKAGE_ONLY))}
     assert not {line["line"] for line in query_table()} - used
 
 
