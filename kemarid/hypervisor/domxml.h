@@ -110,7 +110,7 @@ struct kmr_domxml_pair {
  *   - <qemu:commandline> gains kemarid's QMP socket (qmp_client.h),
  *     x-kemari-pin-disks, the option for kept memory, and for a standby
  *     `-incoming defer`. A large guest with replicated disks also gets
- *     async-teardown.
+ *     async-teardown, and a guest that writes to RBD x-kemari-fence-rbd.
  *   - A KVM domain without a <dirty-ring> gets an argument for the ring.
  *   - A plain domain loses the ROM sizes of domxml_roms.h.
  *   - The domain ID and the dynamic <seclabel> of a live XML are removed.

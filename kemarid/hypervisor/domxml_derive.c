@@ -130,6 +130,7 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
 #define DIRTY_RING "kvm-accel.dirty-ring-size="
 #define ASYNC_TEARDOWN "async-teardown=on"
 #define PIN_DISKS "migration.x-kemari-pin-disks="
+#define FENCE_RBD "migration.x-kemari-fence-rbd=on"
 #define KEEP_MEMORY "kemari-memory.keep-ms="
 #define ITCO_REBOOT "ICH9-LPC.noreboot=off"
 static const struct {
@@ -139,6 +140,7 @@ static const struct {
     { "-chardev", "socket,id=" MONITOR_ID "," },
     { "-mon", "chardev=" MONITOR_ID "," },
     { "-global", PIN_DISKS },
+    { "-global", FENCE_RBD },
     { "-global", KEEP_MEMORY },
     { "-run-with", ASYNC_TEARDOWN },
     { "-global", DIRTY_RING },
@@ -294,6 +296,12 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
     /* Forbid switching images: the next boot uses those in the original XML. */
     add_arg(cmd, "-global");
     add_arg(cmd, PIN_DISKS "on");
+    /* An emulator that cannot fence rejects this option, as it must (R6). */
+    if (kmr_xml_find(root, "devices/disk[not(readonly or @device='cdrom')]"
+                           "/source[@protocol='rbd']")) {
+        add_arg(cmd, "-global");
+        add_arg(cmd, FENCE_RBD);
+    }
     /* An emulator that does not know this option only warns. */
     if (pair->kept_memory_ms != 0) {
         snprintf(text, sizeof(text), KEEP_MEMORY "%u", pair->kept_memory_ms);

@@ -299,7 +299,7 @@ int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
 }
 
 /*
- * Appends the disk's device path or NBD URI to `list`. Returns false if the
+ * Appends the disk's device path or its URI to `list`. Returns false if the
  * disk is not of a kind that the storage can reserve for one writer.
  */
 static bool add_reservable(GString *list, const xmlNode *disk)
@@ -314,6 +314,12 @@ static bool add_reservable(GString *list, const xmlNode *disk)
     }
     if (kmr_xml_prop(source, "dev", path, sizeof(path))) {
         g_string_append_printf(list, "%s\n", path);
+        return true;
+    }
+    if (kmr_xml_prop_is(source, "protocol", "rbd") &&
+        kmr_xml_prop(source, "name", path, sizeof(path))) {
+        name = g_uri_escape_string(path, "/", false);
+        g_string_append_printf(list, "rbd:%s\n", name);
         return true;
     }
     if (!kmr_xml_prop_is(source, "protocol", "nbd") ||
@@ -351,8 +357,8 @@ int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
         snprintf(ret_why, size,
-                 "disk %s: disks=reserved needs a SCSI disk or a named NBD "
-                 "export that no other VM uses",
+                 "disk %s: disks=reserved needs a SCSI disk, an RBD image or "
+                 "a named NBD export that no other VM uses",
                  target);
         err = -ENOTSUP;
     } else if (list->len == 0) {

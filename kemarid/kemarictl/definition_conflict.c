@@ -36,6 +36,8 @@ static GStrv list_exclusive(const struct kmr_ctl_definition *definition)
                "os/nvram");
         while ((disk = kmr_domxml_next_writable(dom, disk))) {
             append(text, "\nthe image ", disk, "source/@file | source/@dev");
+            /* Without a <host>, ceph.conf names the monitors. */
+            append(text, "\nthe export ", disk, "source[not(host)]/@protocol");
             append(text, "\nthe export ", disk,
                    "source/host/@name | source/host/@socket");
             append(text, ":", disk, "source/host/@port[.!=10809]");

@@ -199,6 +199,12 @@ static bool check_storage(const struct kmr_ctl_device_change *change,
             "add this one with: kemarictl edit %s",
             change->vm);
     }
+    if (kmr_xml_find(disk, "source[@protocol='rbd']")) {
+        return kmr_ctl_device_change_fail(
+            "the fencing of an RBD image is set up only at a boot; "
+            "add this one with: kemarictl edit %s",
+            change->vm);
+    }
     /* R9: an unknown base would make each other node keep its replica. */
     if (change->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
         kmr_xml_find(disk, "backingStore/source")) {

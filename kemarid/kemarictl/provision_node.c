@@ -24,6 +24,7 @@
 #include "kemarictl/check/finding.h"
 #include "kemarictl/doctor_quorum.h"
 #include "kemarictl/json.h"
+#include "kemarictl/local_domain.h"
 #include "kemarictl/program.h"
 #include "kemarictl/replica_images.h"
 
@@ -100,6 +101,22 @@ static void check_nic(struct task *task, const xmlNode *nic)
     }
 }
 
+/* `secret` is the <secret> with a disk's Ceph key, or NULL. */
+static void require_secret(struct task *task, const xmlNode *secret)
+{
+    g_autofree char *error = NULL;
+    char name[NAME_MAX];
+
+    if (!kmr_xml_prop(secret, "uuid", name, sizeof(name))) {
+        return;
+    }
+    if (kmr_ctl_local_domain_run(KMR_ARGV("secret-dumpxml", name), NULL,
+                                 &error) != 0) {
+        add(task->errors, "%s; define the secret with `virsh secret-define`",
+            error);
+    }
+}
+
 /* Requires each image of the disk that Kemari does not replicate. */
 static void check_disk(struct task *task, const xmlNode *disk)
 {
@@ -117,6 +134,7 @@ static void check_disk(struct task *task, const xmlNode *disk)
          n = kmr_xml_child(n, "backingStore")) {
         require_file(task, path);
     }
+    require_secret(task, kmr_xml_find(disk, ".//auth/secret"));
 }
 
 static void check_domain(struct task *task, const struct kmr_domxml *dom)

@@ -163,3 +163,12 @@ def test_nfs_is_shared():
     run("mount", "--bind", "/run/proc", "/proc")
     define(driver="cache='none' io='threads'")
     assert "disk vda" not in findings()
+
+
+@cases("options, text", qcow2=({"fmt": "qcow2"}, "qemu-img convert -O raw"),
+       shareable=({"backing": "<shareable/>"}, "only one writer"))
+def test_rbd_image_that_cannot_be_fenced(options, text):
+    define(kind="network", **options)
+    XML.write_text(re.sub("<source.*", "<source protocol='rbd' name='a/b'/>",
+                          XML.read_text()))
+    assert text in findings()

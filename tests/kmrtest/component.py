@@ -75,6 +75,21 @@ def unpacked_program(path, *packages):
     pytest.skip(f"{package} can't be downloaded: {output}")
 
 
+def unpacked_packages(*packages):
+    """Unpacks Debian packages into one cached directory, and returns it.
+
+    Installing them would add services to the machine's boot.
+    """
+    directory = build.CACHE / packages[0]
+    if not directory.is_dir():
+        with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
+            run("apt-get", "download", *packages, cwd=work)
+            for archive in Path(work).glob("*.deb"):
+                run("dpkg-deb", "--extract", archive, "tree", cwd=work)
+            Path(work, "tree").rename(directory)
+    return directory
+
+
 def cases(names, **values):
     """Parametrizes a test, with the keywords as the IDs of its cases."""
     return pytest.mark.parametrize(names, values.values(), ids=list(values))

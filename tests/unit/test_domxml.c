@@ -465,6 +465,8 @@ static void test_reserved(void **state)
         "<disk type='block'><source dev='/dev/sdb'/><target dev='vdc'/>"
         "<shareable/></disk>",
         "disk vdc:");
+    check_reservable("<disk><source protocol='rbd' name='pool/a b'/></disk>",
+                     "rbd:pool/a%20b\n");
     check_reservable("", "there is no disk");
 }
 

@@ -280,6 +280,26 @@ static void check_nbd(struct kmr_check *check, const xmlNode *source,
     }
 }
 
+/* QEMU checks the rest when it starts, because only it has the Ceph key. */
+static void check_rbd(struct kmr_check *check, const struct layer *layer)
+{
+    const xmlNode *shareable = kmr_xml_child(layer->node, "shareable");
+    json_t *edits;
+
+    if (layer->writable && shareable) {
+        edits = kmr_check_error(check, shareable, layer->label,
+                                "fencing allows only one writer of an RBD "
+                                "image");
+        kmr_edit_manual(edits, "remove <shareable/> if no other VM uses it");
+    }
+    if (layer->writable && kmr_xml_prop_is(layer->driver, "type", "qcow2")) {
+        edits = kmr_check_error(check, layer->driver, layer->label,
+                                "QEMU reads qcow2 metadata before it has "
+                                "fenced the RBD image's last writer");
+        kmr_edit_manual(edits, "convert it with `qemu-img convert -O raw`");
+    }
+}
+
 /* Adds the edits that use udev's path for the LUN `name` ("IQN/LUN"). */
 static void use_host_iscsi(json_t *edits, const xmlNode *source,
                            const char *name)
@@ -300,7 +320,7 @@ static void use_host_iscsi(json_t *edits, const xmlNode *source,
                        server, port, iqn, slash ? slash + 1 : "0");
 }
 
-/* QEMU may use only NBD itself. The hosts have to attach other storage. */
+/* QEMU may use only NBD and RBD itself. The hosts must attach other storage. */
 static void reject_protocol(struct kmr_check *check, const struct layer *layer,
                             const char *protocol)
 {
@@ -310,11 +330,7 @@ static void reject_protocol(struct kmr_check *check, const struct layer *layer,
     edits = kmr_check_error(check, layer->node, layer->label,
                             "protocol='%s' is not supported", protocol);
     kmr_xml_prop(layer->source, "name", name, sizeof(name));
-    if (strcmp(protocol, "rbd") == 0) {
-        kmr_edit_manual(edits, "run `rbd map %s` on every node", name);
-        kmr_edit_set_attribute(edits, "type", "block");
-        kmr_edit_set_child(edits, "<source dev='/dev/rbd/%s'/>", name);
-    } else if (strcmp(protocol, "iscsi") == 0) {
+    if (strcmp(protocol, "iscsi") == 0) {
         use_host_iscsi(edits, layer->source, name);
     } else {
         const char *slash = strrchr(name, '/');
@@ -345,6 +361,8 @@ static void check_network_disk(struct kmr_check *check,
             "copy it to a local file or block device with `qemu-img convert`");
     } else if (strcmp(protocol, "nbd") == 0) {
         check_nbd(check, layer->source, layer->label);
+    } else if (strcmp(protocol, "rbd") == 0) {
+        check_rbd(check, layer);
     } else {
         reject_protocol(check, layer, protocol);
     }
@@ -384,8 +402,8 @@ static void check_children(struct kmr_check *check, const xmlNode *source,
                            const char *label)
 {
     static const char *const supported[] = {
-        "address",     "auth",      "host",     "index",
-        "privateData", "reconnect", "seclabel", NULL,
+        "address",   "auth",     "host",   "index",    "privateData",
+        "reconnect", "seclabel", "config", "snapshot", NULL,
     };
     json_t *edits;
 
@@ -423,7 +441,7 @@ static void check_backing_store(struct kmr_check *check, const xmlNode *node,
     }
     if (!kmr_xml_prop(layer.source, "protocol", protocol, sizeof(protocol))) {
         check_path(check, &layer);
-    } else if (strcmp(protocol, "nbd") != 0) {
+    } else if (strcmp(protocol, "nbd") != 0 && strcmp(protocol, "rbd") != 0) {
         reject_protocol(check, &layer, protocol);
     }
 }

@@ -94,7 +94,8 @@ static void check_device(struct kmr_check *check, const char *arg)
 static void check_blockdev(struct kmr_check *check, const char *arg)
 {
     static const char *const drivers[] = { "file", "host_device", "host_cdrom",
-                                           "nbd",  "qcow2",       "raw" };
+                                           "nbd",  "qcow2",       "raw",
+                                           "rbd" };
     char type[KMR_CHECK_VALUE_MAX], id[KMR_CHECK_VALUE_MAX];
 
     parse_driver(arg, type, id);
@@ -108,7 +109,7 @@ static void check_blockdev(struct kmr_check *check, const char *arg)
             check, NULL, "libvirt",
             "a disk would use the unsupported QEMU block driver %s", type);
 
-        kmr_edit_manual(edits, "use a file, a block device or NBD");
+        kmr_edit_manual(edits, "use a file, a block device, NBD or RBD");
     }
 }
 

@@ -7,7 +7,7 @@ import itertools
 import subprocess
 from pathlib import Path
 
-from kmrtest import build
+from kmrtest import build, ceph
 from kmrtest.engine import image, nbd, network, tpm
 from kmrtest.engine.client import Client
 from kmrtest.engine.machine import Machine
@@ -55,6 +55,8 @@ class Testbed(contextlib.ExitStack):
         # The build may download a kernel, so it precedes the namespace.
         self._guest = (generic_guest() if config.needs_generic_kernel
                        else build.guest())
+        if config.rbd:
+            ceph.unpack()
         try:
             self._set_up()
         except BaseException:
@@ -87,6 +89,8 @@ class Testbed(contextlib.ExitStack):
         if "backed" in map(config.format_of, disks):
             self._base = self._serve("base", "memory", f"{image.SIZE_MIB}M")
             image.fill_base(self._base)
+        if config.rbd:
+            self.ceph = self._own(ceph.Cluster(self.directory))
         self._disks = [self._create_disk(disk) for disk in disks]
         if "tpm" in config.extras:
             self._tpm_images = (
@@ -99,12 +103,14 @@ class Testbed(contextlib.ExitStack):
                                    "16M", "rdelay=20ms")
 
     def _create_disk(self, disk):
-        """Returns the file or NBD socket at which each side finds the disk."""
+        """Returns the disk's file, NBD socket or RBD image for each side."""
         name, fmt = f"disk{disk}", self.config.format_of(disk)
         mib = image.SIZE_MIB + (0 if fmt == "raw" else image.ROOM_MIB)
         if self.config.replicated:
             return [self._create_file(f"{name}-side{side}", mib)
                     for side in SIDES]
+        if self.config.rbd:
+            return [self.ceph.create_image(mib)] * len(SIDES)
         if self.config.storage_paths:
             file = self._create_file(name, mib)
             self.paths = [
@@ -136,6 +142,8 @@ class Testbed(contextlib.ExitStack):
         source, fmt = self._disks[disk][side], self.config.format_of(disk)
         if self.config.replicated:
             return [f"driver=file,node-name=disk{disk},filename={source}"]
+        if self.config.rbd:
+            return [self.ceph.node(f"disk{disk}", source)]
         nodes = [_nbd_node(f"nbd{disk}", source, "cache.direct=on")]
         top = (f"driver={'raw' if fmt == 'raw' else 'qcow2'},"
                f"node-name=disk{disk},cache.direct=on,file=nbd{disk}")
@@ -156,7 +164,7 @@ class Testbed(contextlib.ExitStack):
 
     def _device_arguments(self, name, side):
         config = self.config
-        arguments = []
+        arguments = [*ceph.SECRET, *ceph.FENCING] if config.rbd else []
         for disk in range(len(config.disks)):
             for node in self._block_nodes(disk, side):
                 if "trim" in config.extras:

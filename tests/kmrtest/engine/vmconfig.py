@@ -52,6 +52,7 @@ class VmConfig:
     formats: tuple = ("raw", "raw")  # Replicated disks are always raw.
     replicated: bool = False
     storage_paths: bool = False  # Each side has a StoragePath to one disk.
+    rbd: bool = False  # The disks are raw images in Ceph.
     stop_on_io_error: bool = False
     nics: tuple = ("virtio",)
     queues: int = 1  # of each disk, and of a first NIC that is virtio
@@ -99,7 +100,7 @@ class VmConfig:
         return 128 if self.is_minimal and self.load != "overload" else 192
 
     def format_of(self, disk):
-        return "raw" if self.replicated else self.formats[disk]
+        return "raw" if self.replicated or self.rbd else self.formats[disk]
 
     def is_multi_queue(self, nic):
         return nic == 0 and self.nics[0] == "virtio" and self.queues > 1

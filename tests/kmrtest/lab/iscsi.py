@@ -1,32 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Makes shell scripts for the iSCSI target and initiator of a VM node."""
 
-import tempfile
-
-from kmrtest import build
-from kmrtest.lab import base
+from kmrtest.component import unpacked_packages
 
 TARGET = "/sys/kernel/config/target"
 STORE = TARGET + "/core/iblock_0/lun"
 NAME = "iqn.2026-01.example.kemari"
 PORTAL = f"{TARGET}/iscsi/{NAME}:array/tpgt_1"
-
-
-def unpack_initiator():
-    """Unpacks open-iscsi into the cache, and returns its directory.
-
-    Installing the package would add services to the machine's boot.
-    """
-    directory = build.CACHE / "open-iscsi"
-    if not directory.is_dir():
-        with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
-            base.run(["bash", "-ec", f"""
-                cd {work}
-                apt-get -o APT::Sandbox::User=root download -qq \\
-                    open-iscsi libopeniscsiusr
-                for file in *.deb; do dpkg-deb -x $file tree; done
-                mv -T tree {directory}"""])
-    return directory
 
 
 def serve(device):
@@ -56,7 +36,7 @@ def admit(node):
 
 def log_in(node, address):
     """Opens a session. No daemon runs that would restore a broken one."""
-    initiator = unpack_initiator()
+    initiator = unpacked_packages("open-iscsi", "libopeniscsiusr")
     return f"""
         modprobe sd_mod
         modprobe iscsi_tcp

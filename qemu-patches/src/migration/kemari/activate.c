@@ -9,12 +9,15 @@
  * Activation may read the image, which blocks the main loop, and a read error
  * closes the image permanently.  So each image is first probed with an
  * asynchronous read.  Meanwhile the monitor responds, and reports the image.
+ * The probe of an RBD image fences the old primary instead, in a thread.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
 #include "block/block_int.h"
+#include "block/rbd-fence.h"
+#include "block/thread-pool.h"
 #include "migration/misc.h"
 #include "qapi/error.h"
 #include "qemu/main-loop.h"
@@ -31,6 +34,7 @@
  */
 #define ACTIVATE_SOON_MS 2000
 #define ACTIVATE_RETRY_MS 50
+#define FENCE_RETRY_MS 1000
 
 #define PROBE_BYTES 4096
 
@@ -39,8 +43,11 @@ typedef struct KemariProbe {
     char *disk;
     uint8_t *buf;
     QEMUIOVector qiov;
-    bool reading;
+    BlockDriverState *rbd;      /* the node to fence, or NULL to read */
+    bool running;
     int ret;
+    Error *err;                 /* owned by fence_worker() while it runs */
+    char *failure;              /* why the fencing has last failed */
 } KemariProbe;
 
 /* Protected by BQL */
@@ -61,6 +68,7 @@ static void probe_free(void *opaque)
     qemu_iovec_destroy(&probe->qiov);
     qemu_vfree(probe->buf);
     g_free(probe->disk);
+    g_free(probe->failure);
     g_free(probe);
 }
 
@@ -68,15 +76,55 @@ static void probe_cb(void *opaque, int ret)
 {
     KemariProbe *probe = opaque;
 
-    probe->reading = false;
+    probe->running = false;
     probe->ret = ret;
     timer_mod(activation.timer, 0);
 }
 
+static int fence_worker(void *opaque)
+{
+    KemariProbe *probe = opaque;
+
+    if (qemu_rbd_fence_acquire(probe->rbd, true, &probe->err)) {
+        return 0;
+    }
+    /* The next attempt follows at once, and must not flood Ceph's monitors. */
+    g_usleep(FENCE_RETRY_MS * 1000);
+    return -EIO;
+}
+
+static void fence_cb(void *opaque, int ret)
+{
+    KemariProbe *probe = opaque;
+
+    bdrv_dec_in_flight(probe->rbd);
+    if (probe->err) {
+        g_free(probe->failure);
+        probe->failure = g_strdup(error_get_pretty(probe->err));
+        g_clear_pointer(&probe->err, error_free);
+    }
+    probe_cb(probe, ret);
+}
+
 static void start_probe(KemariProbe *probe)
 {
-    probe->reading = true;
-    blk_aio_preadv(probe->blk, 0, &probe->qiov, 0, probe_cb, probe);
+    probe->running = true;
+    if (probe->rbd) {
+        bdrv_inc_in_flight(probe->rbd);
+        thread_pool_submit_aio(fence_worker, probe, fence_cb, probe);
+    } else {
+        blk_aio_preadv(probe->blk, 0, &probe->qiov, 0, probe_cb, probe);
+    }
+}
+
+static void add_fence_probe(BlockBackend *disk, BlockDriverState *rbd)
+{
+    KemariProbe *probe = g_new0(KemariProbe, 1);
+
+    probe->rbd = rbd;
+    probe->disk = g_strdup(kemari_blk_name(disk));
+    g_ptr_array_add(activation.probes, probe);
+    start_probe(probe);
 }
 
 /*
@@ -121,15 +169,17 @@ static char *poll_probes(void)
     for (unsigned i = 0; i < activation.probes->len; i++) {
         KemariProbe *probe = activation.probes->pdata[i];
 
-        if (probe->reading) {
+        if (probe->running && !probe->failure) {
             g_free(why);
             why = g_strdup_printf("'%s' is not responding", probe->disk);
         } else if (probe->ret < 0) {
             if (!why) {
                 why = g_strdup_printf("'%s': %s", probe->disk,
-                                      strerror(-probe->ret));
+                                      probe->failure ?: strerror(-probe->ret));
             }
-            start_probe(probe);
+            if (!probe->running) {
+                start_probe(probe);
+            }
         }
     }
     return why;
@@ -199,8 +249,12 @@ void kemari_activate_images(KemariActivateDoneFunc *done)
         activation.probes = g_ptr_array_new_with_free_func(probe_free);
     }
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        /* This selects the disks that are on a file or a qcow2 image. */
-        if (kemari_blk_needs_write_through(blk)) {
+        BlockDriverState *rbd = kemari_blk_rbd_node(blk);
+
+        if (rbd && qemu_rbd_fence_identity(rbd)) {
+            add_fence_probe(blk, rbd);
+        } else if (kemari_blk_needs_write_through(blk)) {
+            /* The disk is on a file or a qcow2 image. */
             add_probe(blk);
         }
     }

@@ -11,6 +11,7 @@
 #include "qemu/osdep.h"
 #include "block/block_int.h"
 #include "block/nbd.h"
+#include "block/rbd-fence.h"
 #include "hw/boards.h"
 #include "hw/core/cpu.h"
 #include "hw/qdev-core.h"
@@ -23,6 +24,7 @@
 #include "system/cpus.h"
 #include "system/kvm.h"
 #include "system/replay.h"
+#include "system/runstate.h"
 #include "system/tpm_store.h"
 #include "compat.h"
 #include "backup.h"
@@ -284,7 +286,7 @@ static bool GRAPH_RDLOCK check_backing(BlockDriverState *bs, const char *name,
     for (; bs && bs->drv; bs = bs->file ? bs->file->bs : NULL) {
         format = bs->drv->format_name;
         if (!strcmp(format, "file") || !strcmp(format, "host_device") ||
-            !strcmp(format, "nbd")) {
+            !strcmp(format, "nbd") || !strcmp(format, "rbd")) {
             return true;
         }
         if ((strcmp(format, "raw") && strcmp(format, "qcow2")) ||
@@ -319,6 +321,22 @@ static bool GRAPH_RDLOCK check_qcow2(BlockDriverState *bs, const char *name,
     return !bs->backing || check_backing(bs->backing->bs, name, errp);
 }
 
+/* A takeover can only fence a primary that Ceph knows as the writer. */
+static bool check_rbd(BlockDriverState *bs, const char *name, Error **errp)
+{
+    if (!qemu_rbd_fence_identity(bs)) {
+        error_setg(errp, "disk '%s' is on RBD without fencing: restart QEMU "
+                   "with this disk and x-kemari-fence-rbd=on", name);
+        return false;
+    }
+    if (!runstate_check(RUN_STATE_INMIGRATE) && !qemu_rbd_fence_is_writer(bs)) {
+        error_setg(errp, "the RBD image of disk '%s' is inactive: resume the "
+                   "guest", name);
+        return false;
+    }
+    return true;
+}
+
 /*
  * Checks a shared image.  A completed write must survive a failure of this
  * host, and no write may reach the image after this process has died.
@@ -334,6 +352,9 @@ static bool GRAPH_RDLOCK check_shared_image(BlockDriverState *bs,
     if (!strcmp(format, "qcow2") && bs->file) {
         return check_qcow2(bs, name, errp) &&
                check_shared_image(bs->file->bs, name, errp);
+    }
+    if (!strcmp(format, "rbd")) {
+        return check_rbd(bs, name, errp);
     }
     if (!strcmp(format, "nbd")) {
         Error *err = NULL;

@@ -9,17 +9,22 @@
  * The offset travels in the machine description, the table of strings that the
  * primary sends in the handshake (machine.h).
  *
+ * An RBD image has a unique ID instead, which is read when QEMU starts.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
 #include "block/block_int.h"
+#include "block/rbd-fence.h"
 #include "hw/qdev-core.h"
+#include "migration/migration.h"
 #include "qapi/error.h"
 #include "qemu/cutils.h"
 #include "qemu/error-report.h"
 #include "qemu/main-loop.h"
 #include "system/block-backend.h"
+#include "system/system.h"
 #include "devices.h"
 #include "shared-images.h"
 #include "state.h"
@@ -70,6 +75,61 @@ const char *kemari_blk_name(BlockBackend *blk)
     return dev->id ?: bdrv_get_node_name(blk_bs(blk));
 }
 
+BlockDriverState *kemari_blk_rbd_node(BlockBackend *blk)
+{
+    BlockDriverState *bs = blk_bs(blk);
+
+    GRAPH_RDLOCK_GUARD_MAINLOOP();
+
+    if (!kemari_blk_can_hold_writes(blk) || !blk_supports_write_perm(blk)) {
+        return NULL;
+    }
+    while (bs && bs->drv && strcmp(bs->drv->format_name, "rbd")) {
+        bs = bdrv_primary_bs(bs);
+    }
+    return bs && bs->drv ? bs : NULL;
+}
+
+static bool init_rbd_image(BlockBackend *blk, BlockDriverState *rbd,
+                           Error **errp)
+{
+    g_autofree char *vm = qemu_uuid_unparse_strdup(&qemu_uuid);
+    const char *format = bdrv_get_format_name(blk_bs(blk));
+
+    /* The format's driver has read metadata that a late write may change. */
+    if (blk_bs(blk) != rbd && strcmp(format, "raw")) {
+        error_setg(errp, "the RBD image has format '%s': use raw", format);
+        return false;
+    }
+    return qemu_rbd_fence_init(rbd, vm, errp);
+}
+
+/* Calls to Ceph block, so they are made before the guest runs. */
+static void init_rbd_images(Notifier *notifier, void *data)
+{
+    BlockBackend *blk;
+
+    if (!migrate_get_current()->kemari_fence_rbd) {
+        return;
+    }
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        BlockDriverState *rbd = kemari_blk_rbd_node(blk);
+        Error *err = NULL;
+
+        if (rbd && !init_rbd_image(blk, rbd, &err)) {
+            error_reportf_err(err, "disk '%s': ", kemari_blk_name(blk));
+            exit(1);
+        }
+    }
+}
+
+static void __attribute__((constructor)) kemari_shared_images_init(void)
+{
+    static Notifier machine_done = { .notify = init_rbd_images };
+
+    qemu_add_machine_init_done_notifier(&machine_done);
+}
+
 /*
  * Strips the suffix of EXPORT@INSTANCE, by which an NBD server with
  * reservations identifies its clients.
@@ -110,6 +170,9 @@ static KemariImage *kemari_image_new(BlockBackend *blk)
                            g_strdup(bs->exact_filename);
     if (!strcmp(image->driver, "nbd")) {
         strip_instance(image->name);
+    } else if (!strcmp(image->driver, "rbd")) {
+        g_free(image->name);
+        image->name = g_strdup(qemu_rbd_fence_identity(bs) ?: "");
     }
     image->fd = !strcmp(image->driver, "file") ? file_posix_dup_fd(bs) : -1;
     return image;

@@ -24,6 +24,13 @@
 const char *kemari_blk_name(BlockBackend *blk);
 
 /**
+ * kemari_blk_rbd_node:
+ *
+ * Returns the RBD node to which the guest writes through @blk, or NULL.
+ */
+BlockDriverState *kemari_blk_rbd_node(BlockBackend *blk);
+
+/**
  * kemari_shared_images_list:
  *
  * Returns a new array of the shared images.  Freeing it releases their locks.
