@@ -172,6 +172,20 @@ def test_takeover_with_a_full_queue(start):
     assert rig.vm.primary.read(0, 32 * SECTOR) == b"".join(sectors)
 
 
+@pytest.mark.parametrize("end", ["confirm", "release", "takeover", "reset"])
+def test_guest_is_paused_during_a_long_hold(start, end):
+    rig = start("sata")
+    vm = rig.vm
+    rig.issue("write_ncq")
+    poll("the pause", lambda: vm.primary.machine.run_state() == "paused")
+    {"confirm": vm.confirm, "release": vm.lose_standby,
+     "takeover": rig.fail_over, "reset": vm.system_reset}[end]()
+    poll("the guest to resume",
+         lambda: vm.primary.machine.run_state() == "running")
+    if end != "reset":
+        rig.assert_completes("write_ncq")
+
+
 def test_command_behind_a_running_one(start):
     rig = start("sata")
     rig.issue("write_dma")

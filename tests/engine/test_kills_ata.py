@@ -4,11 +4,11 @@
 import collections
 import dataclasses
 import re
+import time
 
 import pytest
 
 from kmrtest.engine import kills
-from kmrtest.engine.pair import SYNC_S
 from kmrtest.engine.vmconfig import VmConfig
 
 pytestmark = pytest.mark.parallel
@@ -20,6 +20,7 @@ STORAGE = {"raw": {}, "qcow2": {"formats": ("qcow2",)},
            "replicated": {"replicated": True},
            "two_disks": {"disks": ("ata", "ata"), "vcpus": 2}}
 KILLS = 25  # for each kind of storage
+DRIVER_TIMEOUT_S = 30
 
 # These trace events show the guest's commands, and what the drive executes.
 ISSUED = "process_ncq_command", "ide_bus_exec_cmd"
@@ -76,16 +77,11 @@ def test_other_faults(boot_guest, run_scenario, bus, scenario):
     run_scenario(boot_guest(config(bus, "raw")), scenario)
 
 
-@pytest.mark.parametrize("bus", BOARDS)
-def test_driver_times_out_while_writes_are_held(boot_guest, bus):
-    pair = boot_guest(config(bus, "raw"))
-    pair.start_sync(trial_ms=200)
-    pair.wait_in_sync()  # Writes are held until the confirmation.
-    pair.primary.wait_console("(timeout)", SYNC_S)
-    pair.confirm()
-    pair.primary.wait_console_again("alive: trim", SYNC_S)
-    pair.fail_over()
+def test_long_hold_causes_no_timeout(boot_guest):
+    pair = boot_guest(config("sata", "raw"))
+    pair.protect()
+    pair.standby.kill()
+    time.sleep(DRIVER_TIMEOUT_S + 10)
+    pair.release()
     pair.start_clients()
-    pair.clients[0].verify()
-    assert all("exception" in line for line in pair.testbed.console_errors())
-    pair.primary.kill()  # The next test needs a console without errors.
+    pair.verify()

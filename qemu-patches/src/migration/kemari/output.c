@@ -17,8 +17,14 @@
 #include "migration/output-gate.h"
 #include "migration/trace.h"
 #include "net/filter-kemari.h"
+#include "qapi/qapi-events-run-state.h"
+#include "qemu/error-report.h"
 #include "qemu/lockable.h"
+#include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "system/cpu-timers.h"
+#include "system/cpus.h"
+#include "system/runstate.h"
 #include "devices.h"
 #include "journal.h"
 #include "output.h"
@@ -26,6 +32,16 @@
 #include "state.h"
 #include "stats.h"
 #include "trigger.h"
+
+/*
+ * Unlike virtio drivers, ATA drivers fail a command after 10 to 60 s, and file
+ * systems then abort.  Output can be held for longer, as without quorum.  So a
+ * guest that waits for an ATA write is paused, which also stops its clocks.
+ */
+#define ATA_MAX_HOLD_US (5 * G_USEC_PER_SEC)
+#define ATA_CHECK_MS 1000
+
+static QEMUTimer *ata_timer;
 
 /*
  * Notes that output is held, and requests a checkpoint.  This hot path runs in
@@ -92,6 +108,69 @@ void kemari_output_note_released(uint64_t epoch)
             kemari_primary.n_waiting * sizeof(kemari_primary.waiting[0]));
 }
 
+static bool is_ata_write_overdue(void)
+{
+    BlockBackend *blk;
+
+    WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
+        if (!kemari_primary.n_waiting ||
+            g_get_monotonic_time() - kemari_primary.waiting[0].since_us <
+                ATA_MAX_HOLD_US) {
+            return false;
+        }
+    }
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        if (object_dynamic_cast(OBJECT(blk_get_attached_dev(blk)), "ide-hd") &&
+            blk_output_commit_held(blk)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* vm_stop() would also drain, but the storage may be cut off like the peer. */
+static void pause_for_ata(void)
+{
+    warn_report("kemari: pausing the guest until its held SATA or IDE writes "
+                "are released");
+    kemari_primary.paused_for_ata = true;
+    runstate_set(RUN_STATE_PAUSED);
+    cpu_disable_ticks();
+    pause_all_vcpus();
+    vm_state_notify(false, RUN_STATE_PAUSED);
+    qapi_event_send_stop();
+}
+
+static void check_ata_writes(void *opaque)
+{
+    if (is_ata_write_overdue()) {
+        if (runstate_is_running()) {
+            pause_for_ata();
+        }
+    } else if (kemari_primary.paused_for_ata &&
+               !qemu_system_dump_in_progress()) {
+        kemari_primary.paused_for_ata = false;
+        /* The guest may have been reset, or handed over. */
+        if (runstate_check(RUN_STATE_PAUSED) ||
+            runstate_check(RUN_STATE_PRELAUNCH)) {
+            vm_start();
+        }
+    }
+    if (kemari_primary.buffering || kemari_primary.paused_for_ata) {
+        timer_mod(ata_timer,
+                  qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + ATA_CHECK_MS);
+    }
+}
+
+/* This uses the timer, because a bottom half could run inside a drain. */
+static void schedule_ata_check(void)
+{
+    if (!ata_timer) {
+        ata_timer = timer_new_ms(QEMU_CLOCK_REALTIME, check_ata_writes, NULL);
+    }
+    timer_mod(ata_timer, 0);
+}
+
 /* kemari_devices_check() has verified that this covers all writable disks. */
 static void set_hold_writes(bool on)
 {
@@ -114,6 +193,9 @@ void kemari_output_release(uint64_t epoch)
     }
     filter_kemari_release(epoch);
     output_gates_release(epoch);
+    if (kemari_primary.paused_for_ata) {
+        schedule_ata_check();
+    }
 }
 
 bool kemari_output_only_packets_held(void)
@@ -152,6 +234,7 @@ bool kemari_output_start_buffering(Error **errp)
     set_hold_writes(true);
     output_gates_hold(device_held);
     qatomic_set(&kemari_primary.buffering, true);
+    schedule_ata_check();
     if (kemari_primary.journaling) {
         /* Queue a flush and the write-intent bitmap of each disk. */
         kemari_journal_join();
@@ -184,5 +267,6 @@ void kemari_output_stop_buffering(void)
         filter_kemari_remove();
         /* Without a callback, the gates open. */
         output_gates_hold(NULL);
+        schedule_ata_check();
     }
 }

@@ -51,6 +51,9 @@ static void guest_changed(void *opaque)
 
 static void run_state_changed(void *opaque, bool running, RunState state)
 {
+    if (running) {
+        kemari_primary.paused_for_ata = false;
+    }
     guest_changed(NULL);
 }
 
