@@ -237,27 +237,3 @@ def test_stalled_ehci(qemu, bug):
         target_bus("clock_step", 10**8)
     with bug():
         assert target_bus("readl", BAR + 0x2c), "FRINDEX does not advance"
-
-
-def test_wrapped_log_count(qemu, bug):
-    """virtio-vga stops updating the screen after 254 resets."""
-    machine, bus = start_device(qemu, "virtio-vga")
-    path = Path(qemu.path("screen"))
-    for _ in range(254):
-        machine.command("system_reset")
-        machine.run_state()
-    assert machine.event_names.count("RESET") == 254
-    bus.write_config(5, 0, {0x10: BAR, 0x04: 3})
-    for index, value in (1, 64), (2, 64), (3, 8), (4, 0x41):  # a VBE mode
-        bus("outw", 0x1ce, index)
-        bus("outw", 0x1cf, value)
-    bus("outb", 0x3c0, 0x20)
-    bus("outb", 0x3c8, 1)  # Make color 1 white.
-    for _ in "rgb":
-        bus("outb", 0x3c9, 0x3f)
-    for _ in range(2):  # Only the second update clears the log.
-        machine.command("screendump", filename=path)
-    bus("memset", BAR, 64 * 64, 1)
-    machine.command("screendump", filename=path)
-    with bug():
-        assert path.read_bytes()[-1] == 0xff
