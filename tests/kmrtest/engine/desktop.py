@@ -111,9 +111,9 @@ class LinuxChain(DeviceChain):
             qemu, "-m", "192", "-kernel", f"{kernel}/vmlinuz",
             "-initrd", initrd, "-append",
             "console=ttyS0 quiet no_timer_check cryptomgr.notests panic=-1 "
-            "vt.global_cursor_default=0", "-no-reboot", *arguments,
+            "vt.global_cursor_default=0", "-no-reboot",
             "-chardev", "socket,id=shell,path={path}.shell,server=on,wait=off",
-            "-device", "pci-serial,chardev=shell", qtest=False)
+            "-device", "pci-serial,chardev=shell", *arguments, qtest=False)
         self.primary.wait_console("shell is ready", BOOT_S)
 
     def run(self, command):
