@@ -110,6 +110,17 @@ def test_vmware_scratch_register(qemu, value):
     assert chain.bus("inl", PORT + 1) == value
 
 
+def test_ramfb_keeps_the_firmware_screen(qemu):
+    chain = DeviceChain(qemu, *PC, "-device", "ramfb", qtest=False)
+    chain.protect()
+    poll("the BIOS to print three lines",
+         lambda: chain.primary.memory(1, 0x451)[0] >= 3)  # the cursor's row
+    chain.primary.command("stop")
+    before = screen(chain)
+    chain.fail_over()
+    assert any(before) and screen(chain) == before
+
+
 def start_itco(bus):
     bus.write_config(31, 0, {0x40: 0x601, 0x44: 0x80, 0xf0: 0xfed1c001})
     bus("writel", 0xfed1c000 + 0x3410, 0)  # Clear NO_REBOOT.

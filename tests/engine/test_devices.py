@@ -70,7 +70,7 @@ EXTRAS = {
         "rtl8139,netdev=n1,romfile=", "floppy", "ib700",
         "virtio-balloon-pci-transitional", "pxb,bus_nr=128"],
     "pc-vmware": [
-        "vmware-svga", "vmxnet3,netdev=n1,romfile=", "usb-ehci",
+        "vmware-svga", "vmxnet3,netdev=n1,romfile=", "usb-ehci", "ramfb",
         "pci-serial,chardev=p0", "virtio-gpu-pci", "bochs-display,romfile="],
     "q35-virtio": [
         "virtio-vga", "ich9-intel-hda", "hda-duplex,audiodev=a0",
@@ -79,7 +79,6 @@ EXTRAS = {
         "vmcoreinfo", "pxb-pcie,id=x1,bus_nr=128",
         "pcie-root-port,id=r1,bus=x1", "x3130-upstream,id=up,bus=r1",
         "xio3130-downstream,bus=up,chassis=1"],
-    "q35-ramfb": ["ramfb", "qemu-xhci"],
 }
 
 
