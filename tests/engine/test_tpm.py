@@ -170,6 +170,16 @@ def test_takeover_hides_a_failure_of_swtpm(primary, standby, fault):
     assert standby.tpm.counter() == 2
 
 
+def test_volatile_command_does_not_wait_for_the_image(primary, storage):
+    """Linux gives up on TPM2_PCR_Extend after 750 ms."""
+    primary.qemu.command("stop")
+    storage.stall()
+    primary.qemu.command("cont")  # Like a takeover, this rereads the image.
+    primary.tpm.run(tpm.EXTEND)
+    primary.tpm.send(tpm.READ_COUNTER)
+    assert_stays("the counter waits", primary.tpm.is_busy, 0.3)
+
+
 def test_unprotected_guest_outlives_its_swtpm(primary):
     primary.swtpm.close()
     primary.tpm.run(tpm.INCREMENT, [tpm.RC_FATAL])

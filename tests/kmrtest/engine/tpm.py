@@ -153,6 +153,7 @@ class Tis(Tpm):
 
 def _read_response(read):
     header = read(HEADER.size)
+    assert header, "the guest's TPM driver has failed the command"
     return header + read(HEADER.unpack(header)[1] - HEADER.size)
 
 

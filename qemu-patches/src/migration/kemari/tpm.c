@@ -41,6 +41,7 @@ OBJECT_DECLARE_SIMPLE_TYPE(TPMStore, TPM_STORE)
 
 typedef struct TPMTransaction {
     TPMBackendCmd *device_cmd;
+    bool is_volatile;           /* See is_volatile_command(). */
     bool executed;              /* The worker is done with the fields below. */
     TPMBackendCmd cmd;
     TPMBlobBuffers blobs;       /* the state after the command */
@@ -72,6 +73,30 @@ bool tpm_store_manages(TPMBackend *tb)
 bool tpm_store_covers_machine(void)
 {
     return !tpm_find() || (store && store->backend);
+}
+
+/*
+ * Returns true if a successful command changes no persistent data and reveals
+ * no counter.  Its response does not wait for the image, although swtpm may
+ * save its clock during any command.  Linux gives these commands as little as
+ * 750 ms, and a write is held for longer if the standby fails.
+ */
+static bool is_volatile_command(uint32_t code)
+{
+    switch (code) {
+    case 0x13e: /* TPM2_SequenceComplete */
+    case 0x143: /* TPM2_SelfTest */
+    case 0x15c: /* TPM2_SequenceUpdate */
+    case 0x17a: /* TPM2_GetCapability */
+    case 0x17b: /* TPM2_GetRandom */
+    case 0x17e: /* TPM2_PCR_Read */
+    case 0x182: /* TPM2_PCR_Extend */
+    case 0x185: /* TPM2_EventSequenceComplete */
+    case 0x186: /* TPM2_HashSequenceStart */
+        return true;
+    default:
+        return false;
+    }
 }
 
 static bool has_response(void)
@@ -202,9 +227,10 @@ static void executed(void *opaque, int ret)
     }
     if (ret < 0) {
         publish(false);
-    } else {
-        sync_image();
+    } else if (t->is_volatile && !tpm_cmd_get_errcode(t->buffer)) {
+        publish(true);
     }
+    sync_image();
 }
 
 void tpm_store_deliver_request(TPMBackendCmd *cmd)
@@ -218,6 +244,7 @@ void tpm_store_deliver_request(TPMBackendCmd *cmd)
     t = g_malloc0(sizeof(*t) + MAX(cmd->in_len, cmd->out_len));
     memcpy(t->buffer, cmd->in, cmd->in_len);
     t->device_cmd = cmd;
+    t->is_volatile = is_volatile_command(tpm_cmd_get_ordinal(t->buffer));
     t->cmd = *cmd;
     t->cmd.in = t->cmd.out = t->buffer;
     store->transaction = t;
