@@ -17,7 +17,8 @@ def domain(workdir):
         path = workdir / "vm0.xml"
         path.write_text(
             f"<domain type='qemu'><name>vm0</name><memory>65536</memory>{head}"
-            f"<features><acpi/></features><devices>{devices}</devices></domain>")
+            f"<features><acpi/></features><devices>{devices}</devices>"
+            "</domain>")
         return path
     return write
 

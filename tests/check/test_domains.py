@@ -12,10 +12,10 @@ pytestmark = [pytest.mark.quick, pytest.mark.parallel]
 
 RISKS = {
     "05-scsi-without-controller": ["a disk"],
-    "19-efi-with-template": ["the firmware"],
-    "20-tpm-and-sata": ["the TPM", "the firmware", "a disk"],
+    "19-efi-with-template": [],
+    "20-tpm-and-sata": [],
     "21-virt-manager": [],
-    "30-from-vmware": ["the firmware", "a disk", "a NIC"],
+    "30-from-vmware": ["a disk"],
     "39-good-uefi": [],
 }
 
@@ -39,14 +39,13 @@ def test_import_names_risks_to_guest(sample, workdir):
     output = kemarictl("import", SAMPLES / f"{sample}.xml", "--disks=own",
                        f"--output={workdir}/vm.xml", status=None)
     assert re.findall(r"(\w+) +guest: (\w+ \w+)", output) == [
-        ("ERROR", risk) for risk in RISKS[sample]]
+        ("WARNING", risk) for risk in RISKS[sample]]
 
 
 def test_finding_carries_its_edits(workdir):
-    findings = Domain("12-sata-as-dumped", workdir).check()["findings"]
-    assert [each["edits"] for each in findings if each["line"] == 11] == [[
-        {"op": "set-child", "xml": "<target dev='vda' bus='virtio'/>"},
-        {"op": "remove-child", "tag": "address"}]]
+    findings = Domain("13-qxl-as-dumped", workdir).check()["findings"]
+    assert [each["edits"] for each in findings if each["line"] == 22] == [[
+        {"op": "set-child", "xml": "<model type='vga'/>"}]]
 
 
 @pytest.mark.parametrize("devices, missing", [

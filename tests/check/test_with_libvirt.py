@@ -3,11 +3,12 @@
 
 import functools
 import json
+import re
 from xml.etree import ElementTree
 
 import pytest
 
-from kmrtest import build
+from kmrtest import build, virt_install
 from kmrtest.component import TIMEOUT, Process, children, program, run
 from kmrtest.domains import Domain, each_sample
 
@@ -93,10 +94,11 @@ def use_local_backends(tree, directory):
         ElementTree.SubElement(nic, "source", bridge="br0")
     for tag, kind in ("serial", "pty"), ("console", "pty"), ("channel", "unix"):
         for device in tree.findall(f"devices/{tag}"):
-            set_backend(device, kind, "log", "protocol")
+            if not device.get("type", "").startswith("spice"):
+                set_backend(device, kind, "log", "protocol")
     for graphics in tree.findall("devices/graphics"):
-        graphics.clear()
-        graphics.attrib.update(type="vnc", autoport="yes")
+        graphics.attrib = {"type": graphics.get("type"), "autoport": "yes"}
+        del graphics[:]
 
 
 @each_sample
@@ -133,7 +135,6 @@ def test_import_from_libvirt(on_host, kemarictl, workdir):
     assert "failed to get domain" in kemarictl(*command, status=1)
     on_host("virsh", "define", original)
     try:
-        assert "cannot be protected:" in kemarictl("check", original, status=1)
         assert ("--keep-nvram --keep-tpm web1\n  pcs resource create web1"
                 in kemarictl(*command))
         assert "can be protected" in kemarictl("check", result)
@@ -142,12 +143,34 @@ def test_import_from_libvirt(on_host, kemarictl, workdir):
         on_host("virsh", "undefine", "web1")
 
 
-@pytest.mark.parametrize("sample", ["19-efi-with-template", "20-tpm-and-sata"])
-def test_risky_import_needs_consent(kemarictl, workdir, sample):
-    command = ("import", Domain(sample, workdir, EMULATOR).path,
-               "--disks=replicated", f"--output={workdir}/vm.xml")
-    assert "then add --allow-guest-changes" in kemarictl(*command, status=1)
-    assert "WARNING  guest: " in kemarictl(*command, "--allow-guest-changes")
+@pytest.mark.parametrize("device, label", [
+    ("<sound model='usb'/>", "sound"),
+    ("<hostdev mode='subsystem' type='pci'><source><address bus='1' slot='0'/>"
+     "</source></hostdev>", "hostdev PCI 0000:01:00.0")], ids=["sound", "pci"])
+def test_visible_change_needs_consent(kemarictl, workdir, device, label):
+    original, result = workdir / "original.xml", workdir / "vm.xml"
+    original.write_text(
+        ORDINARY_DOMAIN.replace("</devices>", device + "</devices>"))
+    command = "import", original, f"--output={result}"
+    output = kemarictl(*command, status=1)
+    assert f"ERROR    line 13: {label}: " in output
+    assert "add --allow-guest-changes" in output
+    assert not result.exists()
+    assert f"changed  line 13: {label}: " in kemarictl(
+        *command, "--allow-guest-changes")
+
+
+def test_import_resolves_volume(on_host, kemarictl, workdir):
+    original, result = workdir / "original.xml", workdir / "vm.xml"
+    original.write_text(re.sub(
+        "(?s)<source protocol.*</source>", "<source pool='p' volume='disk'/>",
+        ORDINARY_DOMAIN.replace("'network'", "'volume'")))
+    command = "import", original, "--disks=replicated", f"--output={result}"
+    assert "virsh vol-path" in kemarictl(*command, status=1)
+    (workdir / "disk").write_bytes(bytes(4096))
+    on_host("virsh", "pool-create-as", "p", "dir", "--target", workdir)
+    kemarictl(*command)
+    assert f'<source file="{workdir}/disk"/>' in result.read_text()
 
 
 def test_import_removes_unsupported_nvram(kemarictl, workdir):
@@ -171,10 +194,25 @@ def test_import_explains_failed_rename(kemarictl, fake_command, workdir):
         "import", original, f"--output={result}", status=1)
 
 
-def test_import_without_secure_boot_needs_no_consent(kemarictl, workdir):
-    path = Domain("19-efi-with-template", workdir, EMULATOR).path
-    path.write_text(path.read_text().replace(".ms.", ".")
-                    .replace("enabled='yes'", "enabled='no'")
-                    .replace(" secure='yes'", ""))
-    assert "was written" in kemarictl("import", path, "--disks=replicated",
-                                      f"--output={workdir}/vm.xml")
+def test_virt_install_defaults_are_accepted(on_host, kemarictl, workdir):
+    uri = virt_install.kvm_uri(on_host, workdir)
+    domains = {(release, system):
+               virt_install.print_xml(release, system, uri, workdir)
+               for release, systems in virt_install.SYSTEMS.items()
+               for system in systems}
+    assert "<stimer " in domains["trixie", "win11"]
+    booted = [virt_install.hardware(domains[each])
+              for each in virt_install.DISTINCT]
+    original, result = workdir / "original.xml", workdir / "vm.xml"
+    for system, xml in domains.items():
+        assert virt_install.hardware(xml) in booted, system
+        # libvirt validates the domain, and this machine may lack KVM.
+        xml = xml.replace('"kvm"', '"qemu"').replace("host-passthrough",
+                                                     "maximum")
+        original.write_text(xml)
+        consent = ["--allow-guest-changes"] if '"qxl"' in xml else []
+        kemarictl("import", original, "--disks=replicated",
+                  f"--output={result}", *consent)
+        assert (virt_install.hardware(result.read_text())
+                == virt_install.hardware(xml.replace('"qxl"', '"vga"'))), system
+        result.unlink()

@@ -8,7 +8,6 @@ from kmrtest.lab.protected import ProtectedVM
 
 pytestmark = [pytest.mark.parallel, pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
-CODE = "/usr/share/OVMF/OVMF_CODE_4M.fd"
 TEMPLATE = "/usr/share/OVMF/OVMF_VARS_4M.fd"
 NVRAM = "/var/lib/libvirt/qemu/nvram/vm0_VARS.fd"
 IMAGE = "nbd://10.77.3.100:10809/vm0"
@@ -17,9 +16,8 @@ LEAKED_CLUSTERS = 3  # This exit status of qemu-img check means no damage.
 
 
 def define():
-    configure.domain("</type>",
-                     f"&<loader readonly='yes' type='pflash'>{CODE}</loader>"
-                     f"<nvram template='{TEMPLATE}'>{NVRAM}</nvram>")
+    configure.domain("<os>", "<os firmware='efi'><firmware>"
+                     "<feature enabled='no' name='secure-boot'/></firmware>")
     configure.domain("type='raw' cache='none'", "type='qcow2' cache='unsafe'")
 
 
