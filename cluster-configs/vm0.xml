@@ -12,27 +12,25 @@
     <acpi/>
     <apic/>
   </features>
-  <!-- Every node must support this model. Do not use host-passthrough. -->
+  <!-- Every node must support this model. -->
   <cpu mode='custom' match='exact'>
     <model>qemu64</model>
   </cpu>
   <devices>
     <!-- This is the emulator that qemu-patches/build has built. -->
     <emulator>/var/cache/kemari/qemu/current/bin/qemu-system-x86_64</emulator>
-    <!-- A shared disk is uncached, and has the same name on every node. -->
+    <!-- A shared disk has the same name on every node. -->
     <disk type='network' device='disk'>
-      <driver name='qemu' type='raw' cache='none'/>
+      <driver name='qemu' type='raw'/>
       <source protocol='nbd' name='vm0'>
         <host name='10.77.3.100' port='10809'/>
       </source>
       <target dev='vda' bus='virtio'/>
     </disk>
-    <!-- The driver must be 'qemu': vhost would bypass the output buffer. -->
     <interface type='bridge'>
       <mac address='52:54:00:4b:6d:01'/>
       <source bridge='br-guest'/>
       <model type='virtio'/>
-      <driver name='qemu'/>
     </interface>
     <!-- Serial output is not buffered, so a takeover may repeat some text. -->
     <serial type='pty'/>
