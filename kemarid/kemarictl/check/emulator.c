@@ -35,8 +35,9 @@ struct kmr_emulator {
 };
 
 struct probe {
-    kmr_emulator_cb cb;
-    void *user;
+    enum kmr_emulator_kind kind;
+    char text[TEXT_MAX]; /* QEMU's version, or the error */
+    struct kmr_emulator caps;
     const char *run_as; /* user name, or NULL for the calling user */
 };
 
@@ -139,34 +140,26 @@ static enum kmr_emulator_kind parse_responses(const char *out,
 static void on_qemu_exit(const struct kmr_child_result *res, void *user)
 {
     struct probe *probe = user;
-    struct kmr_emulator caps = { json_object(), json_object() };
-    enum kmr_emulator_kind kind = KMR_EMULATOR_BROKEN;
     int line_len = (int)strcspn(res->err, "\n");
-    char text[TEXT_MAX];
-    bool has_caps;
+    char *text = probe->text;
 
     if (line_len > ERROR_LINE_MAX) {
         line_len = ERROR_LINE_MAX;
     }
     if (res->end == KMR_CHILD_TIMEOUT) {
-        snprintf(text, sizeof(text), "no response within %u s",
+        snprintf(text, TEXT_MAX, "no response within %u s",
                  KMR_EMULATOR_TIMEOUT_MS / 1000);
     } else if (res->end == KMR_CHILD_SIGNALED) {
-        snprintf(text, sizeof(text), "killed by signal %d", res->code);
+        snprintf(text, TEXT_MAX, "killed by signal %d", res->code);
     } else if (res->code == EXIT_CANNOT_EXECUTE && probe->run_as) {
-        snprintf(text, sizeof(text), "not executable by libvirt's user %s",
+        snprintf(text, TEXT_MAX, "not executable by libvirt's user %s",
                  probe->run_as);
     } else if (res->code != 0) {
-        snprintf(text, sizeof(text), "exited with status %d: %.*s", res->code,
+        snprintf(text, TEXT_MAX, "exited with status %d: %.*s", res->code,
                  line_len, res->err);
     } else {
-        kind = parse_responses(res->out, &caps, text, sizeof(text));
+        probe->kind = parse_responses(res->out, &probe->caps, text, TEXT_MAX);
     }
-    has_caps =
-        json_object_size(caps.machines) && json_object_size(caps.devices);
-    probe->cb(kind, text, has_caps ? &caps : NULL, probe->user);
-    json_decref(caps.machines);
-    json_decref(caps.devices);
 }
 
 /*
@@ -220,7 +213,9 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
         .timeout_ms = KMR_EMULATOR_TIMEOUT_MS,
         .out_max = OUTPUT_MAX,
     };
-    struct probe probe = { .cb = cb, .user = user };
+    struct probe probe = { .kind = KMR_EMULATOR_BROKEN };
+    struct kmr_emulator *caps = &probe.caps;
+    bool has_caps;
     int err = 0;
 
     if (path[0] != '/' || access(path, X_OK) < 0) {
@@ -235,7 +230,14 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
     } else if (!(probe.run_as = find_user(uid, gid))) {
         err = -ENOENT;
     }
+    *caps = (struct kmr_emulator){ json_object(), json_object() };
     if (err || (err = kmr_child_run(&spec, on_qemu_exit, &probe))) {
-        cb(KMR_EMULATOR_BROKEN, strerror(-err), NULL, user);
+        snprintf(probe.text, sizeof(probe.text), "%s", strerror(-err));
     }
+    /* `cb` may run children, and calls of kmr_child_run() cannot be nested. */
+    has_caps =
+        json_object_size(caps->machines) && json_object_size(caps->devices);
+    cb(probe.kind, probe.text, has_caps ? caps : NULL, user);
+    json_decref(caps->machines);
+    json_decref(caps->devices);
 }
