@@ -91,7 +91,8 @@ static char *guest_view(xmlDoc *doc)
 
     kmr_xml_drop_all(
         kmr_xml_child(xmlDocGetRootElement(copy), "devices"),
-        "graphics | lease | disk/@type | disk/source[not(slices)]");
+        "graphics | lease | (disk | serial | console | channel)/@type | "
+        "(disk | serial | console | channel)/source");
     text = kmr_edit_serialize(copy);
     xmlFreeDoc(copy);
     return text;

@@ -51,7 +51,7 @@ static const struct {
     const char *path, *what, *advice;
 } secrets[] = {
     { "//*[@passwd!='']", "a display password",
-      "set vnc_password in /etc/libvirt/qemu.conf instead" },
+      "set vnc_password or spice_password in /etc/libvirt/qemu.conf instead" },
     { "//source[cookies or @query]", "the cookies or query of a URL",
       "use a copy of the image instead" },
     { "sysinfo/oemStrings | sysinfo[@type='fwcfg']/entry[text()]",

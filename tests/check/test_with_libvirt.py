@@ -58,6 +58,8 @@ def on_host(sandbox_log):
                                    "--net", "--pid", "--ipc", "--uts")
         inside("mount", "--bind", build.emulator(), EMULATOR)
         inside("ip", "link", "add", "br0", "type", "bridge")
+        # SPICE listens on 127.0.0.1 only if the host has another IPv4 address.
+        inside("ip", "address", "add", "192.0.2.1/24", "dev", "br0")
         yield inside
         sandbox.communicate(timeout=TIMEOUT)
 
@@ -80,9 +82,12 @@ def use_local_backends(tree, directory):
             for name in "mode", "migratable", "match":
                 cpu.attrib.pop(name, None)
         cpu.set("check", "none")
+    for devices in tree.findall("devices[tpm]"):  # kemarid adds this image.
+        devices.append(ElementTree.fromstring(
+            "<disk><target dev='vdtpm' bus='virtio'/></disk>"))
     for disk in tree.findall("devices/disk"):
         set_backend(disk, "file", "backingStore", "auth")
-        if disk.get("device") != "cdrom":
+        if disk.get("device") not in ("cdrom", "floppy"):
             driver = disk.find("driver[@type]")
             image = directory / disk.find("target").get("dev")
             run("qemu-img", "create", "-f",

@@ -142,6 +142,8 @@ static void test_check_disks(void **state)
     rejects(
         "<disk device='floppy'><source file='/a'/><target dev='fda'/></disk>",
         "[disk fda]", "specify <readonly/>");
+    rejects("<disk><source><slices/></source><target dev='vda'/></disk>",
+            "[disk vda]", "copy the slice");
     rejects("<disk type='nvme'><target dev='vda'/></disk>", "[disk vda]",
             "nvme");
     rejects("<disk><target dev='vda'/><transient/></disk>", "[disk vda]",
@@ -199,6 +201,8 @@ static void test_check_others(void **state)
             "lsi53c895a) is ");
     rejects("<controller type='new'/>", "[controller]",
             "type='new' is unknown to this version of Kemari");
+    rejects("<input type='evdev'><source dev='/dev/a'/></input>",
+            "[input /dev/a]", "passed through");
     rejects("<input type='x' bus='xen'/>", "[input]", "is unknown");
     rejects("<panic model='s390'/>", "[panic]", "is unknown");
     rejects("<serial type='pty'><target type='usb-serial'/></serial>",
@@ -250,7 +254,7 @@ static void test_check_desktop(void **state)
     rejects("<graphics type='egl-headless'/><graphics type='spice'/>",
             "[graphics]", "remove this");
     rejects("<redirdev type='tcp'/>", "[redirdev]", "cannot be replicated");
-    rejects("<channel type='qemu-vdagent'/>", "[channel]", "not supported");
+    rejects("<channel type='qemu-vdagent'/>", "[channel]", "set type='pty'");
 }
 
 static void test_check_machine(void **state)

@@ -209,13 +209,13 @@ static void test_itco_keeps_its_action(void **state)
     char *standby, *plain;
 
     (void)state;
-    has(primary, "\"-watchdog-action\"/><qemu:arg value=\"pause\"/>");
+    has(primary, "\"-watchdog-action\"/>\n    <qemu:arg value=\"pause\"/>");
     /* Since 9.1, libvirt adds its default element to the running domain. */
     g_string_replace(live, "value=\"pause\"", "value=\"none\"", 1);
     g_string_replace(live, "</devices>",
                      "<watchdog model='itco' action='reset'/></devices>", 1);
     standby = derive(live->str, KMR_DOMXML_STANDBY, NULL);
-    has(standby, "\"-watchdog-action\"/><qemu:arg value=\"none\"/>");
+    has(standby, "\"-watchdog-action\"/>\n    <qemu:arg value=\"none\"/>");
     has(standby, "ICH9-LPC.noreboot=off");
     plain = derive(standby, KMR_DOMXML_PLAIN, NULL);
     lacks(plain, "-watchdog-action");

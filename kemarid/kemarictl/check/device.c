@@ -45,19 +45,6 @@ static void replace_video(json_t *edits, const xmlNode *video)
     }
 }
 
-static void replace_input(json_t *edits, const xmlNode *input)
-{
-    static const char *const irreplaceable[] = { "passthrough", "evdev",
-                                                 "multitouch", NULL };
-    char type[KMR_CHECK_VALUE_MAX];
-
-    kmr_check_attr_or(input, "type", "", type);
-    if (!g_strv_contains(irreplaceable, type)) {
-        kmr_edit_replace(edits, "<input type='%s' bus='%s'/>", type,
-                         strcmp(type, "tablet") == 0 ? "usb" : "ps2");
-    }
-}
-
 static void replace_controller(json_t *edits, const xmlNode *controller)
 {
     char index[KMR_CHECK_VALUE_MAX];
@@ -85,14 +72,10 @@ static void replace_model(json_t *edits, const xmlNode *node)
 {
     if (kmr_xml_is(node, "interface")) {
         kmr_edit_set_child(edits, "<model type='virtio'/>");
-    } else if (kmr_xml_is(node, "input")) {
-        replace_input(edits, node);
     } else if (kmr_xml_is(node, "controller")) {
         replace_controller(edits, node);
     } else if (kmr_xml_is(node, "video")) {
         replace_video(edits, node);
-    } else if (kmr_xml_is(node, "memballoon")) {
-        kmr_edit_replace(edits, "<memballoon model='virtio'/>");
     } else if (kmr_xml_is(node, "serial")) {
         kmr_edit_replace(edits, "<serial type='pty'/>");
     } else if (kmr_xml_is(node, "watchdog")) {
@@ -179,9 +162,10 @@ static void check_interface(struct kmr_check *check, const xmlNode *nic)
 
     kmr_check_attr_or(nic, "type", "user", type);
     if (!g_strv_contains(supported, type)) {
-        edits = kmr_check_error(
-            check, nic, label,
-            "buffering outgoing packets is not supported with type='%s'", type);
+        edits = kmr_check_error(check, nic, label, "with type='%s', %s", type,
+                                strcmp(type, "hostdev") == 0
+                                    ? "a NIC of this host is passed through"
+                                    : "outgoing packets cannot be buffered");
         kmr_edit_set_attribute(edits, "type", "bridge");
         kmr_edit_set_child(edits, "<source bridge='br0'/>");
         kmr_edit_set_child(edits, "<model type='virtio'/>");
@@ -307,8 +291,11 @@ static void check_chardev(struct kmr_check *check, const xmlNode *node,
         edits = kmr_check_error(
             check, node, label,
             "the character device backend type='%s' is not supported", type);
-        kmr_edit_remove(edits);
-        return;
+        /* The guest keeps its port. */
+        kmr_edit_set_attribute(edits, "type", "pty");
+        if (kmr_xml_child(node, "source")) {
+            kmr_edit_remove_child(edits, "source");
+        }
     }
     check_model(check, node, label);
 }
@@ -333,10 +320,12 @@ static void check_redirdev(struct kmr_check *check, const xmlNode *node)
  * or Kemari's emulator is built without them.
  */
 static const struct {
-    const char *tag;
+    const char *step; /* an XPath step that matches the element */
     const char *problem;
 } forbidden[] = {
     { "hostdev", "the state of a host device cannot be replicated" },
+    { "input[@type='evdev' or @type='passthrough']",
+      "an input device of this host is passed through" },
     { "filesystem", "writes to a shared directory cannot be buffered, so the "
                     "data belongs on a virtio disk" },
     { "vsock", "vhost-vsock connects to this host only, and bypasses QEMU" },
@@ -360,8 +349,9 @@ static char *host_resource_label(const xmlNode *node)
     const xmlNode *source = kmr_xml_child(node, "source");
     const xmlNode *pci = kmr_xml_find(source, "address[@slot]");
     const char *tag = (const char *)node->name;
-    g_autofree char *name = kmr_xml_text(
-        kmr_xml_find(source, "@dir | @name | address/@uuid | adapter/@name"));
+    g_autofree char *name =
+        kmr_xml_text(kmr_xml_find(source, "@dir | @dev | @evdev | @name | "
+                                          "address/@uuid | adapter/@name"));
 
     if (pci) {
         return g_strdup_printf("%s PCI %04lx:%02lx:%02lx.%lx", tag,
@@ -383,7 +373,9 @@ static bool check_forbidden(struct kmr_check *check, const xmlNode *node)
     json_t *edits;
 
     for (size_t i = 0; i < G_N_ELEMENTS(forbidden); i++) {
-        if (kmr_xml_is(node, forbidden[i].tag)) {
+        g_autofree char *path = g_strconcat("self::", forbidden[i].step, NULL);
+
+        if (kmr_xml_find(node, path)) {
             g_autofree char *label = host_resource_label(node);
 
             edits =
@@ -408,7 +400,10 @@ void kmr_check_device(struct kmr_check *check, const xmlNode *node)
     if (g_strv_contains(non_devices, tag) || check_forbidden(check, node)) {
         return;
     }
-    kmr_check_driver_attrs(check, node, tag);
+    /* An IOMMU is refused whatever its options are. */
+    if (!kmr_xml_is(node, "iommu")) {
+        kmr_check_driver_attrs(check, node, tag);
+    }
     if (kmr_xml_is(node, "interface")) {
         check_interface(check, node);
     } else if (kmr_xml_is(node, "controller")) {

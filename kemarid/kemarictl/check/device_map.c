@@ -52,8 +52,6 @@ static const struct {
     { "input", "bus", "virtio", NULL, "type", "mouse", "virtio-mouse-pci" },
     { "input", "bus", "virtio", NULL, "type", "keyboard",
       "virtio-keyboard-pci" },
-    { "input", 0, 0, NULL, "type", "passthrough", "virtio-input-host-pci" },
-    { "input", 0, 0, NULL, "type", "evdev", SAME },
     { "input", 0, 0, NULL, "bus", NULL, NOTHING }, /* PS/2 or USB */
 
     { "serial", 0, 0, "target", "type", "isa-debug", "isa-debugcon" },

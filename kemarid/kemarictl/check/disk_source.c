@@ -412,6 +412,11 @@ static void check_children(struct kmr_check *check, const xmlNode *source,
             reject_data_file(check, n, label);
         } else if (kmr_xml_is(n, "encryption")) {
             kmr_check_disk_source_encrypted(check, n, label);
+        } else if (kmr_xml_is(n, "slices")) {
+            /* Without the element, the guest would write outside its slice. */
+            edits = kmr_check_error(check, n, label,
+                                    "<slices> is not tested with Kemari");
+            kmr_edit_manual(edits, "copy the slice to an image of its own");
         } else if (n->type == XML_ELEMENT_NODE &&
                    !kmr_check_is_one_of(n, supported)) {
             edits = kmr_check_error(

@@ -29,12 +29,12 @@
       <driver name='qemu' type='raw'/>
       <source file='/srv/vm/billing-data.img'/>
       <target dev='sdb' bus='scsi'/>
+      <wwn>5000c500000000aa</wwn>
     </disk>
     <disk type='file' device='disk'>
       <driver name='qemu' type='raw'/>
       <source file='/srv/vm/billing-log.img'/>
       <target dev='sdc' bus='sata'/>
-      <wwn>5000c500000000aa</wwn>
     </disk>
     <disk type='file' device='cdrom'>
       <target dev='hda' bus='ide'/>
