@@ -170,6 +170,15 @@ def test_takeover_hides_a_failure_of_swtpm(primary, standby, fault):
     assert standby.tpm.counter() == 2
 
 
+def test_long_hold_pauses_the_guest(primary, standby):
+    standby.qemu.freeze()
+    primary.tpm.send(tpm.INCREMENT)
+    primary.wait_run_state("paused")
+    standby.qemu.thaw()
+    assert tpm.response_code(primary.tpm.receive()) == 0
+    assert primary.qemu.run_state() == "running"
+
+
 def test_volatile_command_does_not_wait_for_the_image(primary, storage):
     """Linux gives up on TPM2_PCR_Extend after 750 ms."""
     primary.qemu.command("stop")

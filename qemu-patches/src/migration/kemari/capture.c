@@ -126,7 +126,7 @@ bool kemari_capture_init(KemariCheckpoint *c, Error **errp)
 static bool guest_should_run(void)
 {
     return runstate_is_live(runstate_get()) ||
-           runstate_check(RUN_STATE_IO_ERROR) || kemari_primary.paused_for_ata;
+           runstate_check(RUN_STATE_IO_ERROR) || kemari_primary.paused_for_hold;
 }
 
 /*

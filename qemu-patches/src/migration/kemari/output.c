@@ -25,6 +25,7 @@
 #include "system/cpu-timers.h"
 #include "system/cpus.h"
 #include "system/runstate.h"
+#include "system/tpm_store.h"
 #include "devices.h"
 #include "journal.h"
 #include "output.h"
@@ -35,13 +36,15 @@
 
 /*
  * Unlike virtio drivers, ATA drivers fail a command after 10 to 60 s, and file
- * systems then abort.  Output can be held for longer, as without quorum.  So a
- * guest that waits for an ATA write is paused, which also stops its clocks.
+ * systems then abort.  Linux fails some TPM commands after 2 s.  Output can be
+ * held for longer, as without quorum.  So a guest that waits for such a device
+ * is paused, which also stops its clocks.
  */
 #define ATA_MAX_HOLD_US (5 * G_USEC_PER_SEC)
-#define ATA_CHECK_MS 1000
+#define TPM_MAX_HOLD_US G_USEC_PER_SEC
+#define HOLD_CHECK_MS 500
 
-static QEMUTimer *ata_timer;
+static QEMUTimer *hold_timer;
 
 /*
  * Notes that output is held, and requests a checkpoint.  This hot path runs in
@@ -108,20 +111,29 @@ void kemari_output_note_released(uint64_t epoch)
             kemari_primary.n_waiting * sizeof(kemari_primary.waiting[0]));
 }
 
-static bool is_ata_write_overdue(void)
+static int64_t max_hold_us(BlockBackend *blk)
 {
+    Object *dev = OBJECT(blk_get_attached_dev(blk));
+
+    if (object_dynamic_cast(dev, TYPE_TPM_STORE)) {
+        return TPM_MAX_HOLD_US;
+    }
+    return object_dynamic_cast(dev, "ide-hd") ? ATA_MAX_HOLD_US : INT64_MAX;
+}
+
+static bool is_write_overdue(void)
+{
+    int64_t held_us = 0;
     BlockBackend *blk;
 
     WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
-        if (!kemari_primary.n_waiting ||
-            g_get_monotonic_time() - kemari_primary.waiting[0].since_us <
-                ATA_MAX_HOLD_US) {
+        if (!kemari_primary.n_waiting) {
             return false;
         }
+        held_us = g_get_monotonic_time() - kemari_primary.waiting[0].since_us;
     }
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        if (object_dynamic_cast(OBJECT(blk_get_attached_dev(blk)), "ide-hd") &&
-            blk_output_commit_held(blk)) {
+        if (held_us >= max_hold_us(blk) && blk_output_commit_held(blk)) {
             return true;
         }
     }
@@ -129,11 +141,11 @@ static bool is_ata_write_overdue(void)
 }
 
 /* vm_stop() would also drain, but the storage may be cut off like the peer. */
-static void pause_for_ata(void)
+static void pause_for_hold(void)
 {
-    warn_report("kemari: pausing the guest until its held SATA or IDE writes "
-                "are released");
-    kemari_primary.paused_for_ata = true;
+    warn_report("kemari: pausing the guest until its held SATA, IDE or TPM "
+                "writes are released");
+    kemari_primary.paused_for_hold = true;
     runstate_set(RUN_STATE_PAUSED);
     cpu_disable_ticks();
     pause_all_vcpus();
@@ -141,34 +153,34 @@ static void pause_for_ata(void)
     qapi_event_send_stop();
 }
 
-static void check_ata_writes(void *opaque)
+static void check_held_writes(void *opaque)
 {
-    if (is_ata_write_overdue()) {
+    if (is_write_overdue()) {
         if (runstate_is_running()) {
-            pause_for_ata();
+            pause_for_hold();
         }
-    } else if (kemari_primary.paused_for_ata &&
+    } else if (kemari_primary.paused_for_hold &&
                !qemu_system_dump_in_progress()) {
-        kemari_primary.paused_for_ata = false;
+        kemari_primary.paused_for_hold = false;
         /* The guest may have been reset, or handed over. */
         if (runstate_check(RUN_STATE_PAUSED) ||
             runstate_check(RUN_STATE_PRELAUNCH)) {
             vm_start();
         }
     }
-    if (kemari_primary.buffering || kemari_primary.paused_for_ata) {
-        timer_mod(ata_timer,
-                  qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + ATA_CHECK_MS);
+    if (kemari_primary.buffering || kemari_primary.paused_for_hold) {
+        timer_mod(hold_timer,
+                  qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + HOLD_CHECK_MS);
     }
 }
 
 /* This uses the timer, because a bottom half could run inside a drain. */
-static void schedule_ata_check(void)
+static void schedule_hold_check(void)
 {
-    if (!ata_timer) {
-        ata_timer = timer_new_ms(QEMU_CLOCK_REALTIME, check_ata_writes, NULL);
+    if (!hold_timer) {
+        hold_timer = timer_new_ms(QEMU_CLOCK_REALTIME, check_held_writes, NULL);
     }
-    timer_mod(ata_timer, 0);
+    timer_mod(hold_timer, 0);
 }
 
 /* kemari_devices_check() has verified that this covers all writable disks. */
@@ -193,8 +205,8 @@ void kemari_output_release(uint64_t epoch)
     }
     filter_kemari_release(epoch);
     output_gates_release(epoch);
-    if (kemari_primary.paused_for_ata) {
-        schedule_ata_check();
+    if (kemari_primary.paused_for_hold) {
+        schedule_hold_check();
     }
 }
 
@@ -234,7 +246,7 @@ bool kemari_output_start_buffering(Error **errp)
     set_hold_writes(true);
     output_gates_hold(device_held);
     qatomic_set(&kemari_primary.buffering, true);
-    schedule_ata_check();
+    schedule_hold_check();
     if (kemari_primary.journaling) {
         /* Queue a flush and the write-intent bitmap of each disk. */
         kemari_journal_join();
@@ -267,6 +279,6 @@ void kemari_output_stop_buffering(void)
         filter_kemari_remove();
         /* Without a callback, the gates open. */
         output_gates_hold(NULL);
-        schedule_ata_check();
+        schedule_hold_check();
     }
 }

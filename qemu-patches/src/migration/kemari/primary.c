@@ -52,7 +52,7 @@ static void guest_changed(void *opaque)
 static void run_state_changed(void *opaque, bool running, RunState state)
 {
     if (running) {
-        kemari_primary.paused_for_ata = false;
+        kemari_primary.paused_for_hold = false;
     }
     guest_changed(NULL);
 }

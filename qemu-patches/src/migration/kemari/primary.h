@@ -60,7 +60,7 @@ typedef struct KemariPrimary {
     bool journaling;            /* Writes are being journaled. */
     bool handover;              /* The next checkpoint is the last. */
     bool was_running;           /* The guest ran before the handover. */
-    bool paused_for_ata; /* output.c has paused the guest, and resumes it. */
+    bool paused_for_hold; /* output.c has paused the guest, and resumes it. */
     RunState run_state;         /* the run state before the handover */
     QEMUBH *release_bh;
 
