@@ -179,6 +179,18 @@ def test_long_hold_pauses_the_guest(primary, standby):
     assert primary.qemu.run_state() == "running"
 
 
+@pytest.mark.ci
+def test_bad_ciphertext_does_not_stop_the_guest(primary, standby):
+    """libtpms answers with TPM_RC_FAILURE, but is not in failure mode."""
+    primary.tpm.run(tpm.CREATE_RSA_KEY)
+    primary.tpm.send(tpm.DECRYPT_GARBAGE)
+    poll("the end of the command", lambda: not primary.tpm.is_busy()
+         or primary.qemu.run_state() != "running")
+    assert primary.qemu.run_state() == "running"
+    assert tpm.response_code(primary.tpm.receive()) != 0
+    assert primary.tpm.counter() == 1
+
+
 def test_volatile_command_does_not_wait_for_the_image(primary, storage):
     """Linux gives up on TPM2_PCR_Extend after 750 ms."""
     primary.qemu.command("stop")

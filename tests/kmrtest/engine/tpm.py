@@ -25,6 +25,7 @@ WIPE_FLAG = 0xfed45000 + 0x15a  # "movv" in QEMU's docs/specs/tpm.rst
 HEADER = struct.Struct(">HII")
 OWNER, COUNTER, PCR, SHA256 = 0x40000001, 0x1500016, 15, 0xb
 RC_NV_DEFINED = 0x14c
+FIRST_OBJECT, NULL, RSA, OAEP = 0x80000000, 0x10, 0x1, 0x17
 RC_FATAL = 9  # QEMU answers with this code in place of swtpm.
 DIGEST = bytes(range(32))
 
@@ -47,6 +48,10 @@ READ_COUNTER = _command(0x14e, [OWNER, COUNTER], struct.pack(">HH", 8, 0))
 EXTEND = _command(0x182, [PCR], struct.pack(">IH", 1, SHA256) + DIGEST)
 READ_PCR = _command(0x17e, parameters=struct.pack(">IHB", 1, SHA256, 3)
                     + (1 << PCR).to_bytes(3, "little"))
+CREATE_RSA_KEY = _command(0x131, [OWNER], struct.pack(
+    ">H4xHHHIHHHH12x", 4, 22, RSA, SHA256, 0x20472, 0, NULL, NULL, 1024))
+DECRYPT_GARBAGE = _command(0x159, [FIRST_OBJECT], struct.pack(
+    ">H128sHHH", 128, DIGEST, OAEP, SHA256, 0))
 
 
 def response_code(response):

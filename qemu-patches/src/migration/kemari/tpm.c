@@ -43,6 +43,7 @@ typedef struct TPMTransaction {
     TPMBackendCmd *device_cmd;
     bool is_volatile;           /* See is_volatile_command(). */
     bool executed;              /* The worker is done with the fields below. */
+    bool failure_mode;
     TPMBackendCmd cmd;
     TPMBlobBuffers blobs;       /* the state after the command */
     uint8_t buffer[];           /* the command, and then its response */
@@ -189,6 +190,26 @@ static void sync_image(void)
     }
 }
 
+/*
+ * A working libtpms also returns TPM2_RC_FAILURE, as for a bad RSA ciphertext.
+ * Only in failure mode does it return that for an undefined command.
+ */
+static bool is_in_failure_mode(TPMBackend *tb, uint8_t locality)
+{
+    static const uint8_t undefined[] = { 0x80, 0x01, 0, 0, 0, 10, 0, 0, 0, 0 };
+    uint8_t response[4 * KiB];
+    TPMBackendCmd cmd = {
+        .locty = locality,
+        .in = undefined,
+        .in_len = sizeof(undefined),
+        .out = response,
+        .out_len = sizeof(response),
+    };
+
+    TPM_BACKEND_GET_CLASS(tb)->handle_request(tb, &cmd, NULL);
+    return tpm_cmd_get_errcode(response) == TPM2_RC_FAILURE;
+}
+
 static int execute(void *opaque)
 {
     TPMBackend *tb = store->backend;
@@ -200,6 +221,8 @@ static int execute(void *opaque)
         error_report_err(err);
         return -1;
     }
+    t->failure_mode = tpm_cmd_get_errcode(t->buffer) == TPM2_RC_FAILURE &&
+                      is_in_failure_mode(tb, t->cmd.locty);
     return tpm_emulator_fetch_blobs(tb, &t->blobs);
 }
 
@@ -214,7 +237,7 @@ static void executed(void *opaque, int ret)
     TPMTransaction *t = opaque;
 
     t->executed = true;
-    if (ret < 0 || tpm_cmd_get_errcode(t->buffer) == TPM2_RC_FAILURE) {
+    if (ret < 0 || t->failure_mode) {
         if (kemari.state == KEMARI_STATE_PROTECTED &&
             !store->guest_saw_failure) {
             error_report("kemari: swtpm has failed; stopping the guest");
