@@ -6,8 +6,8 @@
  * affected pages again.  So the trial's writes are undone.
  *
  * The guest's main memory is too large to copy.  A page of it is saved when the
- * memory API first hands out a pointer to it.  The other RAM blocks, such as
- * video RAM, are saved entirely, because their devices keep such pointers.
+ * memory API first hands out a pointer for writing.  The other RAM blocks, such
+ * as video RAM, are saved entirely, because their devices keep such pointers.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
