@@ -32,3 +32,6 @@ def test_refusal_names_its_reason(case, workdir):
     domain.path.write_text(re.sub("<tpm.*</tpm>", xml, domain.path.read_text()))
     errors = [error for error in domain.errors() if "TPM" in error]
     assert [reason in error for error in errors] == ([True] if reason else [])
+    if case in ("no_version", "source"):  # The guest can keep such a TPM.
+        domain.follow_advice()
+        assert "<tpm" in domain.path.read_text()

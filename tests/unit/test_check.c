@@ -191,6 +191,10 @@ static void test_check_others(void **state)
     rejects("<hostdev><source><vendor id='0x46d'/><product id='0xc52b'/>"
             "</source></hostdev>",
             "[hostdev USB 046d:c52b]", "cannot be replicated");
+    rejects("<hostdev><source><address bus='1' device='4'/></source></hostdev>",
+            "[hostdev USB bus 1 device 4]", "cannot be replicated");
+    rejects("<serial type='dev'><source path='/dev/ttyS0'/></serial>",
+            "[serial /dev/ttyS0]", "passed through");
     rejects("<filesystem><source dir='/srv'/></filesystem>",
             "[filesystem /srv]", "cannot be buffered");
     accepts("<channel><target type='virtio'/></channel>"

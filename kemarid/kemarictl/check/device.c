@@ -279,10 +279,10 @@ static void check_controller(struct kmr_check *check, const xmlNode *node)
 static void check_chardev(struct kmr_check *check, const xmlNode *node,
                           const char *label)
 {
-    static const char *const supported[] = { "dev",      "file", "null",
-                                             "pipe",     "pty",  "tcp",
-                                             "udp",      "unix", "spiceport",
-                                             "spicevmc", NULL };
+    static const char *const supported[] = { "file", "null",      "pipe",
+                                             "pty",  "tcp",       "udp",
+                                             "unix", "spiceport", "spicevmc",
+                                             NULL };
     char type[KMR_CHECK_VALUE_MAX];
     json_t *edits;
 
@@ -326,6 +326,7 @@ static const struct {
     { "hostdev", "the state of a host device cannot be replicated" },
     { "input[@type='evdev' or @type='passthrough']",
       "an input device of this host is passed through" },
+    { "*[@type='dev']", "a port of this host is passed through" },
     { "filesystem", "writes to a shared directory cannot be buffered, so the "
                     "data belongs on a virtio disk" },
     { "vsock", "vhost-vsock connects to this host only, and bypasses QEMU" },
@@ -351,7 +352,8 @@ static char *host_resource_label(const xmlNode *node)
     const char *tag = (const char *)node->name;
     g_autofree char *name =
         kmr_xml_text(kmr_xml_find(source, "@dir | @dev | @evdev | @name | "
-                                          "address/@uuid | adapter/@name"));
+                                          "@path | @wwpn | address/@uuid | "
+                                          "adapter/@name"));
 
     if (pci) {
         return g_strdup_printf("%s PCI %04lx:%02lx:%02lx.%lx", tag,
@@ -363,6 +365,11 @@ static char *host_resource_label(const xmlNode *node)
         return g_strdup_printf("%s USB %04lx:%04lx", tag,
                                number_at(source, "vendor/@id"),
                                number_at(source, "product/@id"));
+    }
+    if (kmr_xml_find(source, "address/@device")) {
+        return g_strdup_printf("%s USB bus %lu device %lu", tag,
+                               number_at(source, "address/@bus"),
+                               number_at(source, "address/@device"));
     }
     return g_strjoin(" ", tag, name, NULL);
 }

@@ -4,6 +4,7 @@
 
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
+#include "kemarictl/swtpm.h"
 
 static void check_image(struct kmr_check *check, const xmlNode *image)
 {
@@ -23,6 +24,21 @@ static void check_image(struct kmr_check *check, const xmlNode *image)
     }
 }
 
+/* `import` must not remove a TPM that the guest could keep. */
+static void advise(json_t *edits, const xmlNode *tpm)
+{
+    if (kmr_xml_find(tpm, "backend[@type!='emulator' or @version='1.2' or "
+                          "encryption]")) {
+        kmr_edit_remove(edits);
+    } else if (kmr_xml_find(tpm, "backend/source")) {
+        kmr_edit_manual(edits,
+                        "move the stopped guest's state to " KMR_CTL_SWTPM_DIR
+                        "/UUID/tpm2, and remove <source>");
+    } else {
+        kmr_edit_manual(edits, "set the version that the guest uses");
+    }
+}
+
 void kmr_check_tpm(struct kmr_check *check)
 {
     const xmlNode *tpm = kmr_domxml_tpm(check->root);
@@ -33,7 +49,7 @@ void kmr_check_tpm(struct kmr_check *check)
     json_t *edits;
 
     if (objection) {
-        kmr_edit_remove(kmr_check_error(check, tpm, "tpm", "%s", objection));
+        advise(kmr_check_error(check, tpm, "tpm", "%s", objection), tpm);
     } else if (image) {
         check_image(check, image);
     } else if (tpm && !path) {
