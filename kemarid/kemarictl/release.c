@@ -335,8 +335,11 @@ static int plan(struct release *release,
     }
     g_clear_pointer(ret_error, g_free);
     release->has_resource = !err;
-    if ((err = kmr_ctl_definition_get(vm, &definition, ret_error)) ||
-        (err = check_node(release, definition,
+    if ((err = kmr_ctl_definition_get(vm, &definition, ret_error))) {
+        return err;
+    }
+    transfer->replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    if ((err = check_node(release, definition,
                           !resource.enabled && !resource.active, ret_error)) ||
         (err = check_domain(release, definition, domain, ret_error)) ||
         (resource.enabled &&
@@ -348,7 +351,6 @@ static int plan(struct release *release,
     }
     transfer->to_libvirt = true;
     transfer->running = domain->managed;
-    transfer->replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED;
     printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
            "%s.\n%s\n",
            vm, release->node,
