@@ -14,6 +14,7 @@
 
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check.h"
 #include "kemarictl/cib.h"
@@ -23,6 +24,7 @@
 #include "kemarictl/error.h"
 #include "kemarictl/lock.h"
 #include "kemarictl/program.h"
+#include "kemarictl/transfer_tpm.h"
 #include "kemarictl/vm_resource.h"
 
 #define TOOL_TIMEOUT_MS 10000u
@@ -242,6 +244,41 @@ static int get_old(const char *vm, const struct request *request,
     return 0;
 }
 
+/* Returns the file of the TPM state image to g_free(), or NULL. */
+static char *tpm_file_of(const struct kmr_ctl_definition *definition)
+{
+    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
+    const xmlNode *disk = kmr_domxml_tpm_image(xmlDocGetRootElement(doc));
+    char *file = kmr_xml_text(kmr_xml_find(disk, "source/@file"));
+
+    xmlFreeDoc(doc);
+    return file;
+}
+
+/*
+ * Pins `new`. If that chooses a TPM state image, an earlier VM of this name may
+ * have left a state in it, and the boot would overwrite the guest's own TPM.
+ */
+static int pin(struct kmr_ctl_definition *new,
+               const struct kmr_ctl_definition *old, char **ret_error)
+{
+    g_autofree char *named = tpm_file_of(new), *pinned = NULL, *error = NULL;
+    g_autofree char *previous = old ? tpm_file_of(old) : NULL;
+    int err = kmr_ctl_definition_pin(new, old, ret_error);
+
+    if (err || named || !(pinned = tpm_file_of(new)) ||
+        g_strcmp0(pinned, previous) == 0) {
+        return err;
+    }
+    err = kmr_ctl_transfer_tpm_check(new->xml, &error);
+    return err ? kmr_ctl_error_set(
+                     ret_error, err,
+                     "%s. If the image is this guest's current "
+                     "one, add it as the disk " KMR_DOMXML_TPM_TARGET,
+                     error)
+               : 0;
+}
+
 /* Completes, checks and stores `new`. The caller holds the VM's lock. */
 static int define_locked(struct kmr_ctl_definition *new,
                          const struct request *request, char **ret_error)
@@ -259,7 +296,7 @@ static int define_locked(struct kmr_ctl_definition *new,
     if (err || (err = get_old(new->vm, request, &old, ret_error)) ||
         (err = choose_storage(new, old, request, ret_error)) ||
         (err = kmr_ctl_definition_validate(new, ret_error)) ||
-        (err = kmr_ctl_definition_pin(new, old, ret_error)) ||
+        (err = pin(new, old, ret_error)) ||
         (old && (err = check_change(old, new, &resource, ret_error))) ||
         (err = kmr_ctl_definition_conflict_check(new, ret_error)) ||
         (err = check_file(request->path, new, ret_error)) ||

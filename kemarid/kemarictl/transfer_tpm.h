@@ -12,7 +12,7 @@
 
 #include "kemarictl/transfer.h"
 
-/* Refuses to adopt the definition `xml` if its image already has a state. */
+/* Refuses the new definition `xml` if its image already has a state. */
 int kmr_ctl_transfer_tpm_check(const char *xml, char **ret_error);
 
 /* Copies swtpm's file, which libvirt deletes when an undefined domain stops. */

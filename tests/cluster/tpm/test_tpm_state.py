@@ -96,6 +96,7 @@ def machine(guest):
 
 
 def test_live_adoption_and_release(machine, guest):
+    machine.edit("cache='none'", "cache='writeback'")
     machine.start_in_libvirt()
     devices = guest.monitor("node1", "info pci")
     machine.run("adopt", 0, "memory is saved and restored")
@@ -116,6 +117,7 @@ def test_live_adoption_and_release(machine, guest):
     guest.wait_protected()
     machine.run("release", node=standby)
     machine.step(standby)
+    assert "writeback" in pair.on(standby, "virsh", "dumpxml", guest.name)
     assert "vdtpm" not in pair.shell(standby, f"""
         virsh dumpxml {guest.name}; virsh destroy {guest.name}
         virsh start {guest.name}; virsh dumpxml {guest.name}""")
@@ -139,6 +141,8 @@ def test_stopped_vm_is_adopted_and_released(machine, guest):
 
     pair.on(node, "mv", "/run/old", machine.image)
     machine.run("adopt", 1, "would replace the guest's", node)
+    assert_kemarictl(node, f"define {guest.xml} --disks=replicated", 1,
+                     "would replace the guest's")
     pair.on(node, "virsh", "destroy", guest.name)
 
 
