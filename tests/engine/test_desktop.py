@@ -95,7 +95,7 @@ def check_input(guest, devices):
 
 def check_sound(guest, streams):
     def positions():
-        return guest.run("grep hw_ptr /proc/asound/card0/pcm0?/sub0/status "
+        return guest.run("grep hw_ptr /proc/asound/*0/pcm0?/sub0/status "
                          "|| :").splitlines()
 
     # The first change may only be a jump at the takeover.

@@ -155,7 +155,7 @@ static const AllowedDevice allowlist[] = {
     { "usb-ehci", REPLICATED, "registers only" },
     { "nec-usb-xhci", REPLICATED, "registers only" },
     { "usb-hub", REPLICATED, "registers only" },
-    { "usb-ccid", REPLICATED, "a reader without a card" },
+    { "usb-ccid", REPLICATED, "an empty smartcard reader" },
     { "usb-redir", REPLICATED, "rejects devices while the VM is protected" },
     { "virtio-keyboard-device", REPLICATED, "input" },
     { "virtio-keyboard-pci", REPLICATED, "see virtio-keyboard-device" },
