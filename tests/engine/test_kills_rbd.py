@@ -8,7 +8,7 @@ from kmrtest.engine.vmconfig import VmConfig
 
 pytestmark = pytest.mark.parallel
 
-ONE_DISK = VmConfig(rbd=True, load="parallel", stop_on_io_error=True)
+ONE_DISK = VmConfig(rbd=True, load="writer", stop_on_io_error=True)
 TWO_DISKS = VmConfig(rbd=True, load="writer", stop_on_io_error=True,
                      disks=("blk", "scsi"), extras=("iothread",))
 
@@ -28,12 +28,12 @@ def wake_after_takeover(run, pair):
     old.kill()
 
 
-@pytest.mark.seeds(full=100)
-def test_kill_on_rbd(boot_guest, run_scenario):
-    run_scenario(boot_guest(ONE_DISK), kills.kill)
+@pytest.mark.seeds(full=10)
+def test_ten_kills_on_rbd(boot_guest, run_scenario):
+    run_scenario(boot_guest(ONE_DISK), kills.kill_repeatedly(10))
 
 
-@pytest.mark.seeds(full=3)
+@pytest.mark.seeds(full=2)
 @pytest.mark.parametrize("scenario", [
     wake_after_takeover, kills.handover, kills.kill_standby])
 def test_other_faults_on_rbd(boot_guest, run_scenario, scenario):

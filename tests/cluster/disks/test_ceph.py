@@ -16,28 +16,34 @@ from kmrtest.wait import wait_for
 SECRET = uuid.uuid4()
 
 
-def define_secret(node):
+def define_secret(node, private="yes"):
     """A private secret is one that libvirt reveals only to QEMU."""
     disks.live_path(node, "/run/secret.xml").write_text(
-        f"<secret private='yes'><uuid>{SECRET}</uuid>"
+        f"<secret private='{private}'><uuid>{SECRET}</uuid>"
         "<usage type='ceph'><name>libvirt</name></usage></secret>")
     pair.shell(node, "virsh secret-define /run/secret.xml; "
                f"virsh secret-set-value {SECRET} {KEY}; sync")
+
+
+def new_source(ceph, mib):
+    return (f"<source protocol='rbd' name='{POOL}/{ceph.create_image(mib)}'>"
+            f"<host name='{ceph.address}' port='{PORT}'/>"
+            f"<auth username='libvirt'><secret type='ceph' uuid='{SECRET}'/>"
+            "</auth></source>")
+
+
+def edit_domain(pattern, replacement):
+    for node in base.nodes():
+        path = disks.live_path(node, "/etc/kemari/vm0.xml")
+        path.write_text(re.sub(pattern, replacement, path.read_text()))
 
 
 @pytest.fixture
 def ceph(lab):
     with Cluster(base.LOGS, base.address("storage", 100),
                  net.namespace("storage")) as ceph:
-        source = (
-            f"<source protocol='rbd' name='{POOL}/{ceph.create_image(64)}'>"
-            f"<host name='{ceph.address}' port='{PORT}'/>"
-            f"<auth username='libvirt'><secret type='ceph' uuid='{SECRET}'/>"
-            "</auth></source>")
+        edit_domain("(?s)<source protocol.*?</source>", new_source(ceph, 64))
         for node in base.nodes():
-            path = disks.live_path(node, "/etc/kemari/vm0.xml")
-            path.write_text(re.sub("(?s)<source protocol.*?</source>", source,
-                                   path.read_text()))
             define_secret(node)
         yield ceph
 
@@ -66,6 +72,21 @@ def test_takeover_from_an_unfenced_node(vm, ceph):
     assert address.partition(":")[0] == base.address(
         "storage", 10 + base.number_of(vm.primary))
     faults.wait_fencing_failed(vm.primary, vm.since_us)
+
+
+def test_tpm_state_on_rbd(ceph, vm_class):
+    for node in base.nodes():
+        pair.on(node, "virsh", "secret-undefine", str(SECRET))
+        define_secret(node, private="no")
+    edit_domain("</devices>", f"<disk type='network'>{new_source(ceph, 1)}"
+                "<target dev='vdtpm' bus='virtio'/></disk><tpm model='tpm-crb'>"
+                "<backend type='emulator' version='2.0'/></tpm></devices>")
+    vm = vm_class("reserved")
+    vm.start_client()
+    faults.signal_qemu(vm.primary)
+    vm.wait_for_failover()
+    vm.verify()
+    assert len(ceph.blocklist()) == 2
 
 
 def test_adoption_failover_backup_and_release(ceph):
