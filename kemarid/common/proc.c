@@ -238,12 +238,30 @@ void kmr_proc_watch_stop(struct kmr_proc_watch *watch)
     }
 }
 
+static long long field_kib(const char *text, const char *name)
+{
+    const char *line = strstr(text, name);
+
+    return line ? atoll(line + strlen(name)) : 0;
+}
+
+long long kmr_proc_huge_pages_kib(const struct kmr_proc *proc)
+{
+    char text[4096];
+
+    kmr_file_read(text, sizeof(text), "/proc/%d/status", (int)proc->pid);
+    return field_kib(text, "\nHugetlbPages:");
+}
+
 long long kmr_proc_meminfo_kib(const char *name)
 {
     char text[4096];
-    const char *line;
 
     kmr_file_read(text, sizeof(text), "/proc/meminfo");
-    line = strstr(text, name);
-    return line ? atoll(line + strlen(name)) : 0;
+    return field_kib(text, name);
+}
+
+long long kmr_proc_normal_memory_kib(void)
+{
+    return kmr_proc_meminfo_kib("MemTotal:") - kmr_proc_meminfo_kib("Hugetlb:");
 }

@@ -66,8 +66,14 @@ int kmr_proc_open(const struct kmr_proc *proc);
  */
 int kmr_proc_kill(const struct kmr_proc *proc);
 
+/* Returns how much of the huge page pool the process has mapped, in KiB. */
+long long kmr_proc_huge_pages_kib(const struct kmr_proc *proc);
+
 /* Returns a field of /proc/meminfo, such as "MemTotal:", in KiB, or 0. */
 long long kmr_proc_meminfo_kib(const char *name);
+
+/* Returns the host's memory outside the huge page pool, in KiB. */
+long long kmr_proc_normal_memory_kib(void);
 
 struct kmr_proc_watch;
 

@@ -118,7 +118,7 @@ void kmr_domain_config_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)
     vm->primary_xml = msg->blob_len ? strndup(msg->blob, msg->blob_len) : NULL;
     if (vm->primary_xml &&
         kmr_domxml_read_text(msg->blob, msg->blob_len, "", &dom, NULL) == 0) {
-        kmr_node_load_set_memory(vm, kmr_domxml_memory_bytes(dom));
+        kmr_node_load_set_memory(vm, dom);
         kmr_domxml_free(dom);
     }
 }
@@ -173,7 +173,7 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
     if (!err && !vm->lifecycle.guest) {
         err = parse_standby(vm, local, &primary, ret_error);
     } else if (!err) {
-        kmr_node_load_set_memory(vm, kmr_domxml_memory_bytes(local));
+        kmr_node_load_set_memory(vm, local);
     }
     if (!err) {
         err = kmr_qemu_binary_choose(vm,

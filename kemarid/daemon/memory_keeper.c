@@ -133,7 +133,7 @@ static void discard_excess(struct kmr_daemon *daemon)
 static void check_host_memory(struct kmr_daemon *daemon)
 {
     long long reserve_kib =
-        kmr_proc_meminfo_kib("MemTotal:") * RESERVE_PERCENT / 100;
+        kmr_proc_normal_memory_kib() * RESERVE_PERCENT / 100;
 
     /* Twice the reserve ends the shortage, so that it does not flap. */
     daemon->memory_is_short = kmr_proc_meminfo_kib("MemAvailable:") <

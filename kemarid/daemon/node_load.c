@@ -3,12 +3,14 @@
  * This file measures the node's load. Memory counts as used as soon as a guest
  * may touch it. The kernel's free memory would admit too many standbys, because
  * a QEMU allocates its pages only when they are written.
+ *
+ * Huge pages do not count. Other guests cannot use their pool, and a QEMU fails
+ * to start if the pool is too small.
  */
 #include "daemon/node_load.h"
 
-#include <unistd.h>
-
 #include "common/clock.h"
+#include "common/proc.h"
 #include "core/text.h"
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/qmp.h"
@@ -18,13 +20,11 @@
 
 static uint32_t memory_limit_mib(const struct kmr_config *config)
 {
-    uint64_t bytes;
-
     if (config->vm_memory_mib != 0) {
         return config->vm_memory_mib;
     }
-    bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    return (uint32_t)((bytes >> 20) * VM_MEMORY_PERCENT / 100);
+    return (uint32_t)(kmr_proc_normal_memory_kib() / 1024 * VM_MEMORY_PERCENT /
+                      100);
 }
 
 struct kmr_sync_queue kmr_node_load_queue(const struct kmr_daemon *daemon)
@@ -77,23 +77,37 @@ void kmr_node_load_update_rate(struct kmr_vm *vm, uint32_t *rate_mib_s)
     }
 }
 
-void kmr_node_load_set_memory(struct kmr_vm *vm, uint64_t guest_bytes)
+static void set_memory(struct kmr_vm *vm, uint64_t guest_bytes,
+                       uint64_t huge_bytes)
 {
     vm->guest_mib = (uint32_t)MIN(guest_bytes >> 20, INT32_MAX);
+    vm->huge_mib = (uint32_t)MIN(huge_bytes >> 20, vm->guest_mib);
     kmr_vm_configure(vm);
-    vm->pair.demand.memory_mib = vm->guest_mib + vm->config.staging_mib;
+    vm->pair.demand.memory_mib =
+        vm->guest_mib - vm->huge_mib + vm->config.staging_mib;
 }
 
-static void on_memory_size(const struct kmr_qmp_client_reply *reply, void *vm)
+void kmr_node_load_set_memory(struct kmr_vm *vm, const struct kmr_domxml *dom)
 {
+    uint64_t bytes = kmr_domxml_memory_bytes(dom);
+
+    /* If only some NUMA cells have huge pages, the running QEMU shows that. */
+    set_memory(vm, bytes, kmr_domxml_has_huge_pages(dom) ? bytes : 0);
+}
+
+static void on_memory_size(const struct kmr_qmp_client_reply *reply, void *data)
+{
+    struct kmr_vm *vm = data;
+
     if (reply->err == 0) {
-        kmr_node_load_set_memory(vm, kmr_qmp_parse_memory_bytes(reply->text));
+        set_memory(vm, kmr_qmp_parse_memory_bytes(reply->text),
+                   (uint64_t)kmr_proc_huge_pages_kib(&vm->proc) * 1024);
     }
 }
 
 void kmr_node_load_query_memory(struct kmr_vm *vm)
 {
-    if (vm->guest_mib == 0) {
+    if (vm->guest_mib == 0 || vm->huge_mib != 0) {
         kmr_qemu_monitor_send(vm, KMR_QMP("query-memory-size-summary"),
                               on_memory_size);
     }

@@ -9,6 +9,7 @@
 
 #include "core/sync_queue.h"
 #include "daemon/vm.h"
+#include "hypervisor/domxml.h"
 
 /* Returns the queue, which is valid during the current work item. */
 struct kmr_sync_queue kmr_node_load_queue(const struct kmr_daemon *daemon);
@@ -23,9 +24,9 @@ uint32_t kmr_node_load_rate_mib_s(const struct kmr_vm *vm);
 void kmr_node_load_update_rate(struct kmr_vm *vm, uint32_t *rate_mib_s);
 
 /* Derives the VM's settings, and the memory that its QEMU needs. */
-void kmr_node_load_set_memory(struct kmr_vm *vm, uint64_t guest_bytes);
+void kmr_node_load_set_memory(struct kmr_vm *vm, const struct kmr_domxml *dom);
 
-/* Asks QEMU for the guest's memory if it is unknown, as after an adoption. */
+/* Asks QEMU for the guest's memory if it is unknown, as after an adoption, or if it has huge pages. */
 void kmr_node_load_query_memory(struct kmr_vm *vm);
 
 #endif

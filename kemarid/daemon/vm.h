@@ -34,6 +34,7 @@ struct kmr_vm {
     struct kmr_proc proc;         /* the local QEMU; pid 0 if unknown */
     struct kmr_vm_config config;  /* see kmr_vm_configure() */
     uint32_t guest_mib;           /* the guest's memory, or 0 if unknown */
+    uint32_t huge_mib;            /* the part of it in huge pages */
 
     /* Each of these strings is empty while its value is unknown. */
     char xml_path[256];              /* the resource's `config` parameter */

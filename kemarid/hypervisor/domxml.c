@@ -92,11 +92,7 @@ static uint64_t unit_bytes(const char *unit)
     return bytes;
 }
 
-/*
- * Returns the element's size in bytes. Returns 0 unless it is a positive number
- * with a known unit, which can be rounded up to KiB without an overflow.
- */
-static uint64_t size_bytes(const xmlNode *node)
+uint64_t kmr_domxml_size_bytes(const xmlNode *node)
 {
     xmlChar *unit = xmlGetNoNsProp(node, BAD_CAST "unit");
     char *text = kmr_xml_text(node), *end = NULL;
@@ -175,7 +171,7 @@ static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
     uuid_unparse_lower(uuid, dom->uuid);
 
     node = kmr_xml_child(root, "memory");
-    dom->memory_bytes = node ? size_bytes(node) : 0;
+    dom->memory_bytes = node ? kmr_domxml_size_bytes(node) : 0;
     if (dom->memory_bytes == 0) {
         return fail(error, dom->source, kmr_xml_line(node ? node : root),
                     "<domain> needs a <memory> with a size, as <memory "
@@ -313,6 +309,12 @@ const char *kmr_domxml_emulator(const struct kmr_domxml *dom)
 uint64_t kmr_domxml_memory_bytes(const struct kmr_domxml *dom)
 {
     return dom->memory_bytes;
+}
+
+bool kmr_domxml_has_huge_pages(const struct kmr_domxml *dom)
+{
+    return kmr_xml_find(xmlDocGetRootElement(dom->doc),
+                        "memoryBacking/hugepages") != NULL;
 }
 
 unsigned kmr_domxml_vcpus(const struct kmr_domxml *dom)

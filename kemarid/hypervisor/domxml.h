@@ -72,6 +72,9 @@ const char *kmr_domxml_emulator(const struct kmr_domxml *dom);
 /* Returns the size of the guest's <memory>, which is never 0. */
 uint64_t kmr_domxml_memory_bytes(const struct kmr_domxml *dom);
 
+/* Returns true if any of the guest's memory is in the host's huge page pool. */
+bool kmr_domxml_has_huge_pages(const struct kmr_domxml *dom);
+
 /* Returns the number of vCPUs, 1 to 4096. */
 unsigned kmr_domxml_vcpus(const struct kmr_domxml *dom);
 
@@ -112,6 +115,7 @@ struct kmr_domxml_pair {
  *     `-incoming defer`. A large guest with replicated disks also gets
  *     async-teardown, and a guest that writes to RBD x-kemari-fence-rbd.
  *   - A KVM domain without a <dirty-ring> gets an argument for the ring.
+ *   - The hard limits in <memtune> rise, except in a plain domain.
  *   - A plain domain loses the ROM sizes of domxml_roms.h.
  *   - The domain ID and the dynamic <seclabel> of a live XML are removed.
  */
@@ -120,6 +124,12 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
 
 struct _xmlDoc;
 struct _xmlNode;
+
+/*
+ * Returns an element's size in bytes. Returns 0 unless it is a positive number
+ * with a known unit, which can be rounded up to KiB without an overflow.
+ */
+uint64_t kmr_domxml_size_bytes(const struct _xmlNode *node);
 
 /* Returns the parsed tree (libxml2's xmlDoc), which belongs to `dom`. */
 struct _xmlDoc *kmr_domxml_doc(const struct kmr_domxml *dom);

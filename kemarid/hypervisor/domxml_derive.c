@@ -124,6 +124,55 @@ static void derive_metadata(xmlNode *root, const struct kmr_domxml_pair *pair)
     xmlSetProp(node, BAD_CAST "generation", BAD_CAST generation);
 }
 
+/* Beside its checkpoints, the engine has caches, held output and threads. */
+#define ENGINE_KIB (1ull << 20)
+#define UNLIMITED_KIB ((1ull << 53) - 1) /* as in libvirt */
+
+/* Returns false if the element sets no limit. */
+static bool shift_limit(xmlNode *limit, uint64_t from_kib, uint64_t to_kib)
+{
+    uint64_t kib = (kmr_domxml_size_bytes(limit) + 1023) / 1024;
+    char text[32];
+
+    if (kib == 0 || kib + to_kib >= UNLIMITED_KIB) {
+        return false;
+    }
+    /* An operator may have lowered the limit of the running domain. */
+    kib -= kib > from_kib ? from_kib : 0;
+    snprintf(text, sizeof(text), "%llu", (unsigned long long)(kib + to_kib));
+    xmlNodeSetContent(limit, BAD_CAST text);
+    xmlSetProp(limit, BAD_CAST "unit", BAD_CAST "KiB");
+    return true;
+}
+
+/*
+ * The kernel kills a QEMU that exceeds a hard limit, which was chosen without
+ * the engine in mind. A checkpoint can be as large as the guest's memory.
+ * <kemari:pair> records the headroom, so that it is added only once.
+ */
+static void derive_memtune(xmlNode *root, const struct kmr_domxml *dom)
+{
+    static const char path[] =
+        "metadata/*[local-name()='pair' and namespace-uri()='" KMR_DOMXML_NS
+        "']";
+    xmlNode *old =
+        kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(dom)), path);
+    xmlNode *pair = kmr_xml_find(root, path);
+    uint64_t to_kib =
+        pair ? kmr_domxml_memory_bytes(dom) / 1024 + ENGINE_KIB : 0;
+    xmlNode *memtune = kmr_xml_child(root, "memtune");
+    char from[32], to[32];
+
+    kmr_xml_prop(old, "headroom_kib", from, sizeof(from));
+    snprintf(to, sizeof(to), "%llu", (unsigned long long)to_kib);
+    for (xmlNode *n = memtune ? memtune->children : NULL; n; n = n->next) {
+        if ((kmr_xml_is(n, "hard_limit") || kmr_xml_is(n, "swap_hard_limit")) &&
+            shift_limit(n, strtoull(from, NULL, 10), to_kib) && pair) {
+            xmlSetProp(pair, BAD_CAST "headroom_kib", BAD_CAST to);
+        }
+    }
+}
+
 /* These QEMU arguments are Kemari's, matched by a prefix of their value. Those
  * inherited from the VM's previous QEMU are replaced. */
 #define MONITOR_ID "kemari"
@@ -203,14 +252,12 @@ static xmlNode *add_commandline(xmlNode *root)
  * The exit then no longer waits for Linux AIO, on which shared disks rely
  * (common/proc.h). The helper would also keep huge pages from the next QEMU.
  */
-static bool wants_async_teardown(xmlNode *root,
-                                 const struct kmr_domxml_pair *pair,
-                                 uint64_t memory_bytes)
+static bool wants_async_teardown(const struct kmr_domxml *dom,
+                                 const struct kmr_domxml_pair *pair)
 {
-    xmlNode *backing = kmr_xml_child(root, "memoryBacking");
-
-    return pair->replicated && memory_bytes >= KMR_DOMXML_LARGE_BYTES &&
-           !kmr_xml_child(backing, "hugepages");
+    return pair->replicated &&
+           kmr_domxml_memory_bytes(dom) >= KMR_DOMXML_LARGE_BYTES &&
+           !kmr_domxml_has_huge_pages(dom);
 }
 
 /*
@@ -256,7 +303,7 @@ static char *take_itco_action(xmlNode *root)
  * domain is plain, adds kemarid's own QMP monitor and a standby's -incoming.
  */
 static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
-                             uint64_t memory_bytes)
+                             const struct kmr_domxml *dom)
 {
     char path[KMR_QMP_CLIENT_PATH_MAX], text[KMR_QMP_CLIENT_PATH_MAX + 64];
     xmlNode *cmd = NULL, *next, *node;
@@ -308,7 +355,7 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
         add_arg(cmd, "-global");
         add_arg(cmd, text);
     }
-    if (wants_async_teardown(root, pair, memory_bytes)) {
+    if (wants_async_teardown(dom, pair)) {
         add_arg(cmd, "-run-with");
         add_arg(cmd, ASYNC_TEARDOWN);
     }
@@ -375,7 +422,8 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
         }
     }
     derive_metadata(root, pair);
-    derive_arguments(root, pair, kmr_domxml_memory_bytes(dom));
+    derive_memtune(root, dom);
+    derive_arguments(root, pair, dom);
     kmr_domxml_tpm_derive(root);
     if (pair->role == KMR_DOMXML_PLAIN) {
         kmr_domxml_roms_set_sizes(root, NULL);

@@ -497,6 +497,24 @@ static bool has_async_teardown(bool replicated, unsigned gib, const char *more)
     return found;
 }
 
+static void test_hard_limits_get_headroom_once(void **state)
+{
+    g_autofree char *primary = derive(
+        "<domain type='kvm'><name>a</name><memory unit='G'>1</memory><memtune>"
+        "<hard_limit unit='G'>2</hard_limit><soft_limit>7</soft_limit>"
+        "<swap_hard_limit unit='G'>3</swap_hard_limit></memtune></domain>",
+        KMR_DOMXML_PRIMARY, NULL);
+    g_autofree char *standby = derive(primary, KMR_DOMXML_STANDBY, NULL);
+    g_autofree char *plain = derive(standby, KMR_DOMXML_PLAIN, NULL);
+
+    (void)state;
+    assert_non_null(strstr(primary, "\"KiB\">4194304</hard_limit>"));
+    assert_non_null(strstr(standby, ">4194304</hard_limit>"));
+    assert_non_null(strstr(standby, ">5242880</swap_hard_limit>"));
+    assert_non_null(strstr(standby, ">7</soft_limit>"));
+    assert_non_null(strstr(plain, ">2097152</hard_limit>"));
+}
+
 static void test_async_teardown(void **state)
 {
     const char *huge = "<memoryBacking><hugepages/></memoryBacking>";
@@ -575,6 +593,7 @@ int main(void)
         cmocka_unit_test(test_reserved),
         cmocka_unit_test(test_nvram),
         cmocka_unit_test(test_rom_sizes),
+        cmocka_unit_test(test_hard_limits_get_headroom_once),
         cmocka_unit_test(test_async_teardown),
         cmocka_unit_test(test_dirty_ring_is_chosen_for_each_qemu),
         cmocka_unit_test(test_domain_overrules_dirty_ring),
