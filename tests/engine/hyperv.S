@@ -9,6 +9,7 @@
 #define MSR_APIC_BASE 0x1b
 #define X2APIC_ENABLE 0xc00
 #define MSR_X2APIC_SPURIOUS 0x80f
+#define MSR_KVM_WALL_CLOCK 0x4b564d00
 
 /* These are from the Hypervisor Top-Level Functional Specification. */
 #define MSR_GUEST_OS_ID 0x40000000
@@ -33,6 +34,7 @@
 
 #define ERROR COUNTERS + 4
 #define LAST_TIME COUNTERS + 8
+#define WALL_CLOCK COUNTERS + 16
 #define HYPERCALL_PAGE COUNTERS + 0x1000
 #define TSC_PAGE COUNTERS + 0x2000
 #define ASSIST_PAGE COUNTERS + 0x3000
@@ -71,6 +73,10 @@ rom:
     SET_MSR(MSR_SINT1, VECTOR)
     SET_MSR(MSR_SCONTROL, ENABLE)
     SET_MSR(MSR_STIMER0_CONFIG, AUTO_ENABLE_ON_SINT1)
+
+    /* Each load of the MSRs makes KVM write to these two places again. */
+    SET_MSR(MSR_KVM_WALL_CLOCK, WALL_CLOCK)
+    movl $0, HYPERCALL_PAGE
 
 next:
     /* The event page is unused, so it can have a copy of the count. */

@@ -1,14 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Kills guests that use Hyper-V's clock, timers and interrupt controller."""
 
-import random
 import re
-import time
 from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import bare_metal, kills, nested
+from kmrtest.engine import bare_metal, kills, nested, trial
 from kmrtest.engine.chain import Chain
 from kmrtest.engine.vmconfig import VmConfig
 from kmrtest.qmp import QemuError
@@ -18,11 +16,12 @@ pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(3600)]
 
 # virt-manager also sets hv-evmcs, which needs an Intel host. Linux uses the
 # timers only in direct mode, and only if it does not see KVM.
-CPU = ("-cpu", "qemu64,kvm=off,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=8191,"
+CPU = ("qemu64,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=8191,"
        "hv-vpindex,hv-runtime,hv-synic,hv-stimer,hv-stimer-direct,"
        "hv-frequencies,hv-tlbflush,hv-ipi,hv-avic")
 COUNTERS = 0x1000
 KILLS = 20
+INTERVAL_MS = 500  # More checkpoints would starve the guest on an L1 host.
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +30,7 @@ def arguments(tmp_path_factory):
         Path(__file__).with_name("hyperv.S"),
         tmp_path_factory.mktemp("hyperv") / "firmware", bare_metal.ROM,
         COUNTERS=COUNTERS)
-    return ("-accel", "kvm", *CPU, "-bios", firmware, "-m", "4",
+    return ("-accel", "kvm", "-cpu", CPU, "-bios", firmware, "-m", "4",
             "-global", "apic-common.vapic=off")
 
 
@@ -39,14 +38,22 @@ def assert_ticks(guest):
     return bare_metal.assert_iterates(guest.primary, 4, COUNTERS)
 
 
-def test_timer_messages(qemu, arguments, seed):
-    rng = random.Random(seed)
+def test_timer_messages(qemu, arguments):
     guest = Chain(qemu, *arguments)
     for _ in range(KILLS):
-        guest.protect()
+        guest.protect(interval_ms=INTERVAL_MS)
         assert_ticks(guest)
-        time.sleep(rng.uniform(0, 0.2))
+        guest.primary.wait_checkpoints(1)
         guest.fail_over()
+    assert_ticks(guest)
+
+
+def test_trial_loads_under_kvm(qemu, arguments):
+    guest = Chain(qemu, *arguments)
+    assert_ticks(guest)
+    guest.protect(trial_ms=trial.TRIAL_MS, interval_ms=INTERVAL_MS)
+    trial.assert_trials_keep_memory(guest.primary, guest.standby)
+    guest.fail_over()
     assert_ticks(guest)
 
 
@@ -80,7 +87,8 @@ def assert_uses_hyperv(pair):
 
 def test_linux_on_hyperv(boot_guest, run_scenario):
     pair = boot_guest(VmConfig(accel="kvm", board="q35", vcpus=2, load="idle",
-                               kernel_args="workload.clocks=1", qemu_args=CPU))
+                               kernel_args="workload.clocks=1",
+                               qemu_args=("-cpu", f"{CPU},kvm=off")))
     pair.configure(tls=None)  # TLS is slow on an emulated host.
     assert_uses_hyperv(pair)
     run_scenario(pair, kills.kill_repeatedly(KILLS))
