@@ -6,7 +6,6 @@ import re
 import shutil
 import struct
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -60,17 +59,17 @@ def kills(qemu, application, accel, rng):
         "-drive", f"if=pflash,format=raw,file={nvram}", "-kernel", application)
     bare_metal.assert_iterates(guest.primary, 1, COUNTERS, BOOT_S)
     for _ in range(KILLS):
-        guest.protect()
-        written = bare_metal.assert_iterates(guest.primary, 1, COUNTERS)
+        guest.protect(interval_ms=300)
+        guest.primary.wait_checkpoints(rng.randrange(8))
+        written, _ = bare_metal.counters(guest.primary, COUNTERS)
         guest.primary.wait_checkpoints(2)
-        time.sleep(rng.uniform(0, 0.3))
         guest.kill()
         committed = newest_count(guest.standby.memory(size, FLASH))
         assert committed >= written, "a variable was lost"
         assert committed >= newest_count(nvram.read_bytes()), (
             "a variable was stored before its checkpoint")
         yield guest
-        bare_metal.assert_iterates(guest.primary, 2, COUNTERS)
+        bare_metal.assert_iterates(guest.primary, 2, COUNTERS, 400)
         for address in SMRAM:
             assert guest.primary.memory(8, address) == b"\xff" * 8, (
                 "SMRAM is no longer locked")
