@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(3600)]
 CPU = ("qemu64,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=8191,"
        "hv-vpindex,hv-runtime,hv-synic,hv-stimer,hv-stimer-direct,"
        "hv-frequencies,hv-tlbflush,hv-ipi,hv-avic")
+WITHOUT_KVM = f"{CPU},kvm=off"
 COUNTERS = 0x1000
 KILLS = 20
 INTERVAL_MS = 500  # More checkpoints would starve the guest on an L1 host.
@@ -70,7 +71,7 @@ def test_reset_clears_the_synic_of_the_standby(qemu, arguments):
 
 
 def test_clock_that_is_not_saved_is_refused(qemu, arguments):
-    guest = Chain(qemu, *arguments, "-M", "pc-q35-5.1")
+    guest = Chain(qemu, *arguments, "-M", "pc-q35-5.1", "-cpu", WITHOUT_KVM)
     with pytest.raises(QemuError, match="does not save the Hyper-V clock"):
         guest.protect()
 
@@ -79,7 +80,9 @@ def assert_uses_hyperv(pair):
     # The console is quiet, but the kernel's log is in the guest's memory.
     memory = pair.primary.memory(pair.config.memory_mib << 20, 0)
     sources = re.findall(rb"Switched to clocksource (\w+)", memory)
-    assert set(sources) == {b"hyperv_clocksource_tsc_page"}
+    assert sources
+    for source in sources:  # A record of the log has no terminator.
+        assert source.startswith(b"hyperv_clocksource_tsc_page")
     event = "kvm_hv_stimer_expiration"
     with nested.trace(event) as trace:
         wait_for("a synthetic timer", lambda: event in trace(), 60, 1)
@@ -88,7 +91,7 @@ def assert_uses_hyperv(pair):
 def test_linux_on_hyperv(boot_guest, run_scenario):
     pair = boot_guest(VmConfig(accel="kvm", board="q35", vcpus=2, load="idle",
                                kernel_args="workload.clocks=1",
-                               qemu_args=("-cpu", f"{CPU},kvm=off")))
+                               qemu_args=("-cpu", WITHOUT_KVM)))
     pair.configure(tls=None)  # TLS is slow on an emulated host.
     assert_uses_hyperv(pair)
     run_scenario(pair, kills.kill_repeatedly(KILLS))
