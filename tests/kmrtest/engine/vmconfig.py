@@ -97,6 +97,8 @@ class VmConfig:
 
     @property
     def memory_mib(self):
+        if self.vcpus > 32:
+            return 256
         return 128 if self.is_minimal and self.load != "overload" else 192
 
     def format_of(self, disk):
