@@ -26,7 +26,8 @@ void kmr_node_load_update_rate(struct kmr_vm *vm, uint32_t *rate_mib_s);
 /* Derives the VM's settings, and the memory that its QEMU needs. */
 void kmr_node_load_set_memory(struct kmr_vm *vm, const struct kmr_domxml *dom);
 
-/* Asks QEMU for the guest's memory if it is unknown, as after an adoption, or if it has huge pages. */
+/* Asks QEMU for the guest's memory if it is unknown, as after an adoption, or
+ * if it has huge pages. */
 void kmr_node_load_query_memory(struct kmr_vm *vm);
 
 #endif

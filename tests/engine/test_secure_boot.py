@@ -29,14 +29,14 @@ KILLS = 20
 @pytest.fixture
 def application(workdir):
     source = Path(__file__).with_name("uefi_variables.c")
-    subprocess.run(["sh", "-ec", f"""
+    script = f"""
         gcc -c -O -mabi=ms -mno-red-zone -fpie -ffreestanding -fno-ident \
             -fno-stack-protector -fno-asynchronous-unwind-tables \
             -DCOUNTERS={COUNTERS} -DMAGIC={MAGIC} -o guest.o "$0"
         ld -m i386pep -s --subsystem 10 -e efi_main -o guest guest.o
         openssl pkey -in {KEY}.key -passin pass:snakeoil -out key
-        sbsign --key key --cert {KEY}.pem guest""", source],
-        cwd=workdir, check=True)
+        sbsign --key key --cert {KEY}.pem guest"""
+    subprocess.run(["sh", "-ec", script, source], cwd=workdir, check=True)
     return workdir / "guest.signed"
 
 

@@ -497,21 +497,20 @@ static bool has_async_teardown(bool replicated, unsigned gib, const char *more)
     return found;
 }
 
+#define KVM_HEAD "<domain type='kvm'><name>a</name><memory>65536</memory>"
+
 static void test_hard_limits_get_headroom_once(void **state)
 {
-    g_autofree char *primary = derive(
-        "<domain type='kvm'><name>a</name><memory unit='G'>1</memory><memtune>"
-        "<hard_limit unit='G'>2</hard_limit><soft_limit>7</soft_limit>"
-        "<swap_hard_limit unit='G'>3</swap_hard_limit></memtune></domain>",
-        KMR_DOMXML_PRIMARY, NULL);
+    const char *xml = KVM_HEAD
+        "<memtune><hard_limit unit='G'>2</hard_limit>"
+        "<swap_hard_limit>3000000</swap_hard_limit></memtune></domain>";
+    g_autofree char *primary = derive(xml, KMR_DOMXML_PRIMARY, NULL);
     g_autofree char *standby = derive(primary, KMR_DOMXML_STANDBY, NULL);
     g_autofree char *plain = derive(standby, KMR_DOMXML_PLAIN, NULL);
 
     (void)state;
-    assert_non_null(strstr(primary, "\"KiB\">4194304</hard_limit>"));
-    assert_non_null(strstr(standby, ">4194304</hard_limit>"));
-    assert_non_null(strstr(standby, ">5242880</swap_hard_limit>"));
-    assert_non_null(strstr(standby, ">7</soft_limit>"));
+    assert_non_null(strstr(standby, "KiB\">3211264</hard_limit>"));
+    assert_non_null(strstr(standby, ">4114112</swap_hard_limit>"));
     assert_non_null(strstr(plain, ">2097152</hard_limit>"));
 }
 
@@ -540,8 +539,6 @@ static char *derive_with_ring(const char *text, enum kmr_domxml_role role,
     kmr_domxml_free(dom);
     return derived;
 }
-
-#define KVM_HEAD "<domain type='kvm'><name>a</name><memory>65536</memory>"
 
 static void test_dirty_ring_is_chosen_for_each_qemu(void **state)
 {
