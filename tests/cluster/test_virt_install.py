@@ -51,6 +51,8 @@ def fit_to_lab(root):
     for source in drive.findall("source[@file]"):
         source.set("file", distribute(source.get("file")))
 
+    ElementTree.SubElement(root.find("devices/console"), "log", append="on",
+                           file="/var/log/libvirt/qemu/vm0-console.log")
     guest = testbed.generic_guest()
     ours = ElementTree.fromstring(pair.on("node1", "cat", configure.DOMAIN))
     name = disk.find("target").get("dev")
@@ -58,7 +60,7 @@ def fit_to_lab(root):
             ("kernel", distribute(f"{guest}/vmlinuz")),
             ("initrd", distribute(f"{guest}/initrd")),
             ("cmdline", ours.findtext("os/cmdline").replace("vda", name)
-             + " workload.extra_drivers=1 workload.ata=1")):
+             + " workload.extra_drivers=1 workload.ata=1 loglevel=6")):
         ElementTree.SubElement(root.find("os"), tag).text = text
 
 
