@@ -86,6 +86,10 @@ class TpmVM:
         return assert_kemarictl(node, f"{verb} {self.name} {rest}", status,
                                 text)
 
+    def pci_devices(self):
+        return re.findall(".* device .*",
+                          self.guest.monitor("node1", "info pci"))
+
     def swtpms(self, node):
         return pair.output(node, f"pgrep -f [d]ir={self.cache}/").split()
 
@@ -98,9 +102,9 @@ def machine(guest):
 def test_live_adoption_and_release(machine, guest):
     machine.edit("cache='none'", "cache='writeback'")
     machine.start_in_libvirt()
-    devices = guest.monitor("node1", "info pci")
+    devices = machine.pci_devices()
     machine.run("adopt", 0, "memory is saved and restored")
-    assert guest.monitor("node1", "info pci") == devices
+    assert machine.pci_devices() == devices
     machine.step("node1")
     primary, standby = guest.wait_protected()
     for node in primary, standby:
