@@ -12,6 +12,7 @@ from kmrtest.lab import (admin, backups, base, configure, ledger, pacemaker,
                          pair, plain)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.wait import now_us
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
@@ -42,6 +43,7 @@ class TpmVM:
         self.name = guest.name
         self.image = f"{guest.directory}/{guest.name}.tpm"
         self.counter = 0
+        self.driver = tpm.Crb
         guest.define()
         guest.install("node1")
         xml = self.edit("</devices>", TPM.format(self.name))
@@ -54,14 +56,18 @@ class TpmVM:
             path.write_text(re.sub(pattern, replacement, path.read_text()))
         return path.read_text()
 
+    @contextlib.contextmanager
+    def device(self, node):
+        path = live_path(node, f"/run/{self.name}.qtest")
+        with contextlib.closing(ClientBus(path)) as bus:
+            yield self.driver(bus)
+
     def step(self, node):
         """Asserts that the counter has its last value, and increments it."""
         self.guest.wait(f"to run on {node}", lambda: (
             self.name in plain.domains(node, "--state-running")
             and self.guest.written(node) >= 0))
-        path = live_path(node, f"/run/{self.name}.qtest")
-        with contextlib.closing(ClientBus(path)) as bus:
-            device = tpm.Crb(bus)
+        with self.device(node) as device:
             device.create_counter()
             self.counter += 1
             assert device.counter() == self.counter
@@ -132,6 +138,9 @@ def test_live_adoption_and_release(machine, guest):
 
 def test_stopped_vm_is_adopted_and_released(machine, guest):
     """The standby's node gets the state from its replica alone."""
+    machine.edit("q35", "pc")
+    machine.edit("crb'><backend", "tis'><backend version='2.0'")
+    machine.driver = tpm.Tis
     machine.start_in_libvirt()
     pair.on("node1", "virsh", "destroy", guest.name)
     machine.run("adopt")
@@ -228,9 +237,15 @@ def test_killed_swtpm_causes_a_takeover(machine, guest):
     pair.on("node1", "truncate", "-s", "100",
             f"{machine.cache}/tpm2/tpm2-00.permall")
     pair.on("node1", "kill", "-9", *machine.swtpms("node1"))
+    with machine.device("node1") as device:
+        device.send(tpm.READ_COUNTER)
     machine.step("node2")
     pacemaker.wait_promoted("node2", guest.resource)
     guest.write()
+    since_us = now_us()
+    pair.on("node1", "kill", "-9", *machine.swtpms("node1"))
+    guest.wait("to get a new standby",
+               lambda: pair.transitions(since_us, "PROTECTED", vm=guest.name))
     guest.kill("node2")
     machine.step("node1")
 
