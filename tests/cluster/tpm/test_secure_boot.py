@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Debian boots from SATA with Secure Boot, and its TPM unlocks LUKS."""
 
+import base64
 import subprocess
 import uuid
 from pathlib import Path
@@ -8,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from kmrtest import build
+from kmrtest.engine import tpm
 from kmrtest.lab import (base, cluster, disks, faults, kemarid, net, pacemaker,
-                         pair)
-from kmrtest.lab.postgres import ADDRESS, KERNEL_ERROR, grep, shell
+                         pair, postgres)
+from kmrtest.lab.postgres import ADDRESS, KERNEL_ERROR, grep
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.timeout(3600),
@@ -38,13 +40,26 @@ ENROLL = """umask 77; head -c 32 /dev/urandom >/run/key
 cryptsetup luksFormat -q --pbkdf pbkdf2 --pbkdf-force-iterations 1000 \
     /dev/sda3 /run/key
 systemd-cryptenroll --unlock-key-file=/run/key --wipe-slot=password \
-    --tpm2-device=auto --tpm2-pcrs=7 /dev/sda3
-echo secret /dev/sda3 - tpm2-device=auto,headless >/etc/crypttab
-tpm2 nvdefine -C o -s 8 -a 'ownerread|ownerwrite|nt=counter' 1"""
+    --tpm2-device=auto --tpm2-pcrs=7 /dev/sda3"""
 UNLOCK = ("/lib/systemd/systemd-cryptsetup attach secret /dev/sda3 - "
           "tpm2-device=auto,headless")
-READ_COUNTER = "tpm2 nvread -C o -s 8 1 | od -An -tu8 --endian=big"
-READ_SECRET = "head -n 1 /dev/mapper/secret"
+READ_SECRET = f"{UNLOCK}\nhead -n 1 /dev/mapper/secret"
+
+
+def shell(script):
+    return postgres.shell(f"exec 2>&1\n{script}", timeout=600)
+
+
+def script_for(command):
+    """Returns a script that runs a TPM command, and prints the response."""
+    return (f"(busybox base64 -d <<<{base64.b64encode(command).decode()} >&3; "
+            "exec busybox base64 <&3) 3<>/dev/tpmrm0")
+
+
+def counter_in(line):
+    response = base64.b64decode(line)
+    assert tpm.response_code(response) == 0, response.hex()
+    return int.from_bytes(response[16:24], "big")
 
 
 class Counter:
@@ -58,12 +73,15 @@ class Counter:
                 stdin=subprocess.PIPE, stdout=log, text=True, bufsize=1)
         base.remember("counter", self._child.pid)
         self._child.stdin.write(
-            f"while tpm2 nvincrement -C o 1; do {READ_COUNTER}; done\n")
+            f"{script_for(tpm.DEFINE_COUNTER)} >/dev/null\n"
+            f"while {script_for(tpm.INCREMENT)} >/dev/null; do "
+            f"{script_for(tpm.READ_COUNTER)}; done\n")
 
     def last(self):
         """Asserts that no value was repeated or left out."""
-        values = self._log.read_text().split()
-        assert values == [str(each + 1) for each in range(len(values))]
+        values = [counter_in(line)
+                  for line in self._log.read_text().split("\n")[:-1]]
+        assert values == list(range(1, len(values) + 1))
         return len(values)
 
     def wait_for_steps(self):
@@ -84,7 +102,6 @@ def deploy():
         [build.TESTS / "guest/debian", "--secure-boot"], text=True).strip()
     pair.on("node1", "qemu-img", "convert", "-O", "qcow2", f"{directory}/disk",
             IMAGE)
-    pair.on("node2", "qemu-img", "create", "-f", "qcow2", IMAGE, "512M")
     disks.live_path("node1", "/run/vm0.xml").write_text(DOMAIN)
     pair.shell("node1", "kemarictl define /run/vm0.xml --disks=replicated; "
                "pcs resource create vm0 ocf:kemari:vm promotable")
@@ -93,10 +110,12 @@ def deploy():
 def test_luks_is_unlocked_after_takeovers_and_a_cold_boot(lab, runs):
     secret = uuid.uuid4().hex
     deploy()
-    pair.wait_protected()
     wait_for_secure_boot()
-    shell(f"{ENROLL}\n{UNLOCK}\necho {secret} >/dev/mapper/secret\n"
+    shell(ENROLL)
+    shell(f"{UNLOCK}\necho {secret} >/dev/mapper/secret\n"
           "cryptsetup close secret\nsync")
+    pair.on("node2", "qemu-img", "create", "-f", "qcow2", IMAGE, "512M")
+    pair.wait_protected()
     counter = Counter()
     counter.wait_for_steps()
 
@@ -109,7 +128,7 @@ def test_luks_is_unlocked_after_takeovers_and_a_cold_boot(lab, runs):
         pacemaker.wait_promoted(standby)
         counter.wait_for_steps()
         print(f"takeover {number + 1}: the counter is {counter.last()}")
-    assert shell(f"{UNLOCK}\n{READ_SECRET}").endswith(secret)
+    assert shell(READ_SECRET).endswith(secret)
     assert not grep(KERNEL_ERROR, shell("dmesg"))
 
     # Only the standby's replica survives, without swtpm's own files.
@@ -122,7 +141,7 @@ def test_luks_is_unlocked_after_takeovers_and_a_cold_boot(lab, runs):
     pacemaker.confirm_fenced(primary)
     wait_for_secure_boot()
     assert pair.primary() == standby
-    assert shell(READ_SECRET) == secret
-    stored = int(shell(READ_COUNTER))
+    assert shell(READ_SECRET).endswith(secret)
+    stored = counter_in(shell(script_for(tpm.READ_COUNTER)))
     print(f"the client saw {counter.last()}, and the TPM has {stored}")
     assert stored >= counter.last()

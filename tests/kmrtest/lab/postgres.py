@@ -59,14 +59,14 @@ def identity():
                  "pg_read_file('/proc/sys/kernel/random/boot_id')")
 
 
-def shell(script):
+def shell(script, timeout=TIMEOUT):
     """Runs a script as the guest's root, and returns its output.
 
     The guest needs the kernel parameter systemd.wants=shell.socket.
     """
     output = base.run(
         [*net.namespace("client"), "busybox", "nc", ADDRESS, "7000"],
-        text=f"set -e\n{script}\necho done\n", timeout=TIMEOUT).stdout
+        text=f"set -e\n{script}\necho done\n", timeout=timeout).stdout
     assert output.endswith("done\n"), f"{script}: {output}"
     return output.removesuffix("done\n").strip()
 
