@@ -5,6 +5,7 @@
 /* Queries corosync's configuration database (cmap). Each call opens its own
  * connection, and is fast because corosync answers from memory. */
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -32,5 +33,8 @@ unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
 
 /* Gets the path of corosync's authentication key. The file may not exist. */
 void kmr_cmap_key_file(char *ret_path, size_t size);
+
+/* Returns true if corosync is reachable, and encrypts its messages. */
+bool kmr_cmap_is_encrypted(void);
 
 #endif

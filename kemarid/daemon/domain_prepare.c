@@ -6,7 +6,7 @@
  * 1. Get the operator's XML, unless this is a standby with shared disks.
  * 2. Derive the XML for this QEMU instance (domain_config.h).
  * 3. Check the files that the XML names (`kemarictl check-files`).
- * 4. Provide the state of a primary's TPM (`kemarictl prepare-tpm`).
+ * 4. Provide the state of a TPM (`kemarictl prepare-tpm`).
  * 5. With disks=reserved, take or test the reservation (storage_fence.h).
  *
  * Before that, `kemarictl prepare-boot` must approve the start of a primary.
@@ -18,6 +18,7 @@
 
 #include <glib.h>
 #include <qb/qbdefs.h>
+#include <qb/qblog.h>
 
 #include "common/child.h"
 #include "daemon/domain_config.h"
@@ -110,8 +111,14 @@ static void reserve_disks(struct kmr_vm *vm)
     finish(vm, err ? error : NULL);
 }
 
-static void on_tpm_prepared(const struct kmr_child_result *result, void *vm)
+static void on_tpm_prepared(const struct kmr_child_result *result, void *user)
 {
+    struct kmr_vm *vm = user;
+
+    if (result->out_len > 0) {
+        qb_log(LOG_WARNING, "pair %s: %.*s", vm->pair.vm,
+               (int)strcspn(result->out, "\n"), result->out);
+    }
     if (passed(vm, result)) {
         reserve_disks(vm);
     }
@@ -136,7 +143,7 @@ static void on_files_checked(const struct kmr_child_result *result, void *user)
         return;
     }
     vm->prepare->xml = g_strdup(result->out);
-    if (vm->lifecycle.guest && has_tpm(result->out)) {
+    if (has_tpm(result->out)) {
         start_check(vm, argv, vm->prepare->xml, on_tpm_prepared);
     } else {
         reserve_disks(vm);

@@ -13,6 +13,7 @@
 
 #include <glib.h>
 
+#include "cluster/cmap.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
@@ -31,30 +32,44 @@
 json_t *kmr_ctl_prepare_tpm_node(const char *node, const json_t *request)
 {
     const char *uuid = kmr_ctl_json_str(request, "uuid");
-    g_autofree char *text = NULL, *error = NULL;
+    g_autofree char *digest = NULL, *text = NULL, *error = NULL;
     g_autoptr(GBytes) state = NULL;
 
     (void)node;
     if (!g_uuid_string_is_valid(uuid)) {
         error = g_strdup("the request has no valid UUID");
     } else if (kmr_ctl_swtpm_read(uuid, &state, &error) == 0 && state) {
+        digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+    }
+    if (state && kmr_cmap_is_encrypted()) {
         text = g_base64_encode(g_bytes_get_data(state, NULL),
                                g_bytes_get_size(state));
     }
-    return json_pack("{s:s*, s:s*}", "state", text, "error", error);
+    return json_pack("{s:s*, s:s*, s:s*}", "digest", digest, "state", text,
+                     "error", error);
 }
 
-static int install(const char *uuid, const char *base64, char **ret_error)
+/* Installs the state in the `result` of the node `holder`. */
+static int install(const char *uuid, const char *holder, const json_t *result,
+                   char **ret_error)
 {
     gsize len;
-    guchar *data = g_base64_decode(base64, &len);
+    guchar *data = g_base64_decode(kmr_ctl_json_str(result, "state"), &len);
     g_autoptr(GBytes) state = g_bytes_new_take(data, len);
 
+    if (!json_object_get(result, "state")) {
+        return kmr_ctl_error_set(
+            ret_error, -EPERM,
+            "corosync is not encrypted, so it must not carry the TPM's keys; copy " KMR_CTL_SWTPM_DIR
+            "/%s from %s",
+            uuid, holder);
+    }
     return kmr_ctl_swtpm_write(uuid, state, ret_error);
 }
 
 /* Gives the local swtpm the state that the hosts have, if any. */
-static int fetch_state(const struct kmr_domxml *dom, char **ret_error)
+static int fetch_state(const struct kmr_domxml *dom, const char *local,
+                       char **ret_error)
 {
     const char *uuid = kmr_domxml_uuid(dom), *node, *holder = NULL,
                *found = NULL;
@@ -69,7 +84,8 @@ static int fetch_state(const struct kmr_domxml *dom, char **ret_error)
     }
     json_object_foreach(hosts, node, unused) {
         const json_t *result = json_object_get(results, node);
-        const char *state = json_string_value(json_object_get(result, "state"));
+        const char *digest =
+            json_string_value(json_object_get(result, "digest"));
         const char *error = result ? kmr_ctl_json_str(result, "error")
                                    : "it is offline; start it";
 
@@ -78,7 +94,7 @@ static int fetch_state(const struct kmr_domxml *dom, char **ret_error)
                                      EMPTY "%s may have the state: %s", node,
                                      error);
         }
-        if (state && found && strcmp(state, found) != 0) {
+        if (digest && found && strcmp(digest, found) != 0) {
             return kmr_ctl_error_set(
                 ret_error, -ESTALE,
                 EMPTY
@@ -86,12 +102,15 @@ static int fetch_state(const struct kmr_domxml *dom, char **ret_error)
                 "/%s only where the guest ran last",
                 holder, node, uuid);
         }
-        if (state) {
-            found = state;
+        if (digest) {
+            found = digest;
             holder = node;
         }
     }
-    return found ? install(uuid, found, ret_error) : 0;
+    if (!found || json_object_get(json_object_get(results, local), "digest")) {
+        return 0;
+    }
+    return install(uuid, holder, json_object_get(results, holder), ret_error);
 }
 
 static int prepare_first_boot(const struct kmr_domxml *dom, const xmlNode *disk,
@@ -105,7 +124,7 @@ static int prepare_first_boot(const struct kmr_domxml *dom, const xmlNode *disk,
     if (!err) {
         err = transfer.pinned
                   ? kmr_ctl_swtpm_recover(kmr_domxml_uuid(dom), ret_error)
-                  : fetch_state(dom, ret_error);
+                  : fetch_state(dom, node, ret_error);
     }
     kmr_ctl_transfer_clear(&transfer);
     if (!err && file &&
@@ -123,10 +142,15 @@ static int prepare(const struct kmr_domxml *dom, const char *node,
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     const xmlNode *disk = kmr_domxml_tpm_image(root);
     const char *objection = kmr_domxml_tpm_objection(kmr_domxml_tpm(root));
-    const char *vm = kmr_domxml_name(dom);
+    const char *vm = kmr_domxml_name(dom), *uuid = kmr_domxml_uuid(dom);
     g_autoptr(GBytes) state = NULL;
     int err;
 
+    /* A standby gets the state from its primary. */
+    if (kmr_xml_find(root, "metadata/*[namespace-uri()='" KMR_DOMXML_NS
+                           "'][@role='standby']")) {
+        return kmr_ctl_swtpm_keep_original(uuid, ret_error);
+    }
     if (objection || !disk) {
         return kmr_ctl_error_set(ret_error, -ENOTSUP,
                                  "%s; see `kemarictl check`",
@@ -137,9 +161,12 @@ static int prepare(const struct kmr_domxml *dom, const char *node,
     if ((err = kmr_ctl_tpm_image_read(disk, &state, ret_error))) {
         return err;
     }
-    /* libvirt's swtpm_setup fails on a file that a power cut has damaged. */
-    err = state ? kmr_ctl_swtpm_write(kmr_domxml_uuid(dom), state, ret_error)
-                : prepare_first_boot(dom, disk, node, ret_error);
+    if (!state) {
+        err = prepare_first_boot(dom, disk, node, ret_error);
+    } else if (!(err = kmr_ctl_swtpm_keep_original(uuid, ret_error))) {
+        /* swtpm_setup fails on a file that a power cut has damaged. */
+        err = kmr_ctl_swtpm_write(uuid, state, ret_error);
+    }
     if (!err && kmr_saved_state_exists(vm)) {
         err = kmr_ctl_transfer_xml_set_tpm_image(vm, root, ret_error);
     }
@@ -155,7 +182,9 @@ int kmr_ctl_prepare_tpm_run(const struct kmr_ctl_args *args)
     if (kmr_domxml_read_file("/dev/stdin", &dom, &xml_error) != 0) {
         return kmr_ctl_error_exit_status(xml_error.text);
     }
-    prepare(dom, args->operands[0], &error);
+    if (prepare(dom, args->operands[0], &error) == 0) {
+        kmr_ctl_swtpm_set_cache(kmr_domxml_uuid(dom), true, &error);
+    }
     kmr_domxml_free(dom);
     return kmr_ctl_error_exit_status(error);
 }

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -14,6 +15,8 @@
 
 #define STATE_FILE KMR_CTL_SWTPM_DIR "/%s/tpm2/tpm2-00.permall"
 #define SPARE_FILE KMR_CTL_SWTPM_DIR "/%s.kemari-spare"
+#define CACHE_MARK KMR_CTL_SWTPM_DIR "/%s/kemari-cache"
+#define KEPT_FILE KMR_CTL_SWTPM_DIR "/%s.before-kemari-%.12s"
 #define STATE_MAX_BYTES (512 << 10)
 
 /* swtpm's user owns the directory, so its symbolic links are not followed. */
@@ -41,9 +44,12 @@ static int write_file(const char *path, GBytes *state, char **ret_error)
     g_autofree char *directory = g_path_get_dirname(path);
     g_autofree char *name = g_strdup(path);
     g_autoptr(GError) error = NULL;
+    /* swtpm's user has to pass through the directories. */
+    mode_t mask = umask(0022);
     int err = 0;
 
     g_mkdir_with_parents(directory, 0711);
+    umask(mask);
     if (!g_file_set_contents_full(path, g_bytes_get_data(state, NULL),
                                   (gssize)g_bytes_get_size(state),
                                   G_FILE_SET_CONTENTS_CONSISTENT |
@@ -73,12 +79,8 @@ int kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state, char **ret_error)
 int kmr_ctl_swtpm_write(const char *uuid, GBytes *state, char **ret_error)
 {
     g_autofree char *path = g_strdup_printf(STATE_FILE, uuid);
-    /* swtpm's user has to pass through the directories. */
-    mode_t mask = umask(0022);
-    int err = write_file(path, state, ret_error);
 
-    umask(mask);
-    return err;
+    return write_file(path, state, ret_error);
 }
 
 int kmr_ctl_swtpm_make_spare(const char *uuid, char **ret_error)
@@ -103,6 +105,43 @@ void kmr_ctl_swtpm_remove_spare(const char *uuid)
     g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
 
     unlink(spare);
+}
+
+int kmr_ctl_swtpm_set_cache(const char *uuid, bool is_cache, char **ret_error)
+{
+    g_autofree char *mark = g_strdup_printf(CACHE_MARK, uuid);
+    g_autoptr(GBytes) empty = g_bytes_new_static("", 0);
+
+    if (is_cache) {
+        return access(mark, F_OK) == 0 ? 0 : write_file(mark, empty, ret_error);
+    }
+    return unlink(mark) == 0 || errno == ENOENT
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EIO, "cannot delete %s: %s",
+                                   mark, strerror(errno));
+}
+
+int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error)
+{
+    g_autofree char *mark = g_strdup_printf(CACHE_MARK, uuid);
+    g_autofree char *digest = NULL, *kept = NULL;
+    g_autoptr(GBytes) state = NULL;
+    int err = access(mark, F_OK) == 0
+                  ? 0
+                  : kmr_ctl_swtpm_read(uuid, &state, ret_error);
+
+    if (!state) {
+        return err;
+    }
+    digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+    kept = g_strdup_printf(KEPT_FILE, uuid, digest);
+    err = write_file(kept, state, ret_error);
+    if (!err) {
+        printf(
+            "the TPM state image replaces the state that libvirt had on this node, which is kept in %s\n",
+            kept);
+    }
+    return err;
 }
 
 /*

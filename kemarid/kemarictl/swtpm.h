@@ -9,6 +9,8 @@
  * The functions return 0, or -errno and a message to g_free().
  */
 
+#include <stdbool.h>
+
 #include <glib.h>
 
 #define KMR_CTL_SWTPM_DIR "/var/lib/libvirt/swtpm"
@@ -26,6 +28,12 @@ int kmr_ctl_swtpm_make_spare(const char *uuid, char **ret_error);
 int kmr_ctl_swtpm_recover(const char *uuid, char **ret_error);
 
 void kmr_ctl_swtpm_remove_spare(const char *uuid);
+
+/* Records whether the file is only a cache of a TPM state image. */
+int kmr_ctl_swtpm_set_cache(const char *uuid, bool is_cache, char **ret_error);
+
+/* Makes a lasting copy of a file that is not a cache, and prints its path. */
+int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error);
 
 /*
  * Converts a blob of swtpm's CMD_GET_STATEBLOB to the content of the file.

@@ -2,14 +2,15 @@
 """A guest keeps its TPM, whichever way it enters or leaves the cluster."""
 
 import contextlib
+import json
 import re
 import socket
 
 import pytest
 
 from kmrtest.engine import qtest, tpm
-from kmrtest.lab import (admin, backups, base, configure, ledger, pacemaker,
-                         pair, plain)
+from kmrtest.lab import (admin, backups, base, configure, kemarid, ledger,
+                         pacemaker, pair, plain)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import now_us
@@ -228,6 +229,27 @@ def test_restore_brings_the_tpm_back(machine, guest):
     backups.restore("node1", guest.name)
     machine.counter = saved
     machine.step(guest.wait_protected()[0])
+
+
+def test_state_of_libvirt_is_kept_and_not_sent_in_the_clear(machine, guest):
+    """The VM finds the image of an earlier VM."""
+    machine.deploy()
+    guest.stop()
+    for node in "node1", "node2":
+        pair.shell(node, f"rm -r {machine.cache}; "
+                   f"mkdir -p {machine.cache}/tpm2; "
+                   f"echo {node} >{machine.cache}/tpm2/tpm2-00.permall")
+    guest.start()
+    machine.step(guest.wait_protected()[0])
+    for node in "node1", "node2":
+        assert pair.shell(node, f"cat {machine.cache}.before-*") == f"{node}\n"
+        assert f"is kept in {machine.cache}" in kemarid.log(node)
+
+    # In another network namespace, the task finds no encrypting corosync.
+    task = {"task": "read-tpm", "request": {"uuid": machine.cache[-36:]}}
+    reply = pair.shell("node1", f"echo '{json.dumps(task)}' | "
+                       "unshare -n kemarictl node-task node1")
+    assert list(json.loads(reply)) == ["digest"]
 
 
 def test_killed_swtpm_causes_a_takeover(machine, guest):
