@@ -40,6 +40,8 @@ def fit_to_lab(root):
     # TCG has no host CPU. It accepts Hyper-V enlightenments, but ignores them.
     root.set("type", "qemu")
     root.remove(root.find("cpu"))
+    # On a busy host, emulated vCPUs spin for each other for minutes at boot.
+    root.find("vcpu").text = "1"
 
     nic = root.find("devices/interface")
     nic.set("type", "bridge")
