@@ -96,9 +96,8 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
     if (kmr_domxml_tpm(
             xmlDocGetRootElement(kmr_domxml_doc(vm->invite->live))) &&
         !kmr_stream_setup_has_tls(vm)) {
-        refuse(
-            vm,
-            "the keys of a TPM are replicated only over TLS; see [replication] tls in kemari.conf");
+        refuse(vm, "the keys of a TPM are replicated only over TLS; see "
+                   "[replication] tls in kemari.conf");
         return;
     }
     text = describe_domain(vm);

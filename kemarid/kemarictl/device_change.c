@@ -184,7 +184,8 @@ bool kmr_ctl_device_change_check_name(const char *name)
 {
     return g_ascii_strcasecmp(name, KMR_DOMXML_TPM_TARGET) != 0 ||
            kmr_ctl_device_change_fail(
-               "%s is the TPM state image, which cannot change while the VM runs",
+               "%s is the TPM state image, which cannot change while "
+               "the VM runs",
                name);
 }
 

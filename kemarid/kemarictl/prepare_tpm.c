@@ -60,8 +60,8 @@ static int install(const char *uuid, const char *holder, const json_t *result,
     if (!json_object_get(result, "state")) {
         return kmr_ctl_error_set(
             ret_error, -EPERM,
-            "corosync is not encrypted, so it must not carry the TPM's keys; copy " KMR_CTL_SWTPM_DIR
-            "/%s from %s",
+            "corosync is not encrypted, so it must not carry the "
+            "TPM's keys; copy " KMR_CTL_SWTPM_DIR "/%s from %s",
             uuid, holder);
     }
     return kmr_ctl_swtpm_write(uuid, state, ret_error);
@@ -97,9 +97,9 @@ static int fetch_state(const struct kmr_domxml *dom, const char *local,
         if (digest && found && strcmp(digest, found) != 0) {
             return kmr_ctl_error_set(
                 ret_error, -ESTALE,
-                EMPTY
-                "%s and %s have different states; restore the image, or keep " KMR_CTL_SWTPM_DIR
-                "/%s only where the guest ran last",
+                EMPTY "%s and %s have different states; restore the image, "
+                      "or keep " KMR_CTL_SWTPM_DIR
+                      "/%s only where the guest ran last",
                 holder, node, uuid);
         }
         if (digest) {

@@ -137,9 +137,9 @@ int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error)
     kept = g_strdup_printf(KEPT_FILE, uuid, digest);
     err = write_file(kept, state, ret_error);
     if (!err) {
-        printf(
-            "the TPM state image replaces the state that libvirt had on this node, which is kept in %s\n",
-            kept);
+        printf("the TPM state image replaces the state that libvirt "
+               "had on this node, which is kept in %s\n",
+               kept);
     }
     return err;
 }

@@ -42,7 +42,8 @@ int kmr_ctl_transfer_tpm_check(const char *xml, char **ret_error)
     if (state) {
         return kmr_ctl_error_set(
             ret_error, -EEXIST,
-            "%s has a TPM state, which would replace the guest's; move that image aside",
+            "%s has a TPM state, which would replace the guest's; "
+            "move that image aside",
             name);
     }
     return err;
@@ -70,10 +71,9 @@ static int move_state(const char *xml, const char *uuid, char **ret_error)
         err = err ? err : kmr_ctl_swtpm_make_spare(uuid, ret_error);
         err = err ? err : kmr_ctl_tpm_image_erase(disk, ret_error);
     } else if (!err) {
-        printf(
-            "The TPM state image is empty or missing, so libvirt uses " KMR_CTL_SWTPM_DIR
-            "/%s\n",
-            uuid);
+        printf("The TPM state image is empty or missing, so libvirt "
+               "uses " KMR_CTL_SWTPM_DIR "/%s\n",
+               uuid);
         err = kmr_ctl_swtpm_recover(uuid, ret_error);
     }
     xmlFreeDoc(doc);

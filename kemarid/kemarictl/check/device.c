@@ -219,9 +219,10 @@ static void check_video(struct kmr_check *check, const xmlNode *video)
 
     check_model(check, video, "video");
     if (accel) {
-        edits = kmr_check_error(
-            check, accel, "video",
-            "with 3D acceleration, state is in the host's GPU, and cannot be replicated");
+        edits =
+            kmr_check_error(check, accel, "video",
+                            "with 3D acceleration, state is in the host's GPU, "
+                            "and cannot be replicated");
         kmr_edit_remove(edits);
     }
     if (vhost) {
