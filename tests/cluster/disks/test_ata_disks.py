@@ -19,21 +19,25 @@ def test_grow_failover_backup_and_cold_boot(guest, board, bus, target):
         xml = live_path(node, guest.xml)
         xml.write_text(xml.read_text().replace("'virtio'", f"'{bus}'")
                        .replace("'q35'", f"'{board}'"))
+        guest.create_image(node)
     guest.install("node1")
-    guest.create_image("node2")
-    guest.create()
+    pair.shell("node1", f"""
+        kemarictl define {guest.xml} --disks=replicated
+        pcs resource create {guest.name} ocf:kemari:vm promotable""")
     guest.write()
 
     guest.kemarictl("node1", "grow", target, "96M")
     guest.write()
 
+    _, standby = guest.wait_protected()
     guest.kill("node1")
-    guest.wait("to move", lambda: pair.roles(guest.name) == ("node2", "node1"))
+    guest.wait("to move",
+               lambda: (pair.roles(guest.name) or [""])[0] == standby)
     guest.write()
-    assert str(96 << 20) in pair.on("node2", "virsh", "domblkinfo", guest.name,
+    assert str(96 << 20) in pair.on(standby, "virsh", "domblkinfo", guest.name,
                                     target)
-    backup = Backup("node2", guest.name)
-    assert_same(backup.path / f"{target}.qcow2", guest.file("node2"))
+    backup = Backup(standby, guest.name)
+    assert_same(backup.path / f"{target}.qcow2", guest.file(standby))
 
     guest.stop()
     guest.start()
