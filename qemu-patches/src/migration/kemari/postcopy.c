@@ -53,7 +53,9 @@ static bool hello_needed(void *opaque)
 
 static int hello_pre_save(void *opaque)
 {
-    g_autoptr(GHashTable) machine = kemari_machine_describe(KEMARI_VERSION);
+    /* No version is negotiated, and an older target refuses unknown keys. */
+    g_autoptr(GHashTable) machine =
+        kemari_machine_describe(KEMARI_OLDEST_VERSION);
     GByteArray *text;
 
     bql_unlock();
