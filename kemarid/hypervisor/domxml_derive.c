@@ -324,6 +324,15 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
             kmr_xml_drop(node);
         }
     }
+    /* A plain domain needs no arguments for libvirt's default action. */
+    if (itco_action &&
+        (pair->role != KMR_DOMXML_PLAIN || strcmp(itco_action, "reset") != 0)) {
+        cmd = cmd ? cmd : add_commandline(root);
+        add_arg(cmd, "-global");
+        add_arg(cmd, ITCO_REBOOT);
+        add_arg(cmd, "-watchdog-action");
+        add_arg(cmd, itco_action);
+    }
     if (pair->role == KMR_DOMXML_PLAIN) {
         if (cmd && !cmd->children) {
             kmr_xml_drop(cmd);
@@ -360,12 +369,6 @@ static void derive_arguments(xmlNode *root, const struct kmr_domxml_pair *pair,
         add_arg(cmd, ASYNC_TEARDOWN);
     }
     add_dirty_ring(root, cmd, pair->dirty_ring_size);
-    if (itco_action) {
-        add_arg(cmd, "-global");
-        add_arg(cmd, ITCO_REBOOT);
-        add_arg(cmd, "-watchdog-action");
-        add_arg(cmd, itco_action);
-    }
     if (pair->role == KMR_DOMXML_STANDBY) {
         add_arg(cmd, "-incoming");
         add_arg(cmd, "defer");

@@ -218,7 +218,7 @@ static void test_itco_keeps_its_action(void **state)
     has(standby, "\"-watchdog-action\"/>\n    <qemu:arg value=\"none\"/>");
     has(standby, "ICH9-LPC.noreboot=off");
     plain = derive(standby, KMR_DOMXML_PLAIN, NULL);
-    lacks(plain, "-watchdog-action");
+    has(plain, "\"-watchdog-action\"/>\n    <qemu:arg value=\"none\"/>");
     free(primary);
     free(standby);
     free(plain);
@@ -296,7 +296,7 @@ static void test_derive_minimal(void **state)
     has(text, "<emulator>/e</emulator>");
     plain = derive(text, KMR_DOMXML_PLAIN, NULL);
     lacks(plain, "incoming");
-    lacks(plain, "commandline");
+    lacks(plain, "-chardev");
     lacks(plain, "metadata");
     free(text);
     free(plain);
