@@ -54,6 +54,13 @@ int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error)
         kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
     struct statvfs fs = { 0 };
 
+    /* See docs/develop/qemu-bugs.md. */
+    if (kmr_xml_find(xmlDocGetRootElement(live),
+                     "devices/video/model[@type='virtio'][@heads > 1]")) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "QEMU cannot reliably restore virtio video "
+                                 "with several heads");
+    }
     statvfs(KMR_SAVED_STATE_DIR, &fs);
     free_mib = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
     if (free_mib < needed_mib) {

@@ -57,6 +57,11 @@ def test_connections_survive_adoption_and_release(lab, kind, record_property):
     record_property("blackout_ms", client.longest_gap_ms())
 
 
+def test_guest_that_qemu_cannot_restore_is_not_saved(lab):
+    plain.start(devices="<video><model type='virtio' heads='2'/></video>")
+    assert_kemarictl("node1", "adopt vm0", 1, "video with several heads")
+
+
 def test_reboot_needs_consent(lab):
     plain.start(devices="<video><model type='qxl'/></video>")
     serving_client().verify()
