@@ -140,7 +140,7 @@ static bool is_write_overdue(void)
     return false;
 }
 
-/* vm_stop() would also drain, but the storage may be cut off like the peer. */
+/* vm_stop() would also drain, but the storage may be unreachable too. */
 static void pause_for_hold(void)
 {
     warn_report("kemari: pausing the guest until its held SATA, IDE or TPM "
