@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * These background loads exercise the RNG, flash memory, virtio-serial and the TPM. The first two log "alive" while their device works, so that a test can detect a
- * device that hangs after a takeover.
+ * These background loads exercise the RNG, flash memory, virtio-serial and the
+ * TPM. The first two log "alive" while their device works, so that a test can
+ * detect a device that hangs after a takeover.
  */
 #include "workload.h"
 
