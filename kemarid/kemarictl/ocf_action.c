@@ -28,6 +28,7 @@
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "kemarictl/client.h"
+#include "kemarictl/swtpm.h"
 #include "state/statefile.h"
 
 #define ACTION_TIMEOUT_MAX_MS 3600000
@@ -309,7 +310,7 @@ static int request_with_retry(const struct kmr_ctl_args *args, int timeout_ms)
     }
 }
 
-int kmr_ctl_ocf_action_run(const struct kmr_ctl_args *args)
+static int run_action(const struct kmr_ctl_args *args)
 {
     const char *action = args->operands[0], *vm = args->operands[1], *ipc_error;
     int timeout_ms = kmr_ctl_command_timeout_ms(args, "--timeout-ms",
@@ -334,4 +335,14 @@ int kmr_ctl_ocf_action_run(const struct kmr_ctl_args *args)
     }
     fprintf(stderr, "%s\n", ipc_error);
     return KMR_OCF_ERR_GENERIC;
+}
+
+int kmr_ctl_ocf_action_run(const struct kmr_ctl_args *args)
+{
+    int result = run_action(args);
+
+    if (result == KMR_OCF_SUCCESS && strcmp(args->operands[0], "stop") == 0) {
+        kmr_ctl_swtpm_end_cache(args->operands[1]);
+    }
+    return result;
 }

@@ -183,7 +183,8 @@ int kmr_ctl_prepare_tpm_run(const struct kmr_ctl_args *args)
         return kmr_ctl_error_exit_status(xml_error.text);
     }
     if (prepare(dom, args->operands[0], &error) == 0) {
-        kmr_ctl_swtpm_set_cache(kmr_domxml_uuid(dom), true, &error);
+        kmr_ctl_swtpm_begin_cache(kmr_domxml_uuid(dom), kmr_domxml_name(dom),
+                                  &error);
     }
     kmr_domxml_free(dom);
     return kmr_ctl_error_exit_status(error);

@@ -16,6 +16,7 @@
 #define STATE_FILE KMR_CTL_SWTPM_DIR "/%s/tpm2/tpm2-00.permall"
 #define SPARE_FILE KMR_CTL_SWTPM_DIR "/%s.kemari-spare"
 #define CACHE_MARK KMR_CTL_SWTPM_DIR "/%s/kemari-cache"
+#define IN_USE "in use by "
 #define KEPT_FILE KMR_CTL_SWTPM_DIR "/%s.before-kemari-%.12s"
 #define STATE_MAX_BYTES (512 << 10)
 
@@ -107,26 +108,64 @@ void kmr_ctl_swtpm_remove_spare(const char *uuid)
     unlink(spare);
 }
 
-int kmr_ctl_swtpm_set_cache(const char *uuid, bool is_cache, char **ret_error)
+/* A mark is IN_USE and the VM's name, or the digest of the file at a stop. */
+static char *read_mark(const char *uuid)
 {
-    g_autofree char *mark = g_strdup_printf(CACHE_MARK, uuid);
-    g_autoptr(GBytes) empty = g_bytes_new_static("", 0);
+    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
+    char *mark;
 
-    if (is_cache) {
-        return access(mark, F_OK) == 0 ? 0 : write_file(mark, empty, ret_error);
+    return g_file_get_contents(path, &mark, NULL, NULL) ? mark : g_strdup("");
+}
+
+static int write_mark(const char *uuid, const char *mark, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
+    g_autoptr(GBytes) bytes = g_bytes_new(mark, strlen(mark));
+
+    return write_file(path, bytes, ret_error);
+}
+
+int kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm,
+                              char **ret_error)
+{
+    g_autofree char *in_use = g_strconcat(IN_USE, vm, NULL);
+
+    return write_mark(uuid, in_use, ret_error);
+}
+
+void kmr_ctl_swtpm_end_cache(const char *vm)
+{
+    g_autofree char *in_use = g_strconcat(IN_USE, vm, NULL);
+    g_autoptr(GDir) dir = g_dir_open(KMR_CTL_SWTPM_DIR, 0, NULL);
+    const char *uuid;
+
+    while (dir && (uuid = g_dir_read_name(dir))) {
+        g_autofree char *mark = read_mark(uuid), *digest = NULL;
+        g_autoptr(GBytes) state = NULL;
+
+        if (strcmp(mark, in_use) == 0 &&
+            kmr_ctl_swtpm_read(uuid, &state, NULL) == 0 && state) {
+            digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+            write_mark(uuid, digest, NULL);
+        }
     }
-    return unlink(mark) == 0 || errno == ENOENT
+}
+
+int kmr_ctl_swtpm_remove_mark(const char *uuid, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
+
+    return unlink(path) == 0 || errno == ENOENT
                ? 0
                : kmr_ctl_error_set(ret_error, -EIO, "cannot delete %s: %s",
-                                   mark, strerror(errno));
+                                   path, strerror(errno));
 }
 
 int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error)
 {
-    g_autofree char *mark = g_strdup_printf(CACHE_MARK, uuid);
-    g_autofree char *digest = NULL, *kept = NULL;
+    g_autofree char *mark = read_mark(uuid), *digest = NULL, *kept = NULL;
     g_autoptr(GBytes) state = NULL;
-    int err = access(mark, F_OK) == 0
+    int err = g_str_has_prefix(mark, IN_USE)
                   ? 0
                   : kmr_ctl_swtpm_read(uuid, &state, ret_error);
 
@@ -134,6 +173,9 @@ int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error)
         return err;
     }
     digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+    if (strcmp(mark, digest) == 0) {
+        return 0;
+    }
     kept = g_strdup_printf(KEPT_FILE, uuid, digest);
     err = write_file(kept, state, ret_error);
     if (!err) {

@@ -9,8 +9,6 @@
  * The functions return 0, or -errno and a message to g_free().
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 
 #define KMR_CTL_SWTPM_DIR "/var/lib/libvirt/swtpm"
@@ -29,8 +27,17 @@ int kmr_ctl_swtpm_recover(const char *uuid, char **ret_error);
 
 void kmr_ctl_swtpm_remove_spare(const char *uuid);
 
-/* Records whether the file is only a cache of a TPM state image. */
-int kmr_ctl_swtpm_set_cache(const char *uuid, bool is_cache, char **ret_error);
+/* Marks the file as a cache of the TPM state image of `vm`. */
+int kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm,
+                              char **ret_error);
+
+/*
+ * Limits that mark to the file's present content, because `vm` has stopped on
+ * this node and plain libvirt may run it next. A stop must not fail for this.
+ */
+void kmr_ctl_swtpm_end_cache(const char *vm);
+
+int kmr_ctl_swtpm_remove_mark(const char *uuid, char **ret_error);
 
 /* Makes a lasting copy of a file that is not a cache, and prints its path. */
 int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error);

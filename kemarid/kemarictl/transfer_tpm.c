@@ -95,7 +95,7 @@ int kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer,
         g_clear_pointer(ret_error, g_free);
         return 0;
     }
-    err = err ? err : kmr_ctl_swtpm_set_cache(uuid, false, ret_error);
+    err = err ? err : kmr_ctl_swtpm_remove_mark(uuid, ret_error);
     return err ? err : move_state(definition->xml, uuid, ret_error);
 }
 

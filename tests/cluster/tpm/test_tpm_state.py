@@ -232,12 +232,13 @@ def test_restore_brings_the_tpm_back(machine, guest):
 
 
 def test_state_of_libvirt_is_kept_and_not_sent_in_the_clear(machine, guest):
-    """The VM finds the image of an earlier VM."""
+    """Plain libvirt has run the VM: only before Kemari, or also after it."""
     machine.deploy()
     guest.stop()
+    pacemaker.settle()
+    pair.shell("node1", f"rm -r {machine.cache}")
     for node in "node1", "node2":
-        pair.shell(node, f"rm -r {machine.cache}; "
-                   f"mkdir -p {machine.cache}/tpm2; "
+        pair.shell(node, f"mkdir -p {machine.cache}/tpm2; "
                    f"echo {node} >{machine.cache}/tpm2/tpm2-00.permall")
     guest.start()
     machine.step(guest.wait_protected()[0])
