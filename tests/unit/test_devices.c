@@ -57,10 +57,10 @@ static void unknown(void **state)
         assert_true(!device || !kmr_device_class_accepts(device->class));
         assert_false(kmr_device_accepted(types[i], text, sizeof(text)));
     }
-    assert_null(kmr_device_find("qxl-vga"));
-    kmr_device_accepted("qxl-vga", text, sizeof(text));
+    assert_null(kmr_device_find("new-vga"));
+    kmr_device_accepted("new-vga", text, sizeof(text));
     assert_string_equal(
-        text, "qxl-vga: unknown to this version of Kemari; remove the device");
+        text, "new-vga: unknown to this version of Kemari; remove the device");
     /* A type that resembles a pattern is not accepted either. */
     assert_false(kmr_device_accepted("*-x86_64-cp", text, sizeof(text)));
 }
@@ -75,16 +75,16 @@ static void messages(void **state)
     assert_true(kmr_device_accepted("isa-serial", text, sizeof(text)));
     assert_true(kmr_device_accepted("max-x86_64-cpu", text, sizeof(text)));
     assert_string_equal(text, "");
-    assert_false(kmr_device_accepted("rtl8139", text, sizeof(text)));
-    assert_string_equal(text, "rtl8139: not tested with Kemari; use "
+    assert_false(kmr_device_accepted("i82557a", text, sizeof(text)));
+    assert_string_equal(text, "i82557a: not tested with Kemari; use "
                               "virtio-net-pci");
     assert_false(kmr_device_accepted("ide-cf", text, sizeof(text)));
     assert_string_equal(text, "ide-cf: not supported: its writes cannot be "
                               "buffered; use virtio-blk-pci");
     assert_false(kmr_device_accepted("edu", text, sizeof(text)));
     assert_non_null(strstr(text, "edu: not meant for guests: "));
-    assert_false(kmr_device_accepted("rtl8139", small, sizeof(small)));
-    assert_string_equal(small, "rtl8139: no");
+    assert_false(kmr_device_accepted("i82557a", small, sizeof(small)));
+    assert_string_equal(small, "i82557a: no");
 }
 
 /* Every message fits its buffer, and every class is used. */
