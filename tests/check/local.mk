@@ -2,7 +2,8 @@
 # The tests of `kemarictl check` and `import`; included by Makefile.am.
 EXTRA_DIST += tests/check/expected tests/check/files \
 	tests/check/test_disk_sources.py tests/check/test_domains.py \
-	tests/check/test_backends.py tests/check/test_with_libvirt.py
+	tests/check/test_backends.py tests/check/test_tpm_check.py \
+	tests/check/test_with_libvirt.py
 noinst_PROGRAMS += tests/check/derive tests/check/apply_edits
 tests_check_derive_LDADD = $(kemari_libs) $(XML_LIBS) \
 	$(JANSSON_LIBS) $(UUID_LIBS)
