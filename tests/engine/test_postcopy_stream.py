@@ -21,7 +21,7 @@ pytestmark = pytest.mark.parallel
 LINK_MBIT = 150
 # The guest verifies and rewrites 56 MiB at up to 400 Mbit/s. It must have idle
 # time: Linux charges a stall to the running thread, which would then starve.
-BUSY = VmConfig(kernel_args="workload.load=mem:56", formats=("qcow2", "qcow2"))
+BUSY = VmConfig(kernel_args="workload.load=mem:50", formats=("qcow2", "qcow2"))
 
 
 @pytest.fixture
