@@ -1,0 +1,4 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Only this directory needs Selenium."""
+
+from kmrtest.browser import _browser, browser  # noqa: F401

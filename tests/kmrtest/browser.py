@@ -1,0 +1,115 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Drives Cockpit in a headless Chromium. Selectors are those of CSS."""
+
+import os
+import shutil
+
+import pytest
+from selenium import webdriver
+from selenium.common import exceptions
+from selenium.webdriver.chrome.service import Service
+from selenium.webdriver.common.keys import Keys
+
+from kmrtest.lab.cockpit import ADMIN
+from kmrtest.wait import wait_for
+
+TIMEOUT_S = 120
+FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
+         "--disable-background-networking", "--disable-component-update",
+         "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",
+         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+         "--force-prefers-reduced-motion", "--window-size=1440,1100"]
+FIND = """return [...document.querySelectorAll(arguments[0])].filter(
+    each => each.checkVisibility() && each.textContent.includes(arguments[1]))
+"""
+
+
+class Browser:
+    """`driver` is Selenium's WebDriver."""
+
+    def __init__(self):
+        options = webdriver.ChromeOptions()
+        options.binary_location = shutil.which("chromium")
+        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+        for flag in FLAGS:
+            options.add_argument(flag)
+        if os.geteuid() == 0:
+            options.add_argument("--no-sandbox")
+        self.driver = webdriver.Chrome(
+            service=Service(shutil.which("chromedriver")), options=options)
+
+    def find_all(self, selector, text=""):
+        """Returns the visible elements that contain `text`."""
+        return self.driver.execute_script(FIND, selector, text)
+
+    def wait(self, selector, text="", timeout=TIMEOUT_S):
+        """Returns the first of find_all(), once there is one."""
+        __tracebackhide__ = True
+        return wait_for(f"{selector} with {text!r}",
+                        lambda: self.find_all(selector, text), timeout, 0.3)[0]
+
+    def wait_gone(self, selector, text=""):
+        __tracebackhide__ = True
+        wait_for(f"{selector} with {text!r} to go",
+                 lambda: not self.find_all(selector, text), TIMEOUT_S, 0.3)
+
+    def click(self, selector, text=""):
+        """Clicks as soon as the element is enabled, and nothing covers it."""
+        def clicked():
+            try:
+                self.wait(f":is({selector}):not(:disabled, "
+                          "[aria-disabled=true])", text).click()
+            except (exceptions.ElementClickInterceptedException,
+                    exceptions.StaleElementReferenceException):
+                return False
+            return True
+
+        wait_for(f"a click on {selector}", clicked, TIMEOUT_S, 0.3)
+
+    def type(self, selector, text):
+        """Replaces the content of an input field."""
+        self.wait(selector).send_keys(Keys.CONTROL, "a", Keys.NULL, text)
+
+    def log_in(self, cockpit, page, user=ADMIN):
+        """Enters a page, such as "machines", in a new session.
+
+        Cockpit turns on administrative access if the user may have it.
+        """
+        self.driver.get("about:blank")
+        self.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
+        self.driver.get(f"{cockpit.url}/{page}")
+        # Cockpit remembers there what the user has chosen the last time.
+        self.driver.execute_script("localStorage.setItem(arguments[0], 'any')",
+                                   f"superuser:{user}")
+        self.type("#login-user-input", user)
+        self.type("#login-password-input", cockpit.password)
+        self.click("#login-button")
+        self.enter(page)
+
+    def enter(self, page):
+        """Directs all further commands to the frame of a page."""
+        self.driver.switch_to.default_content()
+        self.driver.switch_to.frame(
+            self.wait(f"iframe[name$='/{page}'][data-loaded]"))
+
+    def console(self):
+        """Returns the console's messages since the last call."""
+        return [entry["message"] for entry in self.driver.get_log("browser")]
+
+
+@pytest.fixture(scope="module")
+def _browser():
+    browser = Browser()
+    yield browser
+    browser.driver.quit()
+
+
+@pytest.fixture
+def browser(_browser, on_failure):
+    """A Browser that the tests of a file share. A failure leaves a picture."""
+    def keep_evidence(logs):
+        _browser.driver.save_screenshot(f"{logs}/browser.png")
+        return "\n".join([_browser.wait("body").text, *_browser.console()])
+
+    on_failure(keep_evidence)
+    return _browser
