@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The campaign's detector finds double runs, and its plans are survivable."""
+"""The campaign's detectors find double runs and leaks. Its plans are safe."""
 
+import contextlib
 import datetime
+import mmap
 import random
 import struct
 import time
 
 import pytest
 
-from kmrtest.campaign import plan, records
+from kmrtest.campaign import leaks, plan, records
 from kmrtest.campaign.faults import KINDS
 from kmrtest.lab import base, pair
 from kmrtest.wait import now_us
@@ -135,3 +137,20 @@ def test_plans_spare_a_majority_and_one_copy(disks):
                       if fault.kind.effect == "qemu" and fault.vm == vm}
             assert set(nodes) - down - killed, list(map(str, chosen))
     assert double_faults > 2000
+
+
+def test_leak_is_found():
+    samples = []
+    with contextlib.ExitStack() as leaked:
+        for _ in range(9):
+            leaked.enter_context(open("/dev/null"))
+            memory = mmap.mmap(-1, 4 << 20, mmap.MAP_PRIVATE)
+            leaked.enter_context(memory).write(bytes(4 << 20))
+            samples.append(leaks.usage("/proc/self"))
+    growth = leaks.growth(samples)
+    assert growth.fds == 3 and growth.kib > 8 << 10
+
+
+def test_warm_up_and_peaks_are_no_leak():
+    assert leaks.growth([(1, 1), (2, 2), (5, 5), (5, 5), (5, 5),
+                         (9, 9)]) == (0, 0)

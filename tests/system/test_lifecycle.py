@@ -7,18 +7,17 @@ breaks. At the end, both backups are restored.
 """
 
 import contextlib
-import dataclasses
-import re
 import time
-from pathlib import Path
 
 import pytest
 
 from kmrtest import build
 from kmrtest.engine import series
-from kmrtest.lab import (admin, backups, base, cluster, detector, devices,
-                         disks, emulators, faults, net, pacemaker, pair, plain,
+from kmrtest.lab import (admin, base, cluster, detector, devices, disks,
+                         emulators, faults, net, pacemaker, pair, plain,
                          postgres, protected)
+from kmrtest.lab.postgres_backup import (TIMEOUT_S, Backup, assert_restores,
+                                         kemarictl, unprotect)
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = [
@@ -29,22 +28,11 @@ pytestmark = [
         settings=cluster.RELAXED_TIMEOUTS["settings"] + emulators.SETTINGS),
 ]
 
-TIMEOUT_S = 900  # The guest is emulated, and pgbench saturates it.
 IMAGE = f"{disks.IMAGE_DIR}/vm0.qcow2"
 # Only the second NIC is in this subnet.
 SECOND_ADDRESS, SECOND_CLIENT = "10.77.5.50", "10.77.5.200"
 # A file that is larger than the old disk has a mark at each of these offsets.
 MARKS_MIB = " ".join(map(str, range(0, 2500, 600)))
-
-
-def kemarictl(node, command):
-    """Runs a command that has to succeed, and returns its output."""
-    print(f"{node}# kemarictl {command}")
-    done = cluster.in_node(
-        node, "sh", "-c", f"timeout {TIMEOUT_S} kemarictl {command} 2>&1")
-    print(done.stdout)
-    assert done.returncode == 0, done.stdout
-    return done.stdout
 
 
 def virt_install(node, guest):
@@ -65,25 +53,10 @@ def macs(node):
     return {name for name in devices.listed(node, "vm0") if ":" in name}
 
 
-def rows(table):
-    return set(postgres.query(f"TABLE {table}").splitlines())
-
-
 def assert_marks():
     assert postgres.shell(f"""for mib in {MARKS_MIB}; do
         dd if=/large bs=4k skip=$((mib * 256)) count=1 iflag=direct status=none
         done | tr -d '\\0'""").split() == MARKS_MIB.split()
-
-
-@dataclasses.dataclass
-class Backup:
-    path: Path
-    committed: dict  # the rows of each table before the backup began
-    later_row: int   # The ledger got this row after the backup had ended.
-
-    @property
-    def mib(self):
-        return (self.path / "vda.qcow2").stat().st_size >> 20
 
 
 class Lifecycle:
@@ -123,15 +96,11 @@ class Lifecycle:
         assert emulators.running() == [emulators.PATH.format("10.0")] * 2
 
     def back_up(self, kind):
-        tables = ["pgbench_history", *(each.table for each in self.ledgers)]
-        committed = {table: rows(table) for table in tables}
         since_us = now_us()
-        printed = kemarictl(self.primary, f"backup vm0 {base.SHARED}")
-        assert f"{kind} backup" in printed
-        assert "crash-consistent" not in printed
+        backup = Backup(self.primary, self.ledgers)
+        assert f"{kind} backup" in backup.printed
+        assert "crash-consistent" not in backup.printed
         assert not pair.transitions(since_us), "the VM must stay protected"
-        path = backups.outside(re.search(r"backed up to (\S+)", printed)[1])
-        backup = Backup(path, committed, self.clients.ledger.rows + 2)
         self.record(f"{kind}_backup_mib", backup.mib)
         return backup
 
@@ -200,27 +169,6 @@ class Lifecycle:
             self.record(f"{name}_s", round(ended - began))
             self.record(f"{name}_blackout_ms",
                         self.clients.longest_gap_ms(began, ended))
-
-
-def unprotect(node):
-    """Speeds up the guest for a shutdown, a boot or a check of its data."""
-    kemarictl(node, "unprotect vm0 --for 1h")
-
-
-def assert_restores(node, backup):
-    """Returns the number of rows that the backup had to contain."""
-    kemarictl(node, f"restore vm0 {base.SHARED} --from={backup.path.name} "
-              "--accept-data-loss")
-    unprotect(node)
-    wait_for("the restored database", postgres.is_up, TIMEOUT_S, 5)
-    base.run(postgres.command("pg_amcheck", "--install-missing",
-                              "--heapallindexed", "--parent-check"),
-             timeout=TIMEOUT_S)
-    for table, committed in backup.committed.items():
-        assert committed and not committed - rows(table), f"{table} lacks rows"
-    assert len(rows("ledger")) < backup.later_row, "this is not the backup"
-    postgres.assert_balanced()
-    return sum(map(len, backup.committed.values()))
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from kmrtest import build
-from kmrtest.lab import base, net, pair
+from kmrtest.lab import base, disks, net, pair
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import wait_for
 
@@ -99,13 +99,13 @@ def assert_balanced():
 class Pgbench:
     """Runs pgbench with four connections. It fails if one of them breaks."""
 
-    def __init__(self):
+    def __init__(self, *options):
         self.earlier = int(query("SELECT count(*) FROM pgbench_history"))
         self.prefix = f"{base.RECORDS}/pgbench"
         self.commit_times = []
         self.child = subprocess.Popen(
             command("pgbench", "-n", "-c", "4", "-T", "86400", "-l",
-                    "--log-prefix", self.prefix),
+                    "--log-prefix", self.prefix, *options),
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True)
         base.remember("pgbench", self.child.pid)
@@ -130,9 +130,10 @@ class Pgbench:
 class Ledger(threading.Thread):
     """Inserts numbered rows over one connection, and counts the commits."""
 
-    def __init__(self, table="ledger", address=ADDRESS):
+    def __init__(self, table="ledger", address=ADDRESS, interval=0.05):
         super().__init__(daemon=True)
         self.table = table
+        self.interval = interval
         self.rows = int(query(f"SELECT count(*) FROM {table}"))
         self.backends = set()
         self.commit_times = {}  # by row, as time.time()
@@ -145,7 +146,7 @@ class Ledger(threading.Thread):
         base.remember(table, self.child.pid)
 
     def run(self):
-        while not self.stopping.wait(0.05):
+        while not self.stopping.wait(self.interval):
             number = self.rows + 1
             try:
                 self.child.stdin.write(
@@ -223,8 +224,15 @@ class PostgresVM(ProtectedVM):
         for node in base.nodes():
             pair.on(node, "sh", "-c", 'printf %s "$0" >/etc/kemari/vm0.xml',
                     domain)
-        base.run(["cp", "--sparse=always", guest() / "disk",
-                  base.DATA + "/disks/vm0"])
-        super().create(command)
+        image = guest() / "disk"
+        if self.kind == "replicated":
+            for node in base.nodes():
+                disks.add_replica(node, size=str(image.stat().st_size))
+            pair.on("node1", "qemu-img", "convert", "-O", "qcow2", str(image),
+                    disks.image("node1"))
+            pair.on("node1", *command)
+        else:
+            base.run(["cp", "--sparse=always", image, base.DATA + "/disks/vm0"])
+            super().create(command)
         wait_for("the database", is_up, 600, 1)
         self.identity = identity()
