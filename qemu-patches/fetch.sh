@@ -15,6 +15,27 @@ private_apt()
         -o APT::Get::List-Cleanup=false "$@"
 }
 
+# mirror_of SUITE: prints the URI from which the host's apt reads SUITE, if any.
+mirror_of()
+{
+    apt-get --print-uris update 2>/dev/null |
+        sed -nE "s|^'([^']*)/dists/$1/(In)?Release'.*|\\1|p" | head -n 1
+}
+
+# add_security_source HOST-RELEASE RELEASE KEYRING: a security fix reaches the
+# main archive only with the next point release.
+add_security_source()
+{
+    local mirror
+    mirror=$(mirror_of "$1-security")
+    if [ -n "$mirror" ]; then
+        echo "deb-src [signed-by=$3] $mirror $2-security main" \
+            >>"$tmp/sources.list"
+    elif [ "$update" = yes ]; then
+        die "cannot look for security updates; add $1-security to apt's sources"
+    fi
+}
+
 # Reads the package lists from the mirror that the host's apt uses.
 prepare_apt()
 {
@@ -22,9 +43,7 @@ prepare_apt()
     # shellcheck source=/dev/null
     codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
     [ -n "$codename" ] || die "/etc/os-release names no release"
-    mirror=$(apt-get --print-uris update 2>/dev/null |
-        sed -n "s|^'\\([^']*\\)/dists/$codename/\\(In\\)\\{0,1\\}Release'.*|\\1|p" |
-        head -n 1)
+    mirror=$(mirror_of "$codename")
     [ -n "$mirror" ] || die "no mirror for $codename in apt's configuration"
     keyring=/usr/share/keyrings/debian-archive-keyring.gpg
     [ -r "$keyring" ] ||
@@ -38,6 +57,8 @@ prepare_apt()
 deb-src [signed-by=$keyring] $mirror $release main
 deb [signed-by=$keyring] $mirror $tools_release main
 END
+    [ "$release" = sid ] ||
+        add_security_source "$codename" "$release" "$keyring"
     progress "reading the package lists of $release and $tools_release" \
         "from $mirror"
     private_apt update >"$log" 2>&1 ||
