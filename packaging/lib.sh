@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # shellcheck shell=bash
-# Helpers for build, build-qemu and tests/system. The caller sets $top to the
+# Helpers for the scripts here and in tests/system. The caller sets $top to the
 # root of the source tree.
 : "${top:?}"
 
@@ -53,10 +53,27 @@ tree_time()
         tail -n 1 | cut -d. -f1
 }
 
+release_version()
+{
+    sed -n 's/^AC_INIT(\[kemari\], \[\(.*\)\])$/\1/p' "$top/configure.ac"
+}
+
+# A snapshot's version sorts before that of its release. packaging/release sets
+# KEMARI_VERSION.
 tree_version()
 {
-    printf '%s~%s\n' "$(sed -n 's/^AC_INIT(\[kemari\], \[\(.*\)\])$/\1/p' \
-        "$top/configure.ac")" "$(date -u -d "@$(tree_time)" +%Y%m%d%H%M%S)"
+    local time
+    time=$(date -u -d "@$(tree_time)" +%Y%m%d%H%M%S)
+    printf '%s\n' "${KEMARI_VERSION:-$(release_version)~$time}"
+}
+
+# emulator_version DSC SUITE: prints the version of the emulator's package. With
+# a "+" before "kemari", Debian's update from -1 to -1+deb13u1 would be a
+# downgrade.
+emulator_version()
+{
+    printf '%skemari%s~%s\n' \
+        "$(sed -n '/^Version: /{s/.*[ :]//p;q}' "$1")" "$(tree_version)" "$2"
 }
 
 # write_changelog DIR VERSION: generates DIR/changelog from DIR/control.
@@ -98,4 +115,18 @@ build_in_root()
         --customize-hook='rm -r "$1/build/source"' \
         --customize-hook="sync-out /build $dir" \
         "$release" /dev/null "$setup/sources.list"
+}
+
+# ---- Releasing
+
+# shellcheck disable=SC2034 # release and publish use it
+suites=(bookworm trixie)
+
+# signing_key KEY: prints the fingerprint of gpg's secret key KEY.
+signing_key()
+{
+    gpg --batch --with-colons --list-secret-keys -- "$1" 2>/dev/null |
+        awk -F: '$1 == "fpr" && !seen++ { print $10 }' | grep . ||
+        die "gpg has no secret key '$1'; make one with" \
+            "\"gpg --quick-generate-key NAME\""
 }

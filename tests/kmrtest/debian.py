@@ -48,6 +48,7 @@ def repack_emulator(program, release, version, directory):
             (control / script).chmod(0o755)
         (control / "control").write_text(
             f"Package: {name}\nVersion: {version}\nArchitecture: amd64\n"
+            "Section: admin\nPriority: optional\n"
             "Maintainer: none\nDescription: an emulator for tests\n")
         subprocess.run(["dpkg-deb", "-Znone", "--build", top, package],
                        stdout=subprocess.DEVNULL, check=True)
@@ -66,6 +67,11 @@ class Root:
     def create(self, release, depends=()):
         subprocess.run([build.TESTS / "system/build-root", release, self.path,
                         ", ".join(depends)], check=True)
+
+    def forbid_services(self):
+        """Keeps packages from starting services on this machine's network."""
+        (self / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
+        (self / "usr/sbin/policy-rc.d").chmod(0o755)
 
     def run(self, script, status=0):
         """Runs a bash script, checks its exit status and returns its output."""

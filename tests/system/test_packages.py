@@ -81,9 +81,7 @@ def installed(request, tmpfs):
                                ["apparmor", *declared_dependencies()])
         package = request.getfixturevalue("package")
         creation.result()
-    # Packages must not start services, because the network is this machine's.
-    (root / "usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
-    (root / "usr/sbin/policy-rc.d").chmod(0o755)
+    root.forbid_services()
     shutil.copy(package, root / "kemari.deb")
     root.run(f"{APT} install /kemari.deb")
     root.run("rm /var/lib/apt/lists/*Packages*")  # apt starts faster now.
