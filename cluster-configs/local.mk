@@ -12,6 +12,7 @@ systemd_units = cluster-configs/kemarid.service \
 	cluster-configs/kemari-backup.service \
 	cluster-configs/kemari-mced.service \
 	cluster-configs/kemari-metrics.service \
+	cluster-configs/kemari-overview.service \
 	cluster-configs/kemari-site.service \
 	cluster-configs/kemari-verify.service
 nodist_systemdsystemunit_DATA = $(systemd_units)
@@ -22,6 +23,7 @@ dist_systemdsystemunit_DATA = cluster-configs/kemari-metrics.timer \
 EXTRA_DIST += cluster-configs/kemarid.service.in \
 	cluster-configs/kemari-backup.service.in \
 	cluster-configs/kemari-mced.service.in \
+	cluster-configs/kemari-overview.service.in \
 	cluster-configs/kemari-site.service.in \
 	cluster-configs/kemari-verify.service.in \
 	cluster-configs/kemari-metrics.service.in \
@@ -35,6 +37,7 @@ cluster-configs/kemarid.service: cluster-configs/kemarid.service.in
 cluster-configs/kemari-backup.service: cluster-configs/kemari-backup.service.in
 cluster-configs/kemari-mced.service: cluster-configs/kemari-mced.service.in
 cluster-configs/kemari-metrics.service: cluster-configs/kemari-metrics.service.in
+cluster-configs/kemari-overview.service: cluster-configs/kemari-overview.service.in
 cluster-configs/kemari-site.service: cluster-configs/kemari-site.service.in
 cluster-configs/kemari-verify.service: cluster-configs/kemari-verify.service.in
 

@@ -3,11 +3,12 @@
 
 The source directory is the top of the tree, so that relative links work alike
 in the manual and in a forge. For the same reason, the pages are plain Markdown
-without directives: this file derives the navigation from docs/index.md, and
-converts the man pages with mandoc.
+without directives: this file derives the navigation from docs/index.md,
+converts the man pages with mandoc, and turns the JSON Schema into tables.
 """
 
 import html
+import json
 import os
 import re
 import subprocess
@@ -78,9 +79,39 @@ def man_to_markdown(docname, roff, all_docs):
     return text
 
 
+def type_of(member):
+    if "$ref" in member:
+        return "[{0}](#{0})".format(os.path.basename(member["$ref"]))
+    if "anyOf" in member:
+        return " or ".join(map(type_of, member["anyOf"]))
+    if "enum" in member:
+        return ", ".join(f"`{value or 'null'}`" for value in member["enum"])
+    if "items" in member:
+        return f"array of {type_of(member['items'])}"
+    types = member["type"]
+    text = types if isinstance(types, str) else " or ".join(types)
+    return text + (" (RFC 3339)" if "format" in member else "")
+
+
+def schema_to_markdown(path):
+    text = ""
+    for name, entry in json.loads(path.read_text())["$defs"].items():
+        text += f"\n### {name}\n\n{entry['description']}\n\n"
+        if "properties" in entry:
+            text += "| Member | Type | Content |\n|---|---|---|\n"
+            for key, item in entry["properties"].items():
+                text += f"| `{key}` | {type_of(item)} | {item['description']}\n"
+        for value in entry.get("anyOf", []):
+            text += f"- `{value['const']}`: {value['description']}\n"
+    return text
+
+
 def on_source_read(app, docname, source):
     if docname == root_doc:
         source[0] += toctrees(source[0])
+    elif docname == "docs/reference/json":
+        source[0] += schema_to_markdown(
+            Path(app.srcdir, "kemarid/kemarictl/kemarictl.schema.json"))
     elif re.search(r"\.\d$", docname):
         source[0] = man_to_markdown(docname, source[0], app.env.found_docs)
     elif not docname.startswith("docs/"):

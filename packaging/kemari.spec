@@ -69,7 +69,7 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 # "make check" needs further packages. "./quickstart test" runs it.
 
 %post
-%systemd_post kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
+%systemd_post kemarid.service kemari-mced.service kemari-overview.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
 
 %preun
 # Without kemarictl the resource agent can't stop a guest, and Pacemaker would
@@ -78,10 +78,10 @@ if [ "$1" -eq 0 ] && ls /run/kemari/*.pid >/dev/null 2>&1; then
     echo "kemari: not removed: virtual machines of Kemari run on this node" >&2
     exit 1
 fi
-%systemd_preun kemarid.service kemari-mced.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
+%systemd_preun kemarid.service kemari-mced.service kemari-overview.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
 
 %postun
-%systemd_postun_with_restart kemarid.service kemari-mced.service
+%systemd_postun_with_restart kemarid.service kemari-mced.service kemari-overview.service
 
 %files
 %license COPYING
@@ -102,12 +102,14 @@ fi
 %{_unitdir}/kemari-metrics.timer
 %{_unitdir}/kemari-backup.service
 %{_unitdir}/kemari-backup.timer
+%{_unitdir}/kemari-overview.service
 %{_unitdir}/kemari-site.service
 %{_unitdir}/kemari-site.timer
 %{_unitdir}/kemari-verify.service
 %{_unitdir}/kemari-verify.timer
 %{_unitdir}/kemarid.service
 %{_datadir}/bash-completion/completions/kemarictl
+%{_datadir}/kemari
 %{_mandir}/man5/kemari.conf.5*
 %{_mandir}/man7/ocf_kemari_vm.7*
 %{_mandir}/man8/fence_kemari.8*

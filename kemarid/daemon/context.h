@@ -91,30 +91,31 @@ struct kmr_daemon {
     unsigned vm_count;
 
     /* Each of the following members is managed by the module named. */
-    GQueue task_calls, task_executions;     /* cluster_task.c */
-    struct kmr_timer shutdown_timer;        /* dispatch.c */
-    unsigned last_port_offset;              /* engine_driver.c */
-    struct kmr_host_health *health;         /* host_health.c */
-    unsigned store_children;                /* local_replica.c */
-    struct kmr_timer watchdog_timer;        /* main.c */
-    struct kmr_timer memory_timer;          /* memory_keeper.c */
-    bool memory_is_short;                   /* memory_keeper.c */
-    struct kmr_timer membership_timer;      /* membership.c */
-    struct kmr_timer network_timer;         /* network_watch.c */
-    int probe_fd;                           /* network_watch.c */
-    struct kmr_timer purge_timer;           /* node_attrs.c */
-    struct kmr_peer_fence *peer_fences;     /* peer_fence.c */
-    struct kmr_pending_request *pending;    /* pending_request.c */
-    struct kmr_releases releases;           /* qemu_binary.c */
-    uint64_t ignored_count, ignored_log_ms; /* peer_messages.c */
-    char room[KMR_ROOM_MAX];                /* room.c */
-    uint64_t room_due_ms;                   /* room.c */
-    struct kmr_self_fence *self_fence;      /* self_fence.c */
-    struct kmr_child *config_reader;        /* settings.c */
-    struct kmr_timer queue_timer;           /* standby_queue.c */
-    struct kmr_timer status_timer;          /* status.c */
-    GQueue deferred_events;                 /* vm.c */
-    bool stepping;                          /* vm.c */
+    GQueue task_calls, task_executions;         /* cluster_task.c */
+    struct kmr_timer shutdown_timer;            /* dispatch.c */
+    unsigned last_port_offset;                  /* engine_driver.c */
+    struct kmr_host_health *health;             /* host_health.c */
+    unsigned store_children;                    /* local_replica.c */
+    struct kmr_timer watchdog_timer;            /* main.c */
+    struct kmr_timer memory_timer;              /* memory_keeper.c */
+    bool memory_is_short;                       /* memory_keeper.c */
+    struct kmr_timer membership_timer;          /* membership.c */
+    struct kmr_timer network_timer;             /* network_watch.c */
+    int probe_fd;                               /* network_watch.c */
+    struct kmr_timer purge_timer;               /* node_attrs.c */
+    struct kmr_peer_fence *peer_fences;         /* peer_fence.c */
+    struct kmr_pending_request *pending;        /* pending_request.c */
+    struct kmr_releases releases;               /* qemu_binary.c */
+    uint64_t ignored_count, ignored_log_ms;     /* peer_messages.c */
+    char room[KMR_ROOM_MAX];                    /* room.c */
+    uint64_t room_due_ms;                       /* room.c */
+    struct kmr_self_fence *self_fence;          /* self_fence.c */
+    struct kmr_child *config_reader;            /* settings.c */
+    struct kmr_timer queue_timer;               /* standby_queue.c */
+    struct kmr_timer status_timer;              /* status.c */
+    uint64_t status_received_ms[KMR_GROUP_MAX]; /* as in group.members */
+    GQueue deferred_events;                     /* vm.c */
+    bool stepping;                              /* vm.c */
 };
 
 #endif

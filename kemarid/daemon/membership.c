@@ -224,6 +224,7 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
     struct kmr_changes changes;
 
     peer.member = (unsigned)(member - daemon->group.members);
+    daemon->status_received_ms[peer.member] = kmr_now_ms();
     /* Record the sender's name and boot ID, and log if either is new. */
     if (kmr_group_status_begin(member, msg, kmr_now_ms())) {
         qb_log(LOG_NOTICE, "kemarid on %s joined the group (corosync CPG)",

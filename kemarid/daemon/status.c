@@ -24,7 +24,6 @@
 #include "core/group.h"
 #include "core/message.h"
 #include "core/postcopy.h"
-#include "core/postcopy.h"
 #include "core/suspension.h"
 #include "core/sync_progress.h"
 #include "core/vm_state.h"
@@ -40,6 +39,7 @@
 
 struct kmr_status {
     struct kmr_qmp_status engine; /* the last reply to query-kemari */
+    uint64_t engine_ms;           /* when it arrived */
     struct kmr_sync_progress progress;
     struct kmr_network_report network;
     struct kmr_transport_status transport;
@@ -78,6 +78,7 @@ void kmr_status_set_engine(struct kmr_vm *vm,
         kmr_status_schedule(vm->daemon);
     }
     vm->status->engine = *status;
+    vm->status->engine_ms = kmr_now_ms();
     update_transport(vm);
 }
 
@@ -163,6 +164,22 @@ static void copy_quantiles(struct kmr_quantiles *to,
     to->p95 = from->p95;
     to->p99 = from->p99;
     to->max = from->max;
+}
+
+bool kmr_status_get_stream(const struct kmr_vm *vm,
+                           struct kmr_status_stream *ret)
+{
+    const struct kmr_qmp_status *engine = &vm->status->engine;
+
+    if (vm->pair.phase != KMR_PHASE_PROTECTED ||
+        engine->role != KMR_ENGINE_ROLE_PRIMARY ||
+        engine->state != KMR_ENGINE_PROTECTED) {
+        return false;
+    }
+    copy_quantiles(&ret->hold_us, &engine->hold_us);
+    ret->bytes = engine->bytes;
+    ret->mono_ms = vm->status->engine_ms;
+    return true;
 }
 
 static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)

@@ -35,6 +35,13 @@ struct kmr_status_view {
     struct kmr_pair_status local;          /* this node's report */
 };
 
+/* These statistics are not broadcast, so only the primary's node has them. */
+struct kmr_status_stream {
+    struct kmr_quantiles hold_us;
+    uint64_t bytes;
+    uint64_t mono_ms; /* when the engine reported them */
+};
+
 /* These create and destroy `vm->status`; see struct kmr_vm. */
 void kmr_status_attach(struct kmr_vm *vm);
 void kmr_status_detach(struct kmr_vm *vm);
@@ -42,6 +49,10 @@ void kmr_status_detach(struct kmr_vm *vm);
 /* Stores the engine's status. The owner logs an event for changed disks. */
 void kmr_status_set_engine(struct kmr_vm *vm,
                            const struct kmr_qmp_status *status);
+
+/* Returns false unless this node runs the guest, and it is protected. */
+bool kmr_status_get_stream(const struct kmr_vm *vm,
+                           struct kmr_status_stream *ret);
 
 /* Stores the state of the guest's network on this node. */
 void kmr_status_set_network(struct kmr_vm *vm,

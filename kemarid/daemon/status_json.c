@@ -32,6 +32,41 @@
 #include "state/eventlog.h"
 
 #define EVENTS_MAX 1000u /* per reply; more would stall the event loop */
+#define SILENCE_MAX_MS (3 * KMR_STATUS_INTERVAL_MS)
+
+/* Corosync keeps a dead node for seconds, and a hung kemarid forever. */
+static bool is_responsive(const struct kmr_daemon *daemon,
+                          const struct kmr_member *member)
+{
+    uint64_t received_ms;
+
+    if (!member || !member->present || member->reachability == KMR_REACH_LOST) {
+        return false;
+    }
+    received_ms = daemon->status_received_ms[member - daemon->group.members];
+    return kmr_now_ms() - received_ms <= SILENCE_MAX_MS;
+}
+
+static bool has_fresh_report(struct kmr_daemon *daemon, const char *node)
+{
+    return node[0] &&
+           (strcmp(node, daemon->config.node_name) == 0 ||
+            is_responsive(daemon, kmr_group_by_name(&daemon->group, node)));
+}
+
+/* Returns true if the state claims more than the nodes now confirm. */
+static bool is_stale(struct kmr_daemon *daemon,
+                     const struct kmr_status_view *view)
+{
+    if (view->state == KMR_VM_STATE_STOPPED ||
+        view->state == KMR_VM_STATE_FAILED ||
+        view->state == KMR_VM_STATE_HOLDING) {
+        return false;
+    }
+    return !has_fresh_report(daemon, view->node) ||
+           (view->state == KMR_VM_STATE_PROTECTED &&
+            !has_fresh_report(daemon, view->standby_node));
+}
 
 static json_t *quantiles_json(const struct kmr_quantiles *values)
 {
@@ -96,6 +131,29 @@ static json_t *transport_json(const struct kmr_status_view *view)
                           : json_null());
 }
 
+static json_t *stream_json(const struct kmr_vm *vm)
+{
+    struct kmr_status_stream stream;
+
+    if (!kmr_status_get_stream(vm, &stream)) {
+        return json_null();
+    }
+    return json_pack("{s:o, s:I, s:I}", "hold_us",
+                     quantiles_json(&stream.hold_us), "bytes",
+                     (json_int_t)stream.bytes, "mono_ms",
+                     (json_int_t)stream.mono_ms);
+}
+
+static json_t *voters_json(const struct kmr_record *record)
+{
+    json_t *voters = json_array();
+
+    for (unsigned i = 0; i < KMR_VOTERS_MAX && record->voters[i].node[0]; i++) {
+        json_array_append_new(voters, kmr_json_text(record->voters[i].node));
+    }
+    return voters;
+}
+
 static json_t *pair_json(struct kmr_vm *vm)
 {
     const struct kmr_pair_status *best, *standby, *sender;
@@ -112,7 +170,8 @@ static json_t *pair_json(struct kmr_vm *vm)
     }
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I, s:o,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I}",
+        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I,"
+        " s:b, s:o, s:o}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -130,7 +189,9 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_disk_report_json(vm, best), "reserved", best->record.reserved,
         "network", network_json(&view), "reason_code",
         kmr_reason_code_text(sender->reason_code), "suspended_s",
-        (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s);
+        (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
+        "stale", is_stale(vm->daemon, &view), "stream", stream_json(vm),
+        "voters", voters_json(&best->record));
 }
 
 /*
@@ -173,6 +234,27 @@ static json_t *verify_json(struct kmr_vm *vm)
     return kmr_mismatch_json(vm->pair.vm, &status);
 }
 
+static json_t *members_json(const struct kmr_daemon *daemon)
+{
+    json_t *members = json_array();
+
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *member = &daemon->group.members[i];
+
+        if (member->nodeid && member->name[0]) {
+            json_array_append_new(
+                members, json_pack("{s:o, s:I, s:b, s:b, s:b}", "name",
+                                   kmr_json_text(member->name), "id",
+                                   (json_int_t)member->nodeid, "corosync",
+                                   member->up, "responsive",
+                                   is_responsive(daemon, member), "vote_only",
+                                   member->releases.known &&
+                                       member->releases.count == 0));
+        }
+    }
+    return members;
+}
+
 char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
 {
     json_t *pairs = json_array();
@@ -204,6 +286,7 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
                      daemon->group.quorate, "corosync", daemon->group.joined,
                      "libvirt", kmr_virt_is_connected(), "fencer",
                      daemon->fencer_connected, "nodes", nodes, "pairs", pairs);
+    json_object_set_new(root, "members", members_json(daemon));
     json_object_set_new(root, "vote_only",
                         json_boolean(daemon->config.vote_only));
     result = json_dumps(root, JSON_COMPACT);

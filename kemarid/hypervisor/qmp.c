@@ -262,6 +262,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
     if (!json_is_object(obj) || get_common(obj, &st) ||
         get_disks(json_object_get(obj, "disks"), &st.disks) ||
         get_quantiles(obj, "freeze-us", &st.freeze_us) ||
+        get_quantiles(obj, "hold-us", &st.hold_us) ||
         get_quantiles(obj, "ack-us", &st.ack_us)) {
         return -EBADMSG;
     }

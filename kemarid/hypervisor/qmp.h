@@ -46,7 +46,7 @@ struct kmr_qmp_status {
      * checkpoint freezes the guest, and then awaits the standby's ack.
      */
     uint64_t checkpoints, pages, bytes, held_requests, held_packets, lag_ms;
-    struct kmr_qmp_quantiles freeze_us, ack_us;
+    struct kmr_qmp_quantiles freeze_us, ack_us, hold_us;
     uint64_t silent_ms; /* how long QEMU has waited for data from its peer */
     uint64_t sync_channels; /* 0 if the engine has no multifd */
     struct kmr_disk_list disks;

@@ -19,45 +19,17 @@
 
 #include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
+
 #include "core/reason.h"
+#include "kemarictl/incident_json.h"
 #include "kemarictl/json.h"
 #include "kemarictl/timestamp.h"
 
 #define INCIDENTS_MAX 1024 /* more than the entries in kemarid's reply */
 #define VMS_MAX 256
-
-enum kind {
-    BOOT,
-    SHUTDOWN,
-    FAILOVER, /* The primary failed. */
-    HANDOVER,
-    STANDBY_LOSS, /* The standby failed, and the guest kept running. */
-    STANDBY_STOP, /* The standby had to leave its node. */
-    SUSPENSION,   /* The standby was dropped on request. */
-    NEW_STANDBY,  /* The VM became protected outside another incident. */
-    NOTICE,       /* A disk or the network changed its state. */
-    HEALTH        /* A node's health changed, or led to a decision. */
-};
-
-/*
- * Strings are borrowed from the JSON, and are NULL while unknown. Times are in
- * seconds since 1970, and are 0 until reached.
- */
-struct incident {
-    enum kind kind;
-    const char *vm, *node, *reason;
-    const char *new_primary, *standby; /* the nodes afterwards */
-    const char *outcome;               /* HEALTH: the color or the decision */
-    const char *symptom;               /* FAILOVER: what the standby noticed */
-    const char *failure; /* why the boot or a new standby failed */
-    double start_s;
-    double running_s;   /* when the guest booted or resumed */
-    double protected_s; /* when it had a standby again */
-    bool closed;        /* whether the incident is complete */
-};
 
 /* The state of one VM after the transitions that were read so far. */
 struct guest {
@@ -69,11 +41,11 @@ struct guest {
     const char *handover_reason; /* NULL unless a handover is in progress */
     double handover_s;
     bool migrates; /* Its last standby was only the target of a migration. */
-    struct incident *incident; /* most recent incident, or NULL */
+    struct kmr_incident *incident; /* most recent incident, or NULL */
 };
 
 struct history {
-    struct incident incidents[INCIDENTS_MAX];
+    struct kmr_incident incidents[INCIDENTS_MAX];
     unsigned count;
     struct guest guests[VMS_MAX];
 };
@@ -126,11 +98,12 @@ static struct guest *get_guest(struct history *history, const char *vm)
 }
 
 /* Starts a new incident at `e`, and closes the VM's previous one. */
-static struct incident *begin_incident(struct history *history,
-                                       struct guest *guest, enum kind kind,
-                                       const struct event *e)
+static struct kmr_incident *begin_incident(struct history *history,
+                                           struct guest *guest,
+                                           enum kmr_incident_kind kind,
+                                           const struct event *e)
 {
-    struct incident *incident = &history->incidents[history->count];
+    struct kmr_incident *incident = &history->incidents[history->count];
 
     if (history->count + 1 < INCIDENTS_MAX) {
         history->count++; /* When the array is full, its last slot is reused. */
@@ -149,7 +122,8 @@ static struct incident *begin_incident(struct history *history,
 }
 
 /* Returns the VM's open incident if it is of this kind, or else NULL. */
-static struct incident *find_open(const struct guest *guest, enum kind kind)
+static struct kmr_incident *find_open(const struct guest *guest,
+                                      enum kmr_incident_kind kind)
 {
     return guest->incident && !guest->incident->closed &&
                    guest->incident->kind == kind
@@ -166,20 +140,20 @@ static struct incident *find_open(const struct guest *guest, enum kind kind)
 static void on_claimed(struct history *history, struct guest *guest,
                        const struct event *e)
 {
-    struct incident *incident = find_open(guest, FAILOVER);
+    struct kmr_incident *incident = find_open(guest, KMR_INCIDENT_FAILOVER);
 
     if (!incident) {
         /* An isolated primary has reported this as the loss of its standby. */
-        incident = find_open(guest, STANDBY_LOSS);
+        incident = find_open(guest, KMR_INCIDENT_STANDBY_LOSS);
     }
     if (!incident || incident->new_primary || incident->running_s != 0) {
-        incident = begin_incident(history, guest, FAILOVER, e);
+        incident = begin_incident(history, guest, KMR_INCIDENT_FAILOVER, e);
         /* The reason of a claim does not tell why the primary failed. */
         incident->reason = NULL;
-    } else if (incident->kind == STANDBY_LOSS) {
+    } else if (incident->kind == KMR_INCIDENT_STANDBY_LOSS) {
         incident->reason = NULL; /* That reason blamed the standby. */
     }
-    incident->kind = FAILOVER;
+    incident->kind = KMR_INCIDENT_FAILOVER;
     incident->node = guest->owner;
     incident->new_primary = e->node;
     /* The outage began when this standby lost the stream. */
@@ -189,7 +163,7 @@ static void on_claimed(struct history *history, struct guest *guest,
     }
     /* A handover ends with the same claim, but the owner has announced it. */
     if (guest->handover_reason) {
-        incident->kind = HANDOVER;
+        incident->kind = KMR_INCIDENT_HANDOVER;
         incident->reason = guest->handover_reason;
         incident->start_s = guest->handover_s;
         incident->closed = guest->migrates;
@@ -202,7 +176,7 @@ static void on_claimed(struct history *history, struct guest *guest,
 static void on_qemu_gone(struct history *history, struct guest *guest,
                          const struct event *e)
 {
-    struct incident *incident = guest->incident;
+    struct kmr_incident *incident = guest->incident;
 
     if (equals(e->from, "KILLING") || equals(e->from, "HANDED_OVER") ||
         has_reason(e, KMR_REASON_SUPERSEDED)) {
@@ -218,13 +192,14 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
          */
         if (incident && equals(incident->node, e->node) &&
             !equals(e->to, "KILLING") &&
-            (incident->kind == FAILOVER || incident->kind == STANDBY_LOSS)) {
+            (incident->kind == KMR_INCIDENT_FAILOVER ||
+             incident->kind == KMR_INCIDENT_STANDBY_LOSS)) {
             incident->reason = e->reason;
         }
     } else if (equals(e->to, "KILLING")) {
         /* kemarid kills the owner's QEMU on purpose, as after a power-off. */
-        if (!find_open(guest, SHUTDOWN)) {
-            begin_incident(history, guest, SHUTDOWN, e);
+        if (!find_open(guest, KMR_INCIDENT_SHUTDOWN)) {
+            begin_incident(history, guest, KMR_INCIDENT_SHUTDOWN, e);
         }
         guest->incident->closed = true;
     } else {
@@ -232,11 +207,11 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
          * The owner's QEMU has died. If the owner had lost its standby before,
          * both failures are shown as one failover.
          */
-        incident = find_open(guest, STANDBY_LOSS);
+        incident = find_open(guest, KMR_INCIDENT_STANDBY_LOSS);
         if (!incident) {
-            incident = begin_incident(history, guest, FAILOVER, e);
+            incident = begin_incident(history, guest, KMR_INCIDENT_FAILOVER, e);
         }
-        incident->kind = FAILOVER;
+        incident->kind = KMR_INCIDENT_FAILOVER;
         incident->node = e->node;
         incident->reason = e->reason;
     }
@@ -255,7 +230,8 @@ static void add_notice(struct history *history, const struct event *e)
                      equals(e->from, "checkpoints") ||
                      equals(e->from, "migration");
 
-    begin_incident(history, &unrelated, is_notice ? NOTICE : HEALTH, e)
+    begin_incident(history, &unrelated,
+                   is_notice ? KMR_INCIDENT_NOTICE : KMR_INCIDENT_HEALTH, e)
         ->outcome = e->to;
 }
 
@@ -263,7 +239,7 @@ static void add_notice(struct history *history, const struct event *e)
 static void on_protected(struct history *history, struct guest *guest,
                          const struct event *e)
 {
-    struct incident *incident = guest->incident;
+    struct kmr_incident *incident = guest->incident;
 
     if (equals(e->from, "HANDING_OVER")) {
         guest->handover_reason = NULL; /* The handover failed. */
@@ -278,7 +254,7 @@ static void on_protected(struct history *history, struct guest *guest,
         return;
     }
     if (!incident || incident->closed) {
-        incident = begin_incident(history, guest, NEW_STANDBY, e);
+        incident = begin_incident(history, guest, KMR_INCIDENT_NEW_STANDBY, e);
     }
     incident->protected_s = e->when;
     incident->standby = guest->standby;
@@ -308,17 +284,17 @@ static bool follow_standby(struct history *history, struct guest *guest,
 static bool follow_start(struct history *history, struct guest *guest,
                          const struct event *e)
 {
-    struct incident *incident = guest->incident;
+    struct kmr_incident *incident = guest->incident;
 
     if (equals(e->to, "BOOTING")) {
         guest->owner = e->node;
-        incident = begin_incident(history, guest, BOOT, e);
+        incident = begin_incident(history, guest, KMR_INCIDENT_BOOT, e);
         /* A non-promotable VM never gets a standby. */
         incident->closed = has_reason(e, KMR_REASON_NONPROMOTABLE_START);
     } else if (equals(e->from, "BOOTING") && equals(e->to, "KILLING")) {
         /* The boot has failed. Its beginning may have left the log. */
         if (!incident) {
-            incident = begin_incident(history, guest, BOOT, e);
+            incident = begin_incident(history, guest, KMR_INCIDENT_BOOT, e);
         }
         incident->failure = e->reason;
         incident->closed = true;
@@ -346,17 +322,18 @@ static bool follow_owner(struct history *history, struct guest *guest,
         guest->handover_reason = e->reason;
         guest->handover_s = e->when;
     } else if (equals(e->to, "SHUTTING_DOWN")) {
-        begin_incident(history, guest, SHUTDOWN, e);
+        begin_incident(history, guest, KMR_INCIDENT_SHUTDOWN, e);
     } else if (equals(e->to, "HOLDING")) {
         guest->handover_reason = NULL;
         /* A lost standby is an incident only if it was protecting the VM. */
         if (has_reason(e, KMR_REASON_SUSPENDED)) {
-            begin_incident(history, guest, SUSPENSION, e);
+            begin_incident(history, guest, KMR_INCIDENT_SUSPENSION, e);
         } else if (equals(e->from, "PROTECTED") ||
                    equals(e->from, "HANDING_OVER")) {
-            enum kind kind = has_reason(e, KMR_REASON_STANDBY_STOPPED)
-                                 ? STANDBY_STOP
-                                 : STANDBY_LOSS;
+            enum kmr_incident_kind kind =
+                has_reason(e, KMR_REASON_STANDBY_STOPPED)
+                    ? KMR_INCIDENT_STANDBY_STOP
+                    : KMR_INCIDENT_STANDBY_LOSS;
 
             begin_incident(history, guest, kind, e)->node = guest->standby;
         }
@@ -401,124 +378,13 @@ static void on_transition(struct history *history, struct guest *guest,
     }
 }
 
-/* ---- Printing incidents ---- */
-
-/* Prints `what` and a node, with the time since the incident began. */
-static void print_milestone(const char *what, const char *node, double start_s,
-                            double end_s)
+json_t *kmr_ctl_incident_list(const json_t *transitions)
 {
-    printf("%s%s", what, node ? node : "another node");
-    if (end_s > start_s) {
-        /* A time that rounds to less than 10 s gets one decimal. */
-        printf(" after %.*f s", end_s - start_s < 9.95 ? 1 : 0,
-               end_s - start_s);
-    }
-}
-
-static void print_reason(const char *reason)
-{
-    if (reason && *reason) {
-        printf(" (%s)", reason);
-    }
-}
-
-static void print_standby(const struct incident *incident)
-{
-    if (incident->protected_s != 0) {
-        print_milestone(incident->kind == BOOT ? ", protected by "
-                                               : ", protected again by ",
-                        incident->standby, incident->start_s,
-                        incident->protected_s);
-    } else if (!incident->closed) {
-        fputs(", not protected yet", stdout);
-        print_reason(incident->failure);
-    }
-}
-
-static void print_incident(const struct incident *incident)
-{
-    const char *node = incident->node ? incident->node : "an unknown node";
-    char when[32];
-
-    kmr_ctl_timestamp_format(incident->start_s, when, sizeof(when));
-    if (incident->vm[0] == '\0') {
-        printf("%s %s: health is %s", when, node, incident->outcome);
-        print_reason(incident->reason);
-        putchar('\n');
-        return;
-    }
-    printf("%s %s: ", when, incident->vm);
-    switch (incident->kind) {
-    case BOOT:
-        if (incident->running_s == 0 && incident->failure) {
-            printf("did not boot on %s", node);
-            print_reason(incident->failure);
-        } else {
-            printf("booted on %s", node);
-            print_standby(incident);
-        }
-        break;
-    case SHUTDOWN:
-        printf("shut down on %s", node);
-        print_reason(incident->reason);
-        break;
-    case FAILOVER:
-        if (incident->reason) {
-            printf("%s on %s", incident->reason, node);
-        } else {
-            printf("%s was lost", node);
-            print_reason(incident->symptom);
-        }
-        if (incident->running_s != 0) {
-            print_milestone("; taken over by ", incident->new_primary,
-                            incident->start_s, incident->running_s);
-            print_standby(incident);
-        } else if (incident->new_primary) {
-            printf("; %s is waiting to take over", incident->new_primary);
-        } else {
-            fputs("; no node took over", stdout);
-        }
-        break;
-    case HANDOVER:
-        printf("moved from %s to %s", node, incident->new_primary);
-        print_reason(incident->reason);
-        print_standby(incident);
-        break;
-    case STANDBY_LOSS:
-    case STANDBY_STOP:
-        printf("its standby on %s was %s", node,
-               incident->kind == STANDBY_LOSS ? "lost" : "stopped");
-        print_reason(incident->reason);
-        print_standby(incident);
-        break;
-    case SUSPENSION:
-        fputs("its protection was suspended", stdout);
-        print_standby(incident);
-        break;
-    case NEW_STANDBY:
-        printf("protected by %s",
-               incident->standby ? incident->standby : "another node");
-        break;
-    case NOTICE:
-        fputs(incident->reason, stdout);
-        break;
-    case HEALTH:
-        printf("%s because of the health of %s", incident->outcome, node);
-        print_reason(incident->reason);
-        break;
-    }
-    putchar('\n');
-}
-
-void kmr_ctl_incident_print_all(const json_t *transitions)
-{
-    struct history *history = calloc(1, sizeof(*history));
+    g_autofree struct history *history = g_new0(struct history, 1);
+    json_t *list = json_array();
     const json_t *item;
     size_t i;
 
-    if (!history) {
-        return;
-    }
     json_array_foreach(transitions, i, item) {
         struct event e = {
             .vm = kmr_ctl_json_str(item, "vm"),
@@ -537,11 +403,30 @@ void kmr_ctl_incident_print_all(const json_t *transitions)
             on_transition(history, guest, &e);
         }
     }
-    if (history->count == 0) {
+    for (i = 0; i < history->count; i++) {
+        json_array_append_new(list,
+                              kmr_ctl_incident_json(&history->incidents[i]));
+    }
+    return list;
+}
+
+void kmr_ctl_incident_print_all(const json_t *transitions)
+{
+    json_auto_t *list = kmr_ctl_incident_list(transitions);
+    const json_t *item;
+    size_t i;
+
+    if (json_array_size(list) == 0) {
         puts("No events yet. Use --verbose to list all state transitions.");
     }
-    for (unsigned j = 0; j < history->count; j++) {
-        print_incident(&history->incidents[j]);
+    json_array_foreach(list, i, item) {
+        const char *vm = kmr_ctl_json_str(item, "vm");
+        char when[32];
+
+        kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(
+                                     kmr_ctl_json_str(item, "time")),
+                                 when, sizeof(when));
+        printf("%s %s: %s\n", when, *vm ? vm : kmr_ctl_json_str(item, "node"),
+               kmr_ctl_json_str(item, "text"));
     }
-    free(history);
 }

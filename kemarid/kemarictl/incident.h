@@ -8,8 +8,11 @@
 
 /*
  * Groups `transitions`, the reply to `events`, into incidents such as a boot or
- * a takeover. Prints one line for each to stdout, oldest first.
+ * a takeover. Returns a new array, with the oldest first.
  */
+json_t *kmr_ctl_incident_list(const json_t *transitions);
+
+/* Prints one line for each of those incidents. */
 void kmr_ctl_incident_print_all(const json_t *transitions);
 
 #endif

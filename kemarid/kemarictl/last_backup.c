@@ -7,6 +7,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/cib.h"
 #include "kemarictl/pacemaker.h"
+#include "kemarictl/timestamp.h"
 #include "kemarictl/vm_resource.h"
 
 #define ATTRIBUTE "kemari-last-backup"
@@ -42,4 +43,12 @@ time_t kmr_ctl_last_backup_get(const char *vm)
     return g_ascii_string_to_signed(value, 10, 0, G_MAXUINT32, &began, NULL)
                ? began
                : 0;
+}
+
+bool kmr_ctl_last_backup_age(const char *vm, char *ret_text, size_t size)
+{
+    time_t began = kmr_ctl_last_backup_get(vm);
+
+    kmr_ctl_timestamp_age(began, ret_text, size);
+    return began != 0;
 }

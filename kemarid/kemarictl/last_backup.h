@@ -7,6 +7,7 @@
  * so that each node knows it without access to the backups.
  */
 
+#include <stdbool.h>
 #include <time.h>
 
 /* Records a backup that began at `began`. Returns 0, or sets `ret_error`. */
@@ -17,5 +18,8 @@ int kmr_ctl_last_backup_set(const char *vm, time_t began, char **ret_error);
  * not answer. The result is cached for 30 s.
  */
 time_t kmr_ctl_last_backup_get(const char *vm);
+
+/* Formats the age of the last backup. Returns false if there is none. */
+bool kmr_ctl_last_backup_age(const char *vm, char *ret_text, size_t size);
 
 #endif

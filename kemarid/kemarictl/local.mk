@@ -30,15 +30,20 @@ kemarictl_SOURCES = \
 	%D%/doctor_node.c %D%/doctor_node.h \
 	%D%/doctor_quorum.c %D%/doctor_quorum.h \
 	%D%/doctor_resources.c %D%/doctor_resources.h \
+	%D%/domains.c %D%/domains.h \
+	%D%/drain.c %D%/drain.h \
 	%D%/error.c %D%/error.h \
 	%D%/events.c %D%/events.h \
 	%D%/free_space.c %D%/free_space.h \
 	%D%/grow.c %D%/grow.h \
 	%D%/health.c %D%/health.h \
+	%D%/host_loss.c %D%/host_loss.h \
+	%D%/hosts.c %D%/hosts.h \
 	%D%/hotplug.c %D%/hotplug.h \
 	%D%/image_size.c %D%/image_size.h \
 	%D%/import.c %D%/import.h \
 	%D%/incident.c %D%/incident.h \
+	%D%/incident_json.c %D%/incident_json.h \
 	%D%/json.h \
 	%D%/last_backup.c %D%/last_backup.h \
 	%D%/local_domain.c %D%/local_domain.h \
@@ -48,7 +53,9 @@ kemarictl_SOURCES = \
 	%D%/node_task.c %D%/node_task.h \
 	%D%/nodes.c %D%/nodes.h \
 	%D%/ocf_action.c %D%/ocf_action.h \
+	%D%/options.c %D%/options.h \
 	%D%/output.c %D%/output.h \
+	%D%/overview.c %D%/overview.h \
 	%D%/pacemaker.c %D%/pacemaker.h \
 	%D%/pair_status.c %D%/pair_status.h \
 	%D%/pair_wait.c %D%/pair_wait.h \
@@ -73,6 +80,8 @@ kemarictl_SOURCES = \
 	%D%/site_record.c %D%/site_record.h \
 	%D%/site_ticket.c %D%/site_ticket.h \
 	%D%/status.c %D%/status.h \
+	%D%/streams.c %D%/streams.h \
+	%D%/summary.c %D%/summary.h \
 	%D%/swtpm.c %D%/swtpm.h \
 	%D%/timestamp.c %D%/timestamp.h \
 	%D%/tpm_image.c %D%/tpm_image.h \
@@ -89,6 +98,9 @@ kemarictl_CFLAGS = $(AM_CFLAGS)
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
 	$(UUID_LIBS) $(NBD_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(GNUTLS_LIBS)
+
+schemadir = $(pkgdatadir)
+dist_schema_DATA = %D%/kemarictl.schema.json
 
 # The domain checker is a library, so that its tests can link it.
 check_libs = %D%/libkmrcheck.a

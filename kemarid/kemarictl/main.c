@@ -7,8 +7,6 @@
  * kemarid in turn runs kemarictl as a killable child process for work that can
  * block on a disk.
  */
-#include <stddef.h>
-
 #include "kemarictl/adopt.h"
 #include "kemarictl/backup.h"
 #include "kemarictl/backup_job.h"
@@ -20,6 +18,8 @@
 #include "kemarictl/definition_cache.h"
 #include "kemarictl/devices.h"
 #include "kemarictl/doctor.h"
+#include "kemarictl/domains.h"
+#include "kemarictl/drain.h"
 #include "kemarictl/events.h"
 #include "kemarictl/grow.h"
 #include "kemarictl/health.h"
@@ -28,6 +28,8 @@
 #include "kemarictl/metrics.h"
 #include "kemarictl/node_task.h"
 #include "kemarictl/ocf_action.h"
+#include "kemarictl/options.h"
+#include "kemarictl/overview.h"
 #include "kemarictl/prepare_boot.h"
 #include "kemarictl/prepare_tpm.h"
 #include "kemarictl/protect.h"
@@ -38,149 +40,9 @@
 #include "kemarictl/restore.h"
 #include "kemarictl/site.h"
 #include "kemarictl/status.h"
+#include "kemarictl/streams.h"
 #include "kemarictl/upgrade.h"
 #include "kemarictl/verify.h"
-
-/*
- * An option has a name, its value's placeholder (NULL for a flag), a help text
- * (NULL for a hidden alias), and one of these: kemarictl either handles it, or
- * forwards it to kemarid.
- */
-#define LOCAL false
-#define FORWARD true
-
-static const struct kmr_ctl_option status_options[] = {
-    { "--all", NULL, "Include VMs whose resource was deleted", LOCAL },
-    { "--backups", NULL, "Add the time of the last backup to JSON or XML",
-      LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option events_options[] = {
-    { "--verbose", NULL, "Show every state transition of every node", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option doctor_options[] = {
-    { "--here", NULL, "Check only this node", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option adopt_options[] = {
-    { "--dry-run", NULL, "Only check, and show the plan", LOCAL },
-    { "--reboot", NULL, "Shut the guest down, and boot it again", LOCAL },
-    { "--disks=replicated", NULL,
-      "Replicate the disks (default if one is local)", LOCAL },
-    { "--disks=shared", NULL, "Use the same disks on all nodes", LOCAL },
-    { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
-      LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option release_options[] = {
-    { "--dry-run", NULL, "Only check, and show the plan", LOCAL },
-    { "--reboot", NULL, "Shut the guest down, and boot it again", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option check_options[] = {
-    { "--disks=replicated", NULL, "Assume replicated, not shared disks",
-      LOCAL },
-    { "--disks=own", NULL, NULL, LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option define_options[] = {
-    { "--disks", "MODE", "Storage mode: shared, replicated or reserved",
-      LOCAL },
-    { "--origin", "NODE", "Node whose replica has the data (default: this one)",
-      LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option definition_options[] = {
-    { "--config", "FILE", "Print this file, unless it is the cache", LOCAL },
-    { "--parameters", NULL, "Print config, disks and origin, not the XML",
-      LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option import_options[] = {
-    { "--output", "FILE", "Write to FILE instead of /etc/kemari/VM.xml",
-      LOCAL },
-    { "--disks=replicated", NULL, "Assume replicated, not shared disks",
-      LOCAL },
-    { "--disks=own", NULL, NULL, LOCAL },
-    { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
-      LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option cd_options[] = {
-    { "--eject", NULL, "Leave the drive empty", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option unprotect_options[] = {
-    { "--for", "DURATION", "Required: from 1s to 24h, such as 30m", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option verify_options[] = {
-    { "--all", NULL, "Verify all running VMs with replicated disks", LOCAL },
-    { "--here", NULL, "With --all: only VMs that run on this node", LOCAL },
-    { "--bandwidth", "MIB_S", "Limit the rate (1 to 100000 MiB/s)", LOCAL },
-    { "--cancel", NULL, "Cancel a running verification", LOCAL },
-    { "--keep", "NODE", "Repair mismatches with the data of NODE", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option upgrade_options[] = {
-    { "--all", NULL, "Upgrade all running VMs, one at a time", LOCAL },
-    { "--release", "X.Y", "Use this release of QEMU, not the newest", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option rebalance_options[] = {
-    { "--dry-run", NULL, "Only show the nodes' loads and the plan", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option backup_options[] = {
-    { "--all", NULL, "Back up all VMs that run on this node", LOCAL },
-    { "--full", NULL, "Begin a new chain with a full backup", LOCAL },
-    { "--keep", "COUNT", "Then remove all but the newest COUNT chains", LOCAL },
-    { "--scratch", "DIR", "Buffer overwritten data in DIR meanwhile", LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option restore_options[] = {
-    { "--from", "BACKUP", "Restore BACKUP instead of the newest one", LOCAL },
-    { "--accept-data-loss", NULL, "Proceed; otherwise only check the backup",
-      LOCAL },
-    { 0 },
-};
-
-static const struct kmr_ctl_option data_loss_options[] = {
-    { "--accept-data-loss", NULL,
-      "Proceed; otherwise only show what would be lost", FORWARD },
-    { 0 },
-};
-
-static const struct kmr_ctl_option fence_options[] = {
-    { "--action", "reboot|off", "Reboot NODE, or power it off", FORWARD },
-    { "--confirm-ms", "MS", "Timeout for NODE to kill its QEMUs", FORWARD },
-    { "--leave-ms", "MS", "Timeout for NODE to leave the cluster", FORWARD },
-    { "--status", NULL, "Only test whether NODE can be fenced", FORWARD },
-    { "--list", NULL, "List the nodes that can be fenced", FORWARD },
-    { 0 },
-};
-
-static const struct kmr_ctl_option resource_options[] = {
-    { "--config", "FILE", "Domain XML of the VM", FORWARD },
-    { "--timeout-ms", "MS", "Timeout of the action", FORWARD },
-    { 0 },
-};
 
 static const struct kmr_ctl_command commands[] = {
     {
@@ -188,7 +50,7 @@ static const struct kmr_ctl_command commands[] = {
         .name = "status",
         .operands = "[VM]",
         .max_operands = 1,
-        .options = status_options,
+        .options = kmr_ctl_options_status,
         .summary = "Show the state of all VMs, or the details of one",
         .details =
             "Exit status: 0 OK, 1 WARNING (for example, no standby), "
@@ -200,15 +62,21 @@ static const struct kmr_ctl_command commands[] = {
         .name = "watch",
         .operands = "[VM]",
         .max_operands = 1,
-        .options = status_options,
+        .options = kmr_ctl_options_status,
         .summary = "Show the status and refresh it every second",
         .run = kmr_ctl_status_watch,
+    },
+    {
+        .name = "overview",
+        .options = kmr_ctl_options_overview,
+        .summary = "Show the nodes, and what the failure of each would do",
+        .run = kmr_ctl_overview_run,
     },
     {
         .name = "events",
         .operands = "[VM]",
         .max_operands = 1,
-        .options = events_options,
+        .options = kmr_ctl_options_events,
         .summary = "Show recent boots, takeovers, handovers and failures",
         .run = kmr_ctl_events_run,
     },
@@ -218,6 +86,11 @@ static const struct kmr_ctl_command commands[] = {
         .run = kmr_ctl_health_run,
     },
     {
+        .name = "streams",
+        .summary = "Show the hold time and the traffic of all protected VMs",
+        .run = kmr_ctl_streams_run,
+    },
+    {
         .name = "metrics",
         .summary = "Print metrics in the Prometheus text format",
         .run = kmr_ctl_metrics_run,
@@ -225,16 +98,21 @@ static const struct kmr_ctl_command commands[] = {
     {
         .heading = "Setup",
         .name = "doctor",
-        .options = doctor_options,
+        .options = kmr_ctl_options_doctor,
         .summary = "Check the configuration of the nodes, and suggest fixes",
         .run = kmr_ctl_doctor_run,
+    },
+    {
+        .name = "domains",
+        .summary = "List this node's domains that Kemari does not manage",
+        .run = kmr_ctl_domains_run,
     },
     {
         .name = "adopt",
         .operands = "VM",
         .min_operands = 1,
         .max_operands = 1,
-        .options = adopt_options,
+        .options = kmr_ctl_options_adopt,
         .summary = "Protect a domain of this node's libvirt",
         .locks_vm = true,
         .run = kmr_ctl_adopt_run,
@@ -244,7 +122,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM",
         .min_operands = 1,
         .max_operands = 1,
-        .options = release_options,
+        .options = kmr_ctl_options_release,
         .summary = "Give a VM on this node back to plain libvirt",
         .locks_vm = true,
         .run = kmr_ctl_release_run,
@@ -254,7 +132,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "FILE",
         .min_operands = 1,
         .max_operands = 1,
-        .options = check_options,
+        .options = kmr_ctl_options_check,
         .summary = "Check whether a libvirt domain XML can be protected",
         .run = kmr_ctl_check_run,
     },
@@ -263,7 +141,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "DOMAIN|FILE",
         .min_operands = 1,
         .max_operands = 1,
-        .options = import_options,
+        .options = kmr_ctl_options_import,
         .summary = "Convert a libvirt domain to one that can be protected",
         .details = "An argument that contains a slash is an XML file.",
         .run = kmr_ctl_import_run,
@@ -273,7 +151,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "FILE",
         .min_operands = 1,
         .max_operands = 1,
-        .options = define_options,
+        .options = kmr_ctl_options_define,
         .summary = "Store a VM's domain XML for the whole cluster",
         .run = kmr_ctl_define_run,
     },
@@ -324,7 +202,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM",
         .min_operands = 1,
         .max_operands = 1,
-        .options = unprotect_options,
+        .options = kmr_ctl_options_unprotect,
         .summary = "Let a VM run without a standby for a limited time",
         .run = kmr_ctl_protect_unprotect,
     },
@@ -356,13 +234,13 @@ static const struct kmr_ctl_command commands[] = {
         .name = "upgrade",
         .operands = "[VM]",
         .max_operands = 1,
-        .options = upgrade_options,
+        .options = kmr_ctl_options_upgrade,
         .summary = "Move running guests to the newest installed QEMU",
         .run = kmr_ctl_upgrade_run,
     },
     {
         .name = "rebalance",
-        .options = rebalance_options,
+        .options = kmr_ctl_options_rebalance,
         .summary = "Spread the guests and standbys evenly over the nodes",
         .run = kmr_ctl_rebalance_run,
     },
@@ -379,7 +257,7 @@ static const struct kmr_ctl_command commands[] = {
         .name = "verify",
         .operands = "VM|--all",
         .max_operands = 1,
-        .options = verify_options,
+        .options = kmr_ctl_options_verify,
         .summary = "Compare or repair the disk replicas of a running VM",
         .run = kmr_ctl_verify_run,
     },
@@ -388,10 +266,19 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM|--all DIRECTORY",
         .min_operands = 1,
         .max_operands = 2,
-        .options = backup_options,
+        .options = kmr_ctl_options_backup,
         .summary = "Back up the disks of a running VM, incrementally",
         .details = "Run this command on the primary node.",
         .run = kmr_ctl_backup_run,
+    },
+    {
+        .name = "drain",
+        .operands = "NODE",
+        .min_operands = 1,
+        .max_operands = 1,
+        .options = kmr_ctl_options_drain,
+        .summary = "Move all VMs off a node, and keep them off",
+        .run = kmr_ctl_drain_run,
     },
     {
         .name = "evacuate",
@@ -433,7 +320,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM DRIVE FILE|--eject",
         .min_operands = 2,
         .max_operands = 3,
-        .options = cd_options,
+        .options = kmr_ctl_options_cd,
         .summary = "Change the medium in a CD drive",
         .details = "Every host needs the ISO image under the same path.",
         .run = kmr_ctl_cd_run,
@@ -452,7 +339,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM",
         .min_operands = 1,
         .max_operands = 1,
-        .options = data_loss_options,
+        .options = kmr_ctl_options_data_loss,
         .summary = "Declare a VM stopped everywhere, so that it can boot here",
         .details = "Data is lost if the VM still runs, or if the replica here "
                    "is outdated.",
@@ -463,7 +350,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM",
         .min_operands = 1,
         .max_operands = 1,
-        .options = data_loss_options,
+        .options = kmr_ctl_options_data_loss,
         .summary = "Allow a resync to overwrite this node's disk replica",
         .run = kmr_ctl_daemon_commands_slow,
     },
@@ -472,7 +359,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM DIRECTORY",
         .min_operands = 2,
         .max_operands = 2,
-        .options = restore_options,
+        .options = kmr_ctl_options_restore,
         .summary = "Boot a VM from a backup, and keep its old disks",
         .locks_vm = true,
         .run = kmr_ctl_restore_run,
@@ -498,7 +385,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "ACTION VM [NAME=VALUE...]",
         .min_operands = 2,
         .max_operands = 60,
-        .options = resource_options,
+        .options = kmr_ctl_options_resource,
         .summary = "Run an action of the resource agent ocf:kemari:vm",
         .details = "The exit status is an OCF return code.",
         .run = kmr_ctl_ocf_action_run,
@@ -507,7 +394,7 @@ static const struct kmr_ctl_command commands[] = {
         .name = "fence",
         .operands = "NODE|--list",
         .max_operands = 1,
-        .options = fence_options,
+        .options = kmr_ctl_options_fence,
         .summary = "Ask a node to kill its QEMU processes and self-fence",
         .run = kmr_ctl_daemon_commands_fence,
     },
@@ -516,7 +403,7 @@ static const struct kmr_ctl_command commands[] = {
         .operands = "VM",
         .min_operands = 1,
         .max_operands = 1,
-        .options = definition_options,
+        .options = kmr_ctl_options_definition,
         .summary = "Copy a VM's definition from the CIB to this node's cache",
         .run = kmr_ctl_definition_cache_run,
     },

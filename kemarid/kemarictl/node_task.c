@@ -14,6 +14,7 @@
 #include "kemarictl/prepare_tpm.h"
 #include "kemarictl/provision_node.h"
 #include "kemarictl/reset.h"
+#include "kemarictl/streams.h"
 #include "kemarictl/upgrade_node.h"
 
 /* A task gets this node's name, and returns a new object or array. */
@@ -26,6 +27,7 @@ static const struct {
     { "read-tpm", kmr_ctl_prepare_tpm_node },
     { "reset", kmr_ctl_reset_node },
     { "select-emulator", kmr_ctl_upgrade_node_select },
+    { "streams", kmr_ctl_streams_node },
 };
 
 int kmr_ctl_node_task_run(const struct kmr_ctl_args *args)

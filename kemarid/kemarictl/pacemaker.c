@@ -4,31 +4,34 @@
 
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include <libxml/parser.h>
 
+#include "common/clock.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/json.h"
 
 /* Without a cache, `kemarictl watch` would run crm_mon every second. */
 #define CACHE_S 30
+#define TIMEOUT_S 10
 
-/* Returns the cached output of crm_mon, or NULL if crm_mon has failed. */
-static xmlDoc *query_crm_mon(void)
+static xmlDoc *doc; /* the output of crm_mon, or NULL if it has failed */
+static uint64_t cached_ms;
+
+void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s)
 {
-    static xmlDoc *doc;
-    static time_t cached_at;
+    char command[96];
     FILE *pipe;
 
-    if (cached_at != 0 && time(NULL) < cached_at + CACHE_S) {
-        return doc;
+    if (cached_ms != 0 && kmr_now_ms() < cached_ms + max_age_s * 1000) {
+        return;
     }
-    cached_at = time(NULL);
     xmlFreeDoc(doc);
     doc = NULL;
-    pipe = popen("timeout 10 crm_mon -1 --inactive --output-as=xml 2>/dev/null",
-                 "re");
+    snprintf(command, sizeof(command),
+             "timeout %u crm_mon -1 --inactive --output-as=xml 2>/dev/null",
+             timeout_s);
+    pipe = popen(command, "re");
     if (pipe) {
         doc = xmlReadFd(fileno(pipe), NULL, NULL,
                         XML_PARSE_NONET | XML_PARSE_NOERROR |
@@ -38,13 +41,12 @@ static xmlDoc *query_crm_mon(void)
             doc = NULL;
         }
     }
-    return doc;
+    cached_ms = kmr_now_ms();
 }
 
 const xmlNode *kmr_ctl_pacemaker_section(const char *name)
 {
-    xmlDoc *doc = query_crm_mon();
-
+    kmr_ctl_pacemaker_refresh(CACHE_S, TIMEOUT_S);
     return kmr_xml_child(doc ? xmlDocGetRootElement(doc) : NULL, name);
 }
 

@@ -32,6 +32,9 @@ enum kmr_ctl_target {
     KMR_CTL_TARGET_PROMOTABLE,    /* The VM should be protected. */
 };
 
+/* Refreshes the cache early, if it is older than `max_age_s`. */
+void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s);
+
 /*
  * Returns the element "summary", "nodes" or "resources" of crm_mon's output, or
  * NULL. The element is valid until the cache is refreshed.

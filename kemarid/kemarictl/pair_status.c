@@ -9,15 +9,7 @@
 
 const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm)
 {
-    const json_t *pair;
-    size_t i;
-
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        if (kmr_ctl_json_is(pair, "name", vm)) {
-            return pair;
-        }
-    }
-    return NULL;
+    return kmr_ctl_json_find(json_object_get(status, "pairs"), "name", vm);
 }
 
 bool kmr_ctl_pair_status_is(const json_t *pair, const char *state)
@@ -55,6 +47,11 @@ const char *kmr_ctl_pair_status_network_fault(const json_t *pair)
     return kmr_ctl_json_str(json_object_get(pair, "network"), "reason");
 }
 
+const char *kmr_ctl_pair_status_fallback(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "transport"), "fallback");
+}
+
 bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state)
 {
     return kmr_ctl_json_is(json_object_get(pair, "network"), "state", state);
@@ -75,8 +72,10 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
         return KMR_CTL_CRITICAL;
     }
     if (kmr_ctl_pair_status_is(pair, "protected")) {
-        return *kmr_ctl_pair_status_network_fault(pair) ? KMR_CTL_WARNING
-                                                        : KMR_CTL_OK;
+        return *kmr_ctl_pair_status_network_fault(pair) ||
+                       kmr_ctl_json_bool(pair, "stale")
+                   ? KMR_CTL_WARNING
+                   : KMR_CTL_OK;
     }
     /* Nothing is expected of a disabled or deleted resource. */
     if (target == KMR_CTL_TARGET_STOPPED || target == KMR_CTL_TARGET_NONE) {

@@ -38,6 +38,9 @@ const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role);
 /* Returns the QEMU version of `role`, or "". */
 const char *kmr_ctl_pair_status_qemu(const json_t *pair, const char *role);
 
+/* Returns why the stream uses TCP instead of SMC-R, or "". */
+const char *kmr_ctl_pair_status_fallback(const json_t *pair);
+
 /* Returns the state of the replicated disks, or NULL for shared storage. */
 const json_t *kmr_ctl_pair_status_disks(const json_t *pair);
 

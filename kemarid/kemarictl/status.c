@@ -12,7 +12,6 @@
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -22,40 +21,13 @@
 #include "kemarictl/client.h"
 #include "kemarictl/json.h"
 #include "kemarictl/last_backup.h"
-#include "kemarictl/pacemaker.h"
 #include "kemarictl/pair_status.h"
 #include "kemarictl/site_record.h"
+#include "kemarictl/summary.h"
 #include "kemarictl/timestamp.h"
 
 #define WATCH_INTERVAL_MS 1000
 #define CLEAR_SCREEN "\033[H\033[2J"
-
-/*
- * A kept replica may hold data that the primary lacks, so it is not overwritten
- * until the administrator has decided.
- */
-static bool has_kept_replica(const json_t *pair)
-{
-    return kmr_ctl_json_int(kmr_ctl_pair_status_disks(pair), "kept") > 0;
-}
-
-/*
- * Returns true if `kemarictl verify` has found a mismatch, a replica is kept,
- * or the last resync could not read some sectors.
- */
-static bool replicas_differ(const json_t *pair)
-{
-    return *kmr_ctl_pair_status_mismatch(pair) || has_kept_replica(pair) ||
-           kmr_ctl_pair_status_unreadable_bytes(pair) > 0;
-}
-
-static enum kmr_ctl_verdict exit_code(const json_t *pair)
-{
-    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
-
-    return verdict == KMR_CTL_OK && replicas_differ(pair) ? KMR_CTL_WARNING
-                                                          : verdict;
-}
 
 /* Formats the time of the last state change, or "" if it is unknown. */
 static void format_since(const json_t *pair, char *ret_text, size_t size)
@@ -67,15 +39,6 @@ static void format_since(const json_t *pair, char *ret_text, size_t size)
         kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(stamp), ret_text,
                                  size);
     }
-}
-
-/* Formats the age of the last backup. Returns false if there is none. */
-static bool format_backup_age(const json_t *pair, char *ret_text, size_t size)
-{
-    time_t began = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
-
-    kmr_ctl_timestamp_age(began, ret_text, size);
-    return began != 0;
 }
 
 /* Prints a line for `vm`, or else for each VM, that has a second site. */
@@ -193,20 +156,14 @@ static bool has_progress(const json_t *pair)
            kmr_ctl_pair_status_is(pair, "migrating");
 }
 
-/* Returns why the stream uses TCP instead of SMC-R, or "". */
-static const char *fallback_of(const json_t *pair)
-{
-    return kmr_ctl_json_str(json_object_get(pair, "transport"), "fallback");
-}
-
 static void print_transport(const json_t *pair)
 {
     const char *used =
         kmr_ctl_json_str(json_object_get(pair, "transport"), "used");
 
-    if (*fallback_of(pair)) {
+    if (*kmr_ctl_pair_status_fallback(pair)) {
         printf("  %-9s tcp instead of smc-r: %s\n", "transport",
-               fallback_of(pair));
+               kmr_ctl_pair_status_fallback(pair));
     } else if (*used) {
         printf("  %-9s %s%s\n", "transport", used,
                strcmp(used, "smc-r") == 0 ? " (RDMA, experimental)" : "");
@@ -218,11 +175,11 @@ static void print_details(const json_t *pair)
 {
     const char *primary = kmr_ctl_pair_status_node(pair, "primary");
     const char *standby = kmr_ctl_pair_status_node(pair, "standby");
-    const char *reason = kmr_ctl_json_str(pair, "reason");
+    const char *reason = kmr_ctl_summary_reason(pair);
     char when[32];
 
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
-           kmr_ctl_json_str(pair, "state"));
+           kmr_ctl_summary_state(pair));
     if (has_progress(pair)) {
         long long left_s = kmr_ctl_json_int(pair, "left_s");
 
@@ -254,7 +211,8 @@ static void print_details(const json_t *pair)
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }
     print_verify(pair);
-    if (format_backup_age(pair, when, sizeof(when))) {
+    if (kmr_ctl_last_backup_age(kmr_ctl_json_str(pair, "name"), when,
+                                sizeof(when))) {
         printf("  %-9s %s\n", "backup", when);
     }
     if (kmr_ctl_json_int(pair, "checkpoints") > 0) {
@@ -270,6 +228,8 @@ static void print_details(const json_t *pair)
     /* Each checkpoint freezes the guest, and then awaits the standby's ack. */
     print_quantiles("freeze", json_object_get(pair, "freeze_us"));
     print_quantiles("ack", json_object_get(pair, "ack_us"));
+    print_quantiles("hold", json_object_get(json_object_get(pair, "stream"),
+                                            "hold_us"));
 }
 
 /* ---- The table of all VMs ---- */
@@ -294,15 +254,14 @@ static void set_cell(char *ret_text, const char *format, ...)
 
 static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
 {
-    long long throttle = kmr_ctl_json_int(pair, "throttle");
-    char age[32];
+    g_autofree char *note = kmr_ctl_summary_note(pair);
 
     set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
     if (has_progress(pair)) {
-        set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_json_str(pair, "state"),
+        set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_summary_state(pair),
                  kmr_ctl_json_int(pair, "progress"));
     } else {
-        set_cell(ret_cells[STATE], "%s", kmr_ctl_json_str(pair, "state"));
+        set_cell(ret_cells[STATE], "%s", kmr_ctl_summary_state(pair));
     }
     set_cell(ret_cells[RUNS_ON], "%s",
              kmr_ctl_pair_status_node(pair, "primary"));
@@ -313,48 +272,7 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
         set_cell(ret_cells[LAG], "%lld ms", kmr_ctl_json_int(pair, "lag_ms"));
     }
     format_since(pair, ret_cells[SINCE], CELL_MAX);
-    /*
-     * The note is the reason for the state, with these exceptions:
-     * - An unprotected VM also shows that its primary has no network.
-     * - A protected VM without a network fault shows its throttling.
-     * - A kept replica, an old emulator or a fallback to TCP is mentioned if
-     *   nothing else is.
-     * - A mismatch between the replicas is always appended.
-     * - Without any note, the age of the last backup is shown.
-     */
-    if (!kmr_ctl_pair_status_is(pair, "protected") &&
-        kmr_ctl_pair_status_network_is(pair, "primary-down")) {
-        set_cell(ret_cells[NOTE], "%s; %s", kmr_ctl_json_str(pair, "reason"),
-                 kmr_ctl_pair_status_network_fault(pair));
-    } else if (kmr_ctl_pair_status_is(pair, "protected") && throttle > 0 &&
-               !*kmr_ctl_pair_status_network_fault(pair)) {
-        set_cell(ret_cells[NOTE], "throttled %lld %% of the time", throttle);
-    } else {
-        set_cell(ret_cells[NOTE], "%s", kmr_ctl_json_str(pair, "reason"));
-    }
-    if (has_kept_replica(pair) && !ret_cells[NOTE][0]) {
-        set_cell(ret_cells[NOTE],
-                 "a diverged replica is kept; see kemarictl status %s",
-                 kmr_ctl_json_str(pair, "name"));
-    }
-    if (kmr_ctl_pair_status_is_outdated(pair) && !ret_cells[NOTE][0]) {
-        set_cell(ret_cells[NOTE], "old emulator; run: kemarictl upgrade %s",
-                 kmr_ctl_json_str(pair, "name"));
-    }
-    if (*fallback_of(pair) && !ret_cells[NOTE][0]) {
-        set_cell(ret_cells[NOTE],
-                 "tcp instead of smc-r; see kemarictl status %s",
-                 kmr_ctl_json_str(pair, "name"));
-    }
-    if (*kmr_ctl_pair_status_mismatch(pair)) {
-        size_t used = strlen(ret_cells[NOTE]);
-
-        snprintf(ret_cells[NOTE] + used, CELL_MAX - used, "%s%s",
-                 used ? "; " : "", kmr_ctl_pair_status_mismatch(pair));
-    }
-    if (!ret_cells[NOTE][0] && format_backup_age(pair, age, sizeof(age))) {
-        set_cell(ret_cells[NOTE], "backed up %s", age);
-    }
+    set_cell(ret_cells[NOTE], "%s", note);
 }
 
 static void widen_columns(int *widths, const json_t *pair)
@@ -388,99 +306,19 @@ static void print_row(const int *widths, const json_t *pair)
     printf("%.*s\n", (int)used, line);
 }
 
-/* The numbers of VMs for the summary line. */
-struct totals {
-    unsigned expected; /* VMs that should be protected */
-    unsigned protected, unprotected, down, nonpromotable, mismatched, outdated;
-};
-
-/*
- * Adds a VM to the totals. A VM that is OK without being protected, such as a
- * disabled one, is not expected to be protected.
- */
-static void count_pair(struct totals *totals, const json_t *pair)
-{
-    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
-    enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
-
-    totals->unprotected += verdict == KMR_CTL_WARNING;
-    totals->mismatched += replicas_differ(pair);
-    totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
-    totals->down += verdict == KMR_CTL_CRITICAL;
-    if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
-        totals->nonpromotable++;
-    } else if (verdict != KMR_CTL_OK ||
-               kmr_ctl_pair_status_is(pair, "protected")) {
-        totals->expected++;
-        totals->protected += kmr_ctl_pair_status_is(pair, "protected") &&
-                             !*kmr_ctl_pair_status_network_fault(pair);
-    }
-}
-
-/* Prints a line like "OK: 2 of 2 VMs protected; 3 nodes, quorate". */
-static enum kmr_ctl_verdict print_summary(const json_t *root,
-                                          const struct totals *totals)
-{
-    size_t nodes = json_array_size(json_object_get(root, "nodes"));
-    bool quorate = json_is_true(json_object_get(root, "quorate"));
-    enum kmr_ctl_verdict verdict = !quorate || totals->down ? KMR_CTL_CRITICAL
-                                   : totals->unprotected || totals->mismatched
-                                       ? KMR_CTL_WARNING
-                                       : KMR_CTL_OK;
-
-    printf("%s: %u of %u VMs protected",
-           verdict == KMR_CTL_OK        ? "OK"
-           : verdict == KMR_CTL_WARNING ? "WARNING"
-                                        : "CRITICAL",
-           totals->protected, totals->expected);
-    if (totals->down) {
-        printf(", %u down", totals->down);
-    }
-    if (totals->mismatched) {
-        printf(", %u with replicas that differ", totals->mismatched);
-    }
-    if (totals->outdated) {
-        printf(", %u on an old emulator", totals->outdated);
-    }
-    if (totals->nonpromotable) {
-        printf(", %u non-promotable", totals->nonpromotable);
-    }
-    if (nodes > 0) {
-        printf("; %zu node%s", nodes, nodes == 1 ? "" : "s");
-    }
-    printf("%s %s\n", nodes > 0 ? "," : ";",
-           quorate ? "quorate" : "NO QUORUM on this node");
-    return verdict;
-}
-
-static int compare_names(const void *a, const void *b)
-{
-    return strverscmp(kmr_ctl_json_str(*(const json_t *const *)a, "name"),
-                      kmr_ctl_json_str(*(const json_t *const *)b, "name"));
-}
-
 static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
 {
-    const json_t *pairs = json_object_get(root, "pairs"), *pair;
-    g_autofree const json_t **list =
-        g_new0(const json_t *, json_array_size(pairs) + 1);
-    struct totals totals = { 0 };
+    json_auto_t *pairs = kmr_ctl_summary_pairs(root, all);
+    size_t shown = json_array_size(pairs), i;
+    size_t deleted = json_array_size(json_object_get(root, "pairs")) - shown;
+    struct kmr_ctl_summary summary = kmr_ctl_summary_get(root, pairs);
     int widths[COLUMNS] = { 0 };
-    unsigned shown = 0, deleted = 0;
-    enum kmr_ctl_verdict verdict;
-    size_t i;
 
-    json_array_foreach(pairs, i, pair) {
-        if (!all && kmr_ctl_pair_status_is_deleted(pair)) {
-            deleted++;
-            continue;
-        }
-        list[shown++] = pair;
-        widen_columns(widths, pair);
-        count_pair(&totals, pair);
+    kmr_ctl_summary_print(kmr_ctl_summary_verdict_text(summary.verdict),
+                          summary.text);
+    for (i = 0; i < shown; i++) {
+        widen_columns(widths, json_array_get(pairs, i));
     }
-    qsort(list, shown, sizeof(list[0]), compare_names);
-    verdict = print_summary(root, &totals);
     for (i = 0; i < COLUMNS; i++) {
         int width = (int)strlen(titles[i]);
 
@@ -490,13 +328,13 @@ static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
         print_row(widths, NULL);
     }
     for (i = 0; i < shown; i++) {
-        print_row(widths, list[i]);
+        print_row(widths, json_array_get(pairs, i));
     }
     if (deleted > 0) {
-        printf("(%u without a resource not shown; use --all)\n", deleted);
+        printf("(%zu without a resource not shown; use --all)\n", deleted);
     }
     print_sites(NULL);
-    return verdict;
+    return summary.verdict;
 }
 
 /* ---- The commands ---- */
@@ -511,7 +349,7 @@ static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
     }
     print_details(pair);
     print_sites(vm);
-    return exit_code(pair);
+    return kmr_ctl_summary_verdict(pair);
 }
 
 /* This is optional, because JSON and XML otherwise never wait for Pacemaker. */

@@ -19,6 +19,13 @@ double kmr_ctl_timestamp_parse(const char *text)
            g_date_time_get_microsecond(when) / 1e6;
 }
 
+char *kmr_ctl_timestamp_rfc3339(double seconds)
+{
+    g_autoptr(GDateTime) when = g_date_time_new_from_unix_utc((gint64)seconds);
+
+    return g_date_time_format_iso8601(when);
+}
+
 void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size)
 {
     time_t when = (time_t)seconds, now = time(NULL);

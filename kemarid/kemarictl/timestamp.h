@@ -10,6 +10,9 @@
 /* Converts an RFC 3339 time in UTC to seconds since 1970; 0 if invalid. */
 double kmr_ctl_timestamp_parse(const char *text);
 
+/* Does the reverse, in whole seconds. Returns a text to g_free(). */
+char *kmr_ctl_timestamp_rfc3339(double seconds);
+
 /*
  * Formats `seconds` since 1970 as local time, with the date unless it is today.
  * A `size` of 32 bytes is enough.

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from kmrtest import build
+from kmrtest import build, schema
 from kmrtest.component import program, run
 
 SAMPLES = build.TESTS / "check/files"
@@ -33,7 +33,7 @@ class Domain:
         self.path.write_text(text)
 
     def check(self):
-        return json.loads(self.run(
+        return schema.parse("check", self.run(
             program("kemarictl"), "--output-as=json", "check", self.path,
             status=None, stderr=None))
 

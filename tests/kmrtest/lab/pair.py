@@ -5,6 +5,7 @@ import json
 import time
 from xml.etree import ElementTree
 
+from kmrtest import schema
 from kmrtest.lab import base, cluster
 from kmrtest.wait import Timeout, wait_for
 
@@ -65,13 +66,13 @@ def others(node):
 
 
 def kemarictl(node, *words):
-    """Returns kemarictl's JSON output, or None if the command fails."""
+    """Returns kemarictl's validated JSON, or None if the command fails."""
     try:
         done = cluster.in_node(node, "kemarictl", *words, "--output-as=json")
     except base.LabError:
         return None  # switched off meanwhile
     try:
-        return json.loads(done.stdout) if done.returncode == 0 else None
+        return None if done.returncode else schema.parse(words[0], done.stdout)
     except ValueError:
         return None
 
