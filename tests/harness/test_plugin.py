@@ -113,7 +113,8 @@ def test_resumed_run_reports_each_revision(run, pytester, monkeypatch):
 
 
 def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
-    source = ("class TestGood:\n    def test_boot(self): pass\n"
+    source = ("class TestGood:\n    def test_boot(self, record_property):\n"
+              "        record_property('boot_s', 1.234)\n"
               "class TestBad:\n    def test_boot(self): assert False\n"
               "def test_repeated(): pass")
     for revision, name in ("old", "sample"), ("new", "repeated"):
@@ -124,9 +125,9 @@ def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
     report = (pytester.path / "report.md").read_text()
     pytest.LineMatcher(report.splitlines()).fnmatch_lines([
         "The last run had 1 of these tests*",
-        "| `TestGood/boot` | full | passed | * | old |",
-        "| `TestBad/boot` | full | failed | * | old |",
-        "| `repeated` | full | passed | * | new |"])
+        "| `TestGood/boot` | full | passed | * | old | `boot_s` 1.23 |",
+        "| `TestBad/boot` | full | failed | * | old |  |",
+        "| `repeated` | full | passed | * | new |  |"])
 
 
 def test_file_without_the_parallel_marker_runs_alone(run, pytester):

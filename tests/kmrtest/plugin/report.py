@@ -11,14 +11,18 @@ from kmrtest.plugin import results
 from kmrtest.plugin.selection import TIERS, normalize, tier_of
 
 RESULTS = ("passed", "failed", "skipped", "not run")
-NOT_RUN = {"result": "not run", "seconds": 0, "revision": ""}
-TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|")
+NOT_RUN = {"result": "not run", "seconds": 0, "revision": "", "figures": ""}
+TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|"
+                      r"(?: (.*) \|)?")
 INTRODUCTION = """\
 # Test report
 
 `./quickstart test --full` generates this page. It shows the last result of each
 test, and the revision on which the test ran. Durations include setup. Their sum
 exceeds the duration of a run, because some tests run side by side.
+
+The figures are single measurements under emulation, with coverage counters in
+Kemari's programs. A figure's name ends with its unit.
 """
 
 
@@ -56,15 +60,23 @@ def read_report(path):
         if line.startswith("### "):
             file = line.removeprefix("### ")
         elif row := TEST_ROW.fullmatch(line):
-            name, result, seconds, revision = row.groups()
+            name, result, seconds, revision, figures = row.groups("")
             reported[file, name.replace(r"\|", "|")] = {
                 "result": result, "seconds": float(seconds),
-                "revision": revision}
+                "revision": revision, "figures": figures}
     return reported
 
 
+def figures_of(record):
+    """Returns the numbers that a test has given to record_property()."""
+    return ", ".join(f"`{name}` {round(value, 2)}"
+                     for name, value in record["properties"].items()
+                     if isinstance(value, (int, float)))
+
+
 def write_report(config, items):
-    recorded = results.load(config)
+    recorded = {test: {**record, "figures": figures_of(record)}
+                for test, record in results.load(config).items()}
     reported = read_report(config.option.report)
     records = []
     for item in items:
@@ -122,8 +134,10 @@ def render(records, tests_in_run):
                       ["directory", "executed", "lines", "coverage"], rows)
     text += "\n## Tests\n"
     for file, group in files.items():
-        text += table(
-            f"### {file}", ["test", "tier", "result", "seconds", "revision"],
-            [[f"`{each['name']}`", each["tier"], each["result"],
-              each["seconds"], each["revision"]] for each in group])
+        columns = ["tier", "result", "seconds", "revision"]
+        if any(each["figures"] for each in group):
+            columns.append("figures")
+        text += table(f"### {file}", ["test", *columns],
+                      [[f"`{each['name']}`", *map(each.get, columns)]
+                       for each in group])
     return text
