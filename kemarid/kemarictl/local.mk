@@ -70,6 +70,7 @@ kemarictl_SOURCES = \
 	%D%/release.c %D%/release.h \
 	%D%/replica_images.c %D%/replica_images.h \
 	%D%/replica_store.c %D%/replica_store.h \
+	%D%/report.c %D%/report.h \
 	%D%/reset.c %D%/reset.h \
 	%D%/restore.c %D%/restore.h \
 	%D%/restore_image.c %D%/restore_image.h \
@@ -94,10 +95,18 @@ kemarictl_SOURCES = \
 	%D%/upgrade_node.c %D%/upgrade_node.h \
 	%D%/verify.c %D%/verify.h \
 	%D%/vm_resource.c %D%/vm_resource.h
-kemarictl_CFLAGS = $(AM_CFLAGS)
+kemarictl_CFLAGS = $(AM_CFLAGS) -DKMR_PKGLIBEXECDIR='"$(pkglibexecdir)"'
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
 	$(UUID_LIBS) $(NBD_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(GNUTLS_LIBS)
+
+reportdir = $(pkglibexecdir)
+report_SCRIPTS = %D%/write-report
+EXTRA_DIST += %D%/write-report.in
+CLEANFILES += %D%/write-report
+%D%/write-report: %D%/write-report.in Makefile
+	$(AM_V_GEN)$(MKDIR_P) $(@D) && $(edit) $(srcdir)/$@.in >$@.tmp && \
+	chmod 755 $@.tmp && mv $@.tmp $@
 
 schemadir = $(pkgdatadir)
 dist_schema_DATA = %D%/kemarictl.schema.json

@@ -36,6 +36,7 @@
 #include "kemarictl/rebalance.h"
 #include "kemarictl/release.h"
 #include "kemarictl/replica_store.h"
+#include "kemarictl/report.h"
 #include "kemarictl/reset.h"
 #include "kemarictl/restore.h"
 #include "kemarictl/site.h"
@@ -373,6 +374,13 @@ static const struct kmr_ctl_command commands[] = {
         .summary = "Keep a copy of a VM at a second site, and start it there",
         .details = kmr_ctl_site_details,
         .run = kmr_ctl_site_run,
+    },
+    {
+        .name = "report",
+        .operands = "[FILE]",
+        .max_operands = 1,
+        .summary = "Collect this node's state and logs, without secrets",
+        .run = kmr_ctl_report_run,
     },
     {
         .name = "recording",
