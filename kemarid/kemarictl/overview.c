@@ -73,6 +73,11 @@ static void annotate_pair(json_t *pair, bool quorate)
     time_t backup = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
     enum kmr_ctl_verdict verdict = kmr_ctl_summary_verdict(pair);
 
+    /* Only Pacemaker knows whether a stopped VM should run. */
+    if (kmr_ctl_pair_status_is(pair, "stopped") &&
+        kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_UNKNOWN) {
+        verdict = KMR_CTL_UNKNOWN;
+    }
     if (!quorate || kmr_ctl_json_bool(pair, "stale")) {
         set_string(pair, "state", "unknown");
         verdict = KMR_CTL_UNKNOWN;
@@ -116,12 +121,17 @@ static json_t *describe(const json_t *status, const json_t *health,
     if (summary.verdict == KMR_CTL_OK && !tolerates_a_failure(hosts)) {
         add_warning(&summary, "; a node's failure would cause an outage");
     }
-    /* Only Pacemaker knows whether a stopped VM should run. */
     if (!has_pacemaker) {
         add_warning(&summary, "; Pacemaker does not answer");
     }
     for (size_t i = 0; i < json_array_size(pairs); i++) {
-        annotate_pair(json_array_get(pairs, i), quorate);
+        json_t *pair = json_array_get(pairs, i);
+
+        annotate_pair(pair, quorate);
+        if (!has_pacemaker && summary.verdict != KMR_CTL_CRITICAL &&
+            kmr_ctl_pair_status_is(pair, "stopped")) {
+            summary.verdict = KMR_CTL_UNKNOWN;
+        }
     }
     set_string(overview, "node", kmr_ctl_json_str(status, "node"));
     set_string(overview, "verdict",

@@ -86,6 +86,20 @@ unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources)
     return count;
 }
 
+unsigned kmr_ctl_pacemaker_count_promotable(void)
+{
+    const xmlNode *all = kmr_ctl_pacemaker_section("resources");
+    unsigned count = 0;
+
+    for (const xmlNode *n = all ? all->children : NULL; n; n = n->next) {
+        count += kmr_xml_find(n, "self::clone[@multi_state='true']"
+                                 "[@disabled='false']/resource"
+                                 "[contains(@resource_agent, ':kemari:vm')]"
+                                 "[not(@target_role='Stopped')]") != NULL;
+    }
+    return count;
+}
+
 enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair)
 {
     const char *name = kmr_ctl_json_str(pair, "resource");

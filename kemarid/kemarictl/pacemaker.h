@@ -44,6 +44,9 @@ const xmlNode *kmr_ctl_pacemaker_section(const char *name);
 /* Counts the working fence devices in `resources`. A clone counts once. */
 unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources);
 
+/* Counts the enabled, promotable resources of Kemari. */
+unsigned kmr_ctl_pacemaker_count_promotable(void);
+
 /* Returns the intended state of `pair`, an entry of kemarid's status. */
 enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair);
 

@@ -150,6 +150,25 @@ static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
     }
 }
 
+/*
+ * Counts the resources that no kemarid knows yet. A running VM that matches no
+ * resource may be one of them, because not every node learns the resource's ID.
+ */
+static unsigned count_not_started(const json_t *pairs)
+{
+    unsigned count = kmr_ctl_pacemaker_count_promotable();
+
+    for (size_t i = 0; count > 0 && i < json_array_size(pairs); i++) {
+        const json_t *pair = json_array_get(pairs, i);
+        enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
+
+        count -= target == KMR_CTL_TARGET_PROMOTABLE ||
+                 (target == KMR_CTL_TARGET_NONE &&
+                  !kmr_ctl_pair_status_is_deleted(pair));
+    }
+    return count;
+}
+
 static void append_count(GString *text, unsigned count, const char *what)
 {
     if (count > 0) {
@@ -163,7 +182,9 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
     size_t nodes = json_array_size(json_object_get(status, "nodes"));
     bool quorate = kmr_ctl_json_bool(status, "quorate");
     g_autoptr(GString) text = g_string_new(NULL);
-    struct kmr_ctl_summary totals = { 0 };
+    unsigned not_started = count_not_started(pairs);
+    struct kmr_ctl_summary totals = { .expected = not_started,
+                                      .unprotected = not_started };
 
     for (size_t i = 0; i < json_array_size(pairs); i++) {
         count_pair(&totals, json_array_get(pairs, i));
@@ -177,6 +198,7 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
                     totals.expected);
     append_count(text, totals.down, "down");
+    append_count(text, not_started, "not started");
     append_count(text, totals.mismatched, "with replicas that differ");
     append_count(text, totals.outdated, "on an old emulator");
     append_count(text, totals.nonpromotable, "non-promotable");

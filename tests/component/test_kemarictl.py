@@ -22,7 +22,8 @@ REBOOT = 'Unattended-Upgrade::Automatic-Reboot "true";\n'
 
 def promotable(*names):
     return "".join("<clone id='c' multi_state='true' disabled='false'>"
-                   f"<resource id='{name}'/></clone>" for name in names)
+                   f"<resource id='{name}' resource_agent='ocf:kemari:vm'/>"
+                   "</clone>" for name in names)
 
 
 def doctor_here():
@@ -93,6 +94,19 @@ def test_status_accepts_non_promotable_and_disabled_vms(pacemaker):
 def test_status_accepts_disabled_clone(pacemaker):
     pacemaker("<clone disabled='true'><resource id='vm0'/></clone>")
     assert "OK: 1 of 1 VMs protected; 2 nodes" in kemarictl("status")
+
+
+def test_status_counts_resource_that_kemarid_lacks(pacemaker):
+    pacemaker("<resource id='vm0'/>" + promotable("vm1", "new"))
+    assert ("WARNING: 1 of 2 VMs protected, 1 not started"
+            in kemarictl("status", status=1))
+
+
+def test_overview_cannot_judge_stopped_vm_without_pacemaker():
+    overview = json.loads(kemarictl("overview", "--output-as=json"))
+    stopped = overview["pairs"][0]
+    assert stopped["state"] == "stopped"
+    assert stopped["verdict"] == overview["verdict"] == "unknown"
 
 
 def test_status_as_json():

@@ -9,6 +9,7 @@
 
 static const char status[] =
     "{\"node\":\"node1\",\"quorate\":true,\"nodes\":[\"node1\",\"node2\"],"
+    "\"members\":[],"
     "\"pairs\":[{\"name\":\"vm0\","
     "\"state\":\"syncing\",\"progress\":40,\"reason\":\"a <b> & c\","
     "\"generation\":7,\"primary\":{\"node\":\"node1\",\"instance\":\"i1\"},"
