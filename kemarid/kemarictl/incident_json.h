@@ -13,11 +13,11 @@ enum kmr_incident_kind {
     KMR_INCIDENT_SHUTDOWN,
     KMR_INCIDENT_FAILOVER, /* The primary failed. */
     KMR_INCIDENT_HANDOVER,
-    KMR_INCIDENT_STANDBY_LOSS, /* The standby failed, and the guest kept running. */
+    KMR_INCIDENT_STANDBY_LOSS, /* Only the standby failed. */
     KMR_INCIDENT_STANDBY_STOP, /* The standby had to leave its node. */
     KMR_INCIDENT_SUSPENSION,   /* The standby was dropped on request. */
-    KMR_INCIDENT_NEW_STANDBY, /* The VM became protected outside another incident. */
-    KMR_INCIDENT_NOTICE,      /* A disk or the network changed its state. */
+    KMR_INCIDENT_NEW_STANDBY,  /* It came outside another incident. */
+    KMR_INCIDENT_NOTICE,       /* A disk or the network changed its state. */
     KMR_INCIDENT_HEALTH /* A node's health changed, or led to a decision. */
 };
 

@@ -16,18 +16,17 @@ HANG_DAEMONS = """for service in kemarid libvirtd pacemaker; do
 done"""
 
 
-def collect(node, workdir):
+def collect(node):
     """Returns a function that reads a file of a new report without secrets."""
     top = pair.shell(node, "cd $(mktemp -d); pwd; file=$(kemarictl report); "
                      "tar -xf $file --strip-components=1; rm $file").strip()
-    text = pair.on(node, "grep", "-r", "", top).replace(top, "")
-    (workdir / f"{top[-6:]}.txt").write_text(text)
+    text = pair.on(node, "grep", "-r", "", top)
     assert [line for line in text.splitlines() if "s3cr" in line] == []
     return lambda name: pair.on(node, "cat", f"{top}/{name}")
 
 
 @pytest.mark.disks("replicated")
-def test_report_with_running_and_hung_daemons(vm, workdir):
+def test_report_with_running_and_hung_daemons(vm):
     node = vm.primary
     admin.pcs("stonith create ipmi fence_ipmilan ip=127.0.0.1 username=admin "
               "password=s3cr-old pcmk_host_list=none --disabled --force")
@@ -35,7 +34,7 @@ def test_report_with_running_and_hung_daemons(vm, workdir):
     pair.wait_for_output(node, "cat /var/log/pacemaker/pacemaker.log",
                          "s3cr-new")
 
-    read = collect(node, workdir)
+    read = collect(node)
     status, = schema.parse("status", read("status.json"))["pairs"]
     assert status["primary"]["node"] == node
     assert "fence_ipmilan" in read("cib.xml")
@@ -45,7 +44,7 @@ def test_report_with_running_and_hung_daemons(vm, workdir):
 
     admin.pcs("property set maintenance-mode=true")
     pair.shell(node, HANG_DAEMONS)
-    read = collect(node, workdir)
+    read = collect(node)
     for name in "status.json", "domains.txt", "cib.xml":
         assert f"Not included: {name}" in read("README")
     assert "fence_ipmilan" in read("var/lib/pacemaker/cib/cib.xml")
