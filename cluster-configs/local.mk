@@ -41,10 +41,18 @@ cluster-configs/kemari-overview.service: cluster-configs/kemari-overview.service
 cluster-configs/kemari-site.service: cluster-configs/kemari-site.service.in
 cluster-configs/kemari-verify.service: cluster-configs/kemari-verify.service.in
 
+EXTRA_DIST += cluster-configs/ansible
+
 completiondir = $(datadir)/bash-completion/completions
 install-data-hook:
+	cd $(srcdir)/cluster-configs && find ansible -type f | \
+	while read -r file; do \
+		$(MKDIR_P) '$(DESTDIR)$(pkgdatadir)'/"$${file%/*}" && \
+		$(INSTALL_DATA) "$$file" '$(DESTDIR)$(pkgdatadir)'/"$$file" || exit; \
+	done
 	$(MKDIR_P) '$(DESTDIR)$(completiondir)'
 	$(INSTALL_DATA) $(srcdir)/cluster-configs/kemarictl.bash-completion \
 		'$(DESTDIR)$(completiondir)/kemarictl'
 uninstall-hook:
+	rm -rf '$(DESTDIR)$(pkgdatadir)/ansible'
 	rm -f '$(DESTDIR)$(completiondir)/kemarictl'

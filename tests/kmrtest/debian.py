@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Builds the Debian packages, and clean Debian root directories."""
 
+import contextlib
 import os
 import platform
 import shutil
 import subprocess
 import tempfile
 from pathlib import Path
+from unittest import mock
 
 from kmrtest import build
 
@@ -30,29 +32,62 @@ def packages(release):
             for script in ("build", "build-qemu")]
 
 
+def pack(name, version, directory, files, scripts):
+    """Makes a package of `files` {path: source} and `scripts` {name: text}."""
+    package = Path(directory) / f"{name}_{version}_amd64.deb"
+    with tempfile.TemporaryDirectory() as top:
+        os.chmod(top, 0o755)
+        control = Path(top, "DEBIAN")
+        control.mkdir()
+        for path, source in files.items():
+            Path(top, path).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(source, Path(top, path))
+        for script, text in scripts.items():
+            (control / script).write_text(text)
+            (control / script).chmod(0o755)
+        (control / "control").write_text(
+            f"Package: {name}\nVersion: {version}\nArchitecture: amd64\n"
+            "Section: admin\nPriority: optional\n"
+            "Maintainer: none\nDescription: a package for tests\n")
+        subprocess.run(["dpkg-deb", "-Znone", "--build", top, package],
+                       stdout=subprocess.DEVNULL, check=True)
+    return package
+
+
 def repack_emulator(program, release, version, directory):
     """Returns a package kemari-qemu-`release` around an existing `program`.
 
     It has the real maintainer scripts, and is made in a moment.
     """
-    name = f"kemari-qemu-{release}"
-    package = Path(directory) / f"{name}_{version}_amd64.deb"
+    return pack(
+        f"kemari-qemu-{release}", version, directory,
+        {f"usr/libexec/kemari/qemu-system-x86_64-{release}": program},
+        {script: (build.TOP / "packaging/qemu/debian" / script).read_text()
+         for script in ("preinst", "postinst", "prerm", "postrm")})
+
+
+def newer(package, directory):
+    """Returns a package with the same files, and "+newer" in its version."""
+    result = Path(directory) / f"{package.stem}+newer.deb"
     with tempfile.TemporaryDirectory() as top:
-        os.chmod(top, 0o755)
-        control, libexec = Path(top, "DEBIAN"), Path(top, "usr/libexec/kemari")
-        control.mkdir()
-        libexec.mkdir(parents=True)
-        shutil.copy(program, libexec / f"qemu-system-x86_64-{release}")
-        for script in "preinst", "postinst", "prerm", "postrm":
-            shutil.copy(build.TOP / "packaging/qemu/debian" / script, control)
-            (control / script).chmod(0o755)
-        (control / "control").write_text(
-            f"Package: {name}\nVersion: {version}\nArchitecture: amd64\n"
-            "Section: admin\nPriority: optional\n"
-            "Maintainer: none\nDescription: an emulator for tests\n")
-        subprocess.run(["dpkg-deb", "-Znone", "--build", top, package],
+        subprocess.run(["dpkg-deb", "--raw-extract", package, top], check=True)
+        subprocess.run(["sed", "-i", "s/^Version: .*/&+newer/",
+                        f"{top}/DEBIAN/control"], check=True)
+        subprocess.run(["dpkg-deb", "-Zzstd", "-z1", "--build", top, result],
                        stdout=subprocess.DEVNULL, check=True)
-    return package
+    return result
+
+
+@contextlib.contextmanager
+def signing_key(name):
+    """Gives gpg a temporary keyring with a new key."""
+    # pytest's directories are too long for the socket of gpg-agent.
+    with (tempfile.TemporaryDirectory() as home,
+          mock.patch.dict(os.environ, GNUPGHOME=home)):
+        subprocess.run(["gpg", "--batch", "--passphrase=",
+                        "--quick-generate-key", name, "ed25519"], check=True)
+        yield
+        subprocess.run(["gpgconf", "--kill", "gpg-agent"], check=True)
 
 
 class Root:

@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 from kmrtest import debian
-from kmrtest.hosts import install, machines, ssh, state
+from kmrtest.hosts import install, machines, role, ssh, state
 from kmrtest.hosts.machines import HOSTS
 from kmrtest.lab import base, cluster, detector
 from kmrtest.lab.client import Client
@@ -85,17 +85,22 @@ def assert_no_apparmor_denial():
 
 
 @pytest.fixture(scope="class")
+def packages(request):
+    return debian.packages(request.cls.release)
+
+
+@pytest.fixture(scope="class")
 def installation(request):
-    """Installs Kemari on new hosts. Returns the seconds of each command."""
+    """Installs Kemari on new hosts, with the class's install()."""
     if not os.environ.get("KEMARI_KEEP_HOSTS"):
         cluster.check_free()
         request.addfinalizer(machines.down)
     release = request.cls.release
     try:
         if not cluster.is_up():
-            machines.up(release, debian.packages(release))
+            machines.up(release, request.getfixturevalue("packages"))
         assert base.settings()["release"] == release
-        return install.install(request.cls.disks)
+        return request.cls.install(request)
     except Exception:
         logs = log_directory(request.config, request.node.nodeid)
         print(state.save_logs(logs), f"\nlogs of the hosts: {logs}")
@@ -122,7 +127,11 @@ def test_installation_has_few_commands(disks, most):
 
 
 class CommonTests:
-    """These tests run on both installations."""
+    """These tests run on both installations by hand."""
+
+    @classmethod
+    def install(cls, request):
+        return install.install(cls.disks)
 
     def test_installation(self, installation, vm, record_property):
         record_property("packages", ssh.run("node1", "echo *.deb"))
@@ -234,3 +243,28 @@ class TestDebian13Shared(CommonTests):
         finally:
             ssh.run(vm.primary, "pcs cluster start --wait")
         vm.assert_recovers(on=vm.standby)
+
+
+class TestAnsible:
+    release = "bookworm"
+    disks = "replicated"
+
+    @staticmethod
+    def install(request):
+        role.run(request.getfixturevalue("packages"))
+
+    def test_second_run_changes_nothing(self, hosts, packages):
+        assert state.vm_status("node1")["state"] == "protected"
+        assert role.project(packages).play("site.yml") == 0
+
+    def test_rolling_update(self, vm, packages, tmp_path):
+        newer = [debian.newer(package, tmp_path) for package in packages]
+
+        role.project(newer).play("update.yml")
+
+        for listing in ssh.on_each(HOSTS, ssh.run, "dpkg-query -W 'kemari*'"):
+            assert listing.count("+newer") == len(newer)
+        hosts = state.wait_protected()
+        assert hosts[0] != vm.primary
+        assert ssh.on_each(hosts, running_emulator) == [install.EMULATOR] * 2
+        vm.assert_recovers(on=hosts[0])

@@ -101,10 +101,8 @@ def root(installed):
 
 def upgrade(root):
     """Installs the same files with a higher version."""
-    root.run(f"""dpkg-deb --raw-extract /kemari.deb /tmp/tree
-                 sed -i 's/^Version: .*/&+newer/' /tmp/tree/DEBIAN/control
-                 dpkg-deb -Znone --build /tmp/tree /newer.deb
-                 {APT} install /newer.deb""")
+    newer = debian.newer(root / "kemari.deb", root.path)
+    root.run(f"{APT} install /{newer.name}")
     assert "+newer" in root.run("dpkg-query -W kemari")
 
 

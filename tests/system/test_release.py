@@ -19,14 +19,9 @@ KEYRING = "kemari-archive-keyring.gpg"
 
 
 @pytest.fixture(autouse=True)
-def signing_key(monkeypatch):
-    # pytest's directories are too long for the socket of gpg-agent.
-    with tempfile.TemporaryDirectory() as home:
-        monkeypatch.setenv("GNUPGHOME", home)
-        run("gpg", "--batch", "--passphrase=", "--quick-generate-key", KEY,
-            "ed25519")
+def signing_key():
+    with debian.signing_key(KEY):
         yield
-        run("gpgconf", "--kill", "gpg-agent")
 
 
 @pytest.fixture

@@ -12,10 +12,7 @@ from kmrtest.wait import now_us, wait_for
 pytestmark = [
     pytest.mark.reuse_lab, pytest.mark.parallel,
     pytest.mark.disks("replicated"),
-    pytest.mark.lab(
-        why="the emulator comes from a package, and the timeouts are relaxed",
-        token_ms=cluster.RELAXED_TIMEOUTS["token_ms"],
-        settings=cluster.RELAXED_TIMEOUTS["settings"] + emulators.SETTINGS),
+    pytest.mark.lab(**emulators.LAB_OPTIONS),
 ]
 
 OLD, NEW = (emulators.PATH.format(release) for release in ("10.0", "10.2"))

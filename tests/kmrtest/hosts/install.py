@@ -134,10 +134,14 @@ def domain_xml(disks):
     return text
 
 
-def prepare_host(host, disks):
-    """Adds the administrator's VM, and the settings for a slow host."""
+def copy_guest(host):
     ssh.copy(host, [build.guest() / "vmlinuz", build.guest() / "initrd"],
              IMAGES)
+
+
+def prepare_host(host, disks):
+    """Adds the administrator's VM, and the settings for a slow host."""
+    copy_guest(host)
     if disks == "shared":
         ssh.run(host, "cat >/etc/kemari/vm0.xml", domain_xml(disks))
     elif host == "node1":
@@ -147,15 +151,19 @@ def prepare_host(host, disks):
     ssh.run(host, "sh -e", TUNE_PCS)
 
 
+def prepare_adoption():
+    ssh.on_each(HOSTS, ssh.run, PROBE_EMULATORS)
+    ssh.run("node1", "cat >tune; setsid -f sh -e tune </dev/null &>tune.log",
+            AWAIT_RESOURCE + TUNE_OPERATIONS + RELEASE_RESOURCES)
+
+
 def before(command):
     """Starts the guest that `adopt` expects, and prepares the slow hosts."""
     if not command.startswith("kemarictl adopt"):
         return
-    ssh.on_each(HOSTS, ssh.run, PROBE_EMULATORS)
     ssh.run("node1", "virsh list --name | grep -qx vm0 || virsh start vm0")
     ssh.run("node1", f"until ping -c1 {GUEST_ADDRESS}; do sleep 1; done")
-    ssh.run("node1", "cat >tune; setsid -f sh -e tune </dev/null &>tune.log",
-            AWAIT_RESOURCE + TUNE_OPERATIONS + RELEASE_RESOURCES)
+    prepare_adoption()
 
 
 def after(command, disks):

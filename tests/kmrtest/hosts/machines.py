@@ -17,6 +17,7 @@ from kmrtest.wait import wait_for
 HOSTS = ("node1", "node2", "node3")
 BOOT_TIMEOUT = 1500
 SLOW_CLOCK = DATA + "/slow-clock.so"
+SLOWDOWN = int(os.environ.get("KEMARI_HOST_SLOWDOWN", 4))
 # This model has SVM for the guest, and lacks what TCG emulates slowly:
 # five-level paging, SMAP and "fast" string instructions.
 CPU = "EPYC,+svm,+npt,-smap,check=off"
@@ -181,7 +182,8 @@ def up(release, packages):
         {"nodes": len(HOSTS), "release": release, "image": image,
          "emulator": str(build.emulator())}))
     cluster.build_programs()
-    base.run(["cc", "-D_GNU_SOURCE", "-O2", "-shared", "-fPIC", "-o",
+    base.run(["cc", "-D_GNU_SOURCE", "-O2", "-shared", "-fPIC",
+              f"-DFACTOR={SLOWDOWN}", "-o",
               SLOW_CLOCK, Path(__file__).with_name("slow-clock.c")])
     start_switch()
     # nbdkit exits with its parent, so it gets a shell as a parent that stays.

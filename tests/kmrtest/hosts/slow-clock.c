@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Time dilation for QEMU, by LD_PRELOAD: its timers run FACTOR times slower.
+ * machines.py defines FACTOR.
  *
  * To an emulated host, its CPU then seems that much faster. It spends less of
  * it on ticks and heartbeats, and meets timeouts that have no setting.
@@ -11,7 +12,6 @@
 #include <stdint.h>
 #include <time.h>
 
-#define FACTOR 4
 #define SECOND_NS INT64_C(1000000000)
 /*
  * The kernel compares the deadlines of condition variables with the real clock.

@@ -4,10 +4,14 @@
 import time
 
 from kmrtest import debian
-from kmrtest.lab import base, disks, faults, pair
+from kmrtest.lab import base, cluster, disks, faults, pair
 
 # With these settings, kemarid chooses among the installed packages.
 SETTINGS = "[engine]\nemulator =\n"
+LAB_OPTIONS = {
+    "why": "the emulator comes from a package, and the timeouts are relaxed",
+    "token_ms": cluster.RELAXED_TIMEOUTS["token_ms"],
+    "settings": cluster.RELAXED_TIMEOUTS["settings"] + SETTINGS}
 PATH = "/usr/libexec/kemari/qemu-system-x86_64-{}"
 
 

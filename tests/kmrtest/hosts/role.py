@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Installs Kemari on the hosts with the Ansible role."""
+
+import configparser
+from pathlib import Path
+
+from kmrtest import ansible
+from kmrtest.hosts import install, ssh
+from kmrtest.hosts.machines import HOSTS
+from kmrtest.lab import base
+
+# Each monitor of a fence device takes a host's CPU for many seconds.
+TUNE_FENCING = """
+cibadmin --query --scope resources | sed 's/ interval="60s"/ interval="1h"/' |
+    cibadmin --modify --xml-pipe
+"""
+
+
+def project(packages):
+    """Returns the example project, adapted to the hosts."""
+    settings = configparser.ConfigParser()
+    settings.read_string(install.KEMARI_CONF)
+    result = ansible.Project(
+        Path(base.DATA, "ansible"),
+        {host: ssh.command(host, "")[:-1] for host in HOSTS},
+        kemari_addresses=["10.77.3.1{{ inventory_hostname[-1] }}"],
+        kemari_token_ms=10000, kemari_timeout_s=900,
+        kemari_settings={name: dict(settings[name])
+                         for name in settings.sections()})
+    result.use_packages(packages)
+    result.add_vm(install.domain_xml("replicated"), install.REPLICA_SIZE)
+    return result
+
+
+def run(packages):
+    """Plays site.yml in two parts, and tunes the slow cluster between them."""
+    done = Path(base.RUN, "role-has-run")
+    if done.exists():
+        return
+    play = project(packages).play
+    # The hosts cannot reach Debian's mirror.
+    ssh.on_each(HOSTS, ssh.run,
+                f"rm -f /etc/apt/sources.list; {install.STOP_PCSD}")
+    ssh.on_each(HOSTS, ssh.run, "tee /etc/python3.*/sitecustomize.py",
+                Path(__file__).with_name("sitecustomize.py").read_text())
+    ssh.on_each(HOSTS, install.copy_guest)
+    play("site.yml", "--tags=kemari_cluster")
+    ssh.run("node1", install.HOLD_RESOURCES + TUNE_FENCING)
+    install.prepare_adoption()
+    play("site.yml", "--tags=kemari_vms")
+    done.touch()
