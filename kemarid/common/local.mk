@@ -16,4 +16,5 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/proc.c kemarid/common/proc.h \
 	kemarid/common/qemu_package.c kemarid/common/qemu_package.h \
 	kemarid/common/safepath.c kemarid/common/safepath.h \
-	kemarid/common/setting.c kemarid/common/setting.h
+	kemarid/common/setting.c kemarid/common/setting.h \
+	kemarid/common/throwaway.h

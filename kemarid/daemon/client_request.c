@@ -49,9 +49,9 @@ static void reply(struct kmr_ipc_client *client, int code, const char *error)
 static bool needs_root(int argc, const char *const *argv)
 {
     static const char *const privileged[] = {
-        "resource", "hardware",  "takeover",     "force-boot",
-        "discard",  "recording", "evacuate",     "upgrade",
-        "suspend",  "task",      "move-standby", "reset"
+        "resource",     "hardware", "takeover", "force-boot", "discard",
+        "recording",    "evacuate", "upgrade",  "suspend",    "task",
+        "move-standby", "reset",    "forget"
     };
     const char *command = argc > 0 ? argv[0] : "";
 
@@ -242,6 +242,12 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
     }
     if (strcmp(command, "task") == 0 && argc == 2) {
         kmr_cluster_task_request(daemon, client, argv[1]);
+        return;
+    }
+    if (strcmp(command, "forget") == 0 && name) {
+        int err = kmr_vm_forget(daemon, name);
+
+        reply(client, err ? 1 : 0, err ? strerror(-err) : "");
         return;
     }
     /* The remaining commands take a VM's name, which some of them require. */

@@ -89,6 +89,8 @@ struct kmr_daemon {
     struct kmr_group group; /* the kemarids of the cluster, with this one */
     struct kmr_vm *vms[KMR_VMS_MAX];
     unsigned vm_count;
+    /* Peers that have yet to forget this VM must not bring it back. */
+    char forgotten[KMR_VM_MAX];
 
     /* Each of the following members is managed by the module named. */
     GQueue task_calls, task_executions;         /* cluster_task.c */

@@ -423,10 +423,9 @@ static bool evict(struct kmr_vm *vm)
     if (!kmr_persist_is_clean(vm) || !kmr_mismatch_is_clean(vm)) {
         return false;
     }
-    qb_log(LOG_INFO,
-           "pair %s: stopped VM evicted from kemarid's full VM table to make "
-           "room for another",
-           vm->pair.vm);
+    if (kmr_pending_request_exists(vm)) {
+        return false;
+    }
     detach_modules(vm);
     return true;
 }

@@ -97,7 +97,8 @@ void kmr_membership_update_udp(struct kmr_daemon *daemon)
     unsigned count = 0;
     int err;
 
-    if (!daemon->cpg || daemon->vm_count == 0) {
+    /* Heartbeats start with the first VM, and continue if it is forgotten. */
+    if (!daemon->cpg || (daemon->vm_count == 0 && !daemon->forgotten[0])) {
         return;
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
@@ -210,6 +211,9 @@ static void notify_progress(struct kmr_vm *vm,
 static bool should_add_vm(const struct kmr_daemon *daemon,
                           const struct kmr_pair_status *pair)
 {
+    if (strcmp(pair->vm, daemon->forgotten) == 0) {
+        return false;
+    }
     return daemon->vm_count < KMR_VMS_MAX || pair->phase != KMR_PHASE_STOPPED ||
            !kmr_record_all_dead(&pair->record);
 }

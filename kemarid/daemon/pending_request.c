@@ -259,3 +259,13 @@ uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms)
 {
     return (uint32_t)(timeout_ms - timeout_ms / 4);
 }
+
+bool kmr_pending_request_exists(const struct kmr_vm *vm)
+{
+    const struct kmr_pending_request *request = vm->daemon->pending;
+
+    while (request && request->vm != vm) {
+        request = request->next;
+    }
+    return request != NULL;
+}

@@ -60,4 +60,7 @@ void kmr_pending_request_check(struct kmr_vm *vm);
 /* Returns the guest's shutdown timeout: 75 % of the action's `timeout_ms`. */
 uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms);
 
+/* Returns true if a request for the VM waits for its reply. */
+bool kmr_pending_request_exists(const struct kmr_vm *vm);
+
 #endif

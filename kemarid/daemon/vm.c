@@ -6,12 +6,16 @@
  */
 #include "daemon/vm.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <glib.h>
+#include <qb/qblog.h>
 
 #include "common/clock.h"
+#include "common/throwaway.h"
 #include "core/group.h"
 #include "core/text.h"
 
@@ -29,7 +33,9 @@ static struct kmr_vm *allocate_slot(struct kmr_daemon *daemon)
     struct kmr_vm *vms[KMR_VMS_MAX], *vm;
 
     if (daemon->vm_count < KMR_VMS_MAX) {
-        vm = g_new0(struct kmr_vm, 1);
+        /* kmr_vm_forget() leaves its slot behind the used ones. */
+        vm = daemon->vms[daemon->vm_count];
+        vm = vm ? vm : g_new0(struct kmr_vm, 1);
         daemon->vms[daemon->vm_count++] = vm;
         return vm;
     }
@@ -39,6 +45,10 @@ static struct kmr_vm *allocate_slot(struct kmr_daemon *daemon)
         vm = vms[i];
         /* evict() frees the VM's parts, or returns false if it must stay. */
         if (kmr_pair_is_dormant(&vm->pair) && daemon->hooks->evict(vm)) {
+            qb_log(LOG_INFO,
+                   "pair %s: stopped VM evicted from kemarid's full VM table "
+                   "to make room for another",
+                   vm->pair.vm);
             memset(vm, 0, sizeof(*vm));
             return vm;
         }
@@ -56,7 +66,8 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
             return daemon->vms[i];
         }
     }
-    if (!create || !kmr_text_is_name(name) || strlen(name) >= KMR_VM_MAX) {
+    if (!create || !kmr_text_is_name(name) || strlen(name) >= KMR_VM_MAX ||
+        strcmp(name, daemon->forgotten) == 0) {
         return NULL;
     }
     vm = allocate_slot(daemon);
@@ -78,6 +89,27 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
         daemon->hooks->discovered(vm);
     }
     return vm;
+}
+
+int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
+{
+    g_autofree char *path = g_strdup_printf(KMR_STATE_DIR "/%s.state", name);
+    struct kmr_vm *vm = kmr_vm_lookup(daemon, name, false);
+
+    if (!kmr_throwaway_is(name)) {
+        return -EPERM;
+    }
+    if (vm && !(kmr_pair_is_dormant(&vm->pair) && daemon->hooks->evict(vm))) {
+        return -EBUSY;
+    }
+    for (unsigned i = 0; vm && i < daemon->vm_count; i++) {
+        if (daemon->vms[i] == vm) {
+            daemon->vms[i] = daemon->vms[--daemon->vm_count];
+            daemon->vms[daemon->vm_count] = memset(vm, 0, sizeof(*vm));
+        }
+    }
+    kmr_text_set(daemon->forgotten, sizeof(daemon->forgotten), name);
+    return unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
 }
 
 /*

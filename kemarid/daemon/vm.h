@@ -85,6 +85,13 @@ struct kmr_vm {
 struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
                              bool create);
 
+/*
+ * Drops a throwaway VM and its state file. Losing its votes does not break R3,
+ * because its name is never used again. Returns 0, -EPERM for any other VM,
+ * -EBUSY unless it is at rest on all nodes, or another -errno.
+ */
+int kmr_vm_forget(struct kmr_daemon *daemon, const char *name);
+
 /* Derives the VM's settings from kemari.conf and from `guest_mib`. */
 void kmr_vm_configure(struct kmr_vm *vm);
 

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "common/throwaway.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup_job.h"
@@ -238,8 +239,10 @@ static int back_up_all(const json_t *status, const struct options *options)
     size_t i;
 
     json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        if (runs_here(status, pair)) {
-            failed |= back_up(kmr_ctl_json_str(pair, "name"), options) != 0;
+        const char *vm = kmr_ctl_json_str(pair, "name");
+
+        if (runs_here(status, pair) && !kmr_throwaway_is(vm)) {
+            failed |= back_up(vm, options) != 0;
         }
     }
     return failed ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;

@@ -65,6 +65,7 @@ kemarictl_SOURCES = \
 	%D%/protect.c %D%/protect.h \
 	%D%/provision.c %D%/provision.h \
 	%D%/provision_node.c %D%/provision_node.h \
+	%D%/qualify.c %D%/qualify.h \
 	%D%/rbd_source.c %D%/rbd_source.h \
 	%D%/rebalance.c %D%/rebalance.h \
 	%D%/release.c %D%/release.h \

@@ -33,6 +33,7 @@
 #include "kemarictl/prepare_boot.h"
 #include "kemarictl/prepare_tpm.h"
 #include "kemarictl/protect.h"
+#include "kemarictl/qualify.h"
 #include "kemarictl/rebalance.h"
 #include "kemarictl/release.h"
 #include "kemarictl/replica_store.h"
@@ -422,6 +423,11 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .summary = "Run this node's part of a cluster-wide command",
         .run = kmr_ctl_node_task_run,
+    },
+    {
+        .name = "request",
+        .summary = "Pass a request of kemari-qualify to kemarid",
+        .run = kmr_ctl_qualify_request,
     },
     {
         .name = "replica",

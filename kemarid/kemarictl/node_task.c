@@ -13,6 +13,7 @@
 #include "kemarictl/json.h"
 #include "kemarictl/prepare_tpm.h"
 #include "kemarictl/provision_node.h"
+#include "kemarictl/qualify.h"
 #include "kemarictl/reset.h"
 #include "kemarictl/streams.h"
 #include "kemarictl/upgrade_node.h"
@@ -24,6 +25,8 @@ static const struct {
 } tasks[] = {
     { "provision", kmr_ctl_provision_node },
     { "probe-emulator", kmr_ctl_upgrade_node_probe },
+    { "qualify", kmr_ctl_qualify_node },
+    { "qualify-forget", kmr_ctl_qualify_forget },
     { "read-tpm", kmr_ctl_prepare_tpm_node },
     { "reset", kmr_ctl_reset_node },
     { "select-emulator", kmr_ctl_upgrade_node_select },
