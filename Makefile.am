@@ -31,7 +31,7 @@ EXTRA_DIST = .ci .clang-format .flake8 CHANGELOG.md CONTRIBUTING.md COPYING \
 
 # make builds nothing in these directories, so they are distributed whole.
 EXTRA_DIST += tests/bench tests/cluster tests/component tests/engine \
-	tests/fuzz tests/harness tests/kmrtest tests/lab tests/model \
+	tests/fuzz tests/guest tests/harness tests/kmrtest tests/lab tests/model \
 	tests/system tests/tools
 EXTRA_DIST += tests/README.md tests/conftest.py tests/expected-skips \
 	tests/pytest.ini tests/sandbox
@@ -64,10 +64,10 @@ include tests/lint/local.mk
 include tests/sim/local.mk
 include tests/unit/local.mk
 include tests/mced/local.mk
-include tests/guest/local.mk
 include resource-agents/local.mk
 include cluster-configs/local.mk
 include fence/local.mk
+include qualify/local.mk
 include tests/check/local.mk
 include tests/coverage/local.mk
 include docs/local.mk

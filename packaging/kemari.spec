@@ -31,6 +31,7 @@ BuildRequires:  systemd-rpm-macros
 
 Requires:       corosync
 Requires:       fence-agents-common
+Requires:       iproute
 Requires:       libvirt-client
 Requires:       libvirt-daemon-driver-qemu
 Requires:       /usr/bin/xmllint
@@ -92,6 +93,7 @@ fi
 %{_bindir}/kemarictl
 %{_sbindir}/fence_kemari
 %{_sbindir}/kemari-mced
+%{_sbindir}/kemari-qualify
 %{_sbindir}/kemari-reserve
 %{_sbindir}/kemarid
 %{_libexecdir}/kemari
@@ -114,6 +116,7 @@ fi
 %{_mandir}/man7/ocf_kemari_vm.7*
 %{_mandir}/man8/fence_kemari.8*
 %{_mandir}/man8/kemari-mced.8*
+%{_mandir}/man8/kemari-qualify.8*
 %{_mandir}/man8/kemari-reserve.8*
 %{_mandir}/man8/kemarictl.8*
 %{_mandir}/man8/kemarid.8*

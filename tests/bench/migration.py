@@ -24,7 +24,7 @@ REFERENCE_S = 1
 ON_DEMAND_S = 5
 # QEMU takes 0 for no limit. With this one, it sends ten pages per second.
 TRICKLE_BYTES_S = 100
-BLACKOUT_WINDOW_US = 10_000_000  # see tests/guest/client_blackout.c
+BLACKOUT_WINDOW_US = 10_000_000  # see qualify/workload/client_blackout.c
 
 # Each method returns the Reading at its start, the difference at its end, the
 # number of requested pages, and whether the move has completed by itself.

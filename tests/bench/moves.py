@@ -67,7 +67,7 @@ def set_capabilities(machine, *wanted):
 
 
 class Guest(Pair):
-    """Runs the load of tests/guest/workload_meter.c."""
+    """Runs the load of qualify/workload/workload_meter.c."""
 
     poll_s = 0.02
     _load = "0 0"

@@ -47,7 +47,7 @@ class Client:
     def start(self, port, drain_ms=30000):
         self.log.touch()
         self.process = self.spawn(
-            program("tests/guest/client"), "--host", "127.0.0.1", "--port",
+            program("qualify/workload-client"), "--host", "127.0.0.1", "--port",
             port, "--json", self.report, "--log", self.log, "--connections", 2,
             "--payload", 100, "--connect-ms", 60000, "--drain-ms", drain_ms)
 
@@ -75,7 +75,8 @@ def client(isolated, spawn, workdir):
 def start_workload(isolated, spawn, workdir):
     def start(*options):
         run("truncate", "--size=32M", workdir / "disk")
-        spawn(program("tests/guest/workload"), f"workload.port={WORKLOAD_PORT}",
+        spawn(program("qualify/workload-init"),
+              f"workload.port={WORKLOAD_PORT}",
               f"workload.disk={workdir}/disk", *options).wait_output("ready")
 
     return start
@@ -153,5 +154,5 @@ def test_blackout_is_longest_gap_within_10_s(workdir, fault_us, expected):
                30000000, 40000000]
     log = workdir / "replies"
     log.write_text("".join(f"{us} {n} 0\n" for n, us in enumerate(replies)))
-    assert run(program("tests/guest/client"), "blackout", "--log", log, "--at",
-               fault_us, status=None, stderr=None).strip() == expected
+    assert run(program("qualify/workload-client"), "blackout", "--log", log,
+               "--at", fault_us, status=None, stderr=None).strip() == expected

@@ -22,6 +22,8 @@ pytestmark = pytest.mark.timeout(7200)
 
 QEMU_PID = "$(sed -n s/^pid=//p /run/kemari/vm0.pid)"
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+LEFTOVERS = ("find /etc /run /var -name '*kemari-qualify-*' 2>/dev/null; "
+             "ls /etc/apparmor.d/libvirt /sys/class/net")
 BACKUPS = "/var/backups/kemari"
 DISKS = {"replicated": install.REPLICA, "shared": "nbd://10.77.3.100/vm0"}
 
@@ -171,6 +173,18 @@ class CommonTests:
         hosts = state.wait_protected()
         assert ssh.on_each(hosts, running_emulator) == [install.EMULATOR] * 2
         vm.assert_recovers(on=hosts[0])
+
+    def test_qualification(self, hosts):
+        """Two hosts are enough for the confinement, and save time."""
+        before = ssh.on_each(HOSTS, ssh.run, LEFTOVERS)
+        sides = state.wait_protected()
+        output = ssh.run(
+            "node1", "kemari-qualify --hosts node2 node3 --memory=256 "
+            "--rounds=1 --seconds=1 >qualify.log 2>&1; cat qualify.log",
+            timeout=6000)
+        assert "PASSED (with KVM)" in output, output
+        assert ssh.on_each(HOSTS, ssh.run, LEFTOVERS) == before
+        assert state.wait_protected() == sides
 
     def test_qemu_killed(self, vm):
         ssh.run(vm.primary, f"kill -KILL {QEMU_PID}")

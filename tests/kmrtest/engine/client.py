@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs the client of the test workload. See tests/guest/README.md."""
+"""Runs the client of the test workload. See qualify/README.md."""
 
 import json
 import struct
@@ -17,7 +17,7 @@ MEASUREMENTS = ("requests", "acknowledged", "latency_us", "longest_gap_ms",
 
 
 def workload_request(operation, sequence):
-    """Returns a struct workload_request (guest/workload_protocol.h)."""
+    """Returns a struct workload_request (see workload_protocol.h)."""
     client, connection, check = 1, 0, 1
     for value in client, connection, sequence:
         check = (check ^ value) * 0x9e3779b97f4a7c15 % 2**64
@@ -31,7 +31,7 @@ class Client:
 
     def __init__(self, prefix, host=GUEST_IP, connections=8, interval_ms=5,
                  payload=0, default_tcp=False):
-        self._program = build.directory() / "tests/guest/client"
+        self._program = build.directory() / "qualify/workload-client"
         self._log, self._report, self._stderr = map(
             prefix.with_suffix, (".log", ".json", ".stderr"))
         self._log.touch()

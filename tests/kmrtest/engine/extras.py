@@ -15,7 +15,7 @@ from kmrtest.wait import wait_for
 
 TIMEOUT_S = 60
 MAX_BALLOON_MIB = 40
-FLASH_SECTOR = 4096  # The guest uses one: see tests/guest/workload_device.c.
+FLASH_SECTOR = 4096  # The guest uses one: see workload_device.c.
 
 
 def _connect(path, timeout):

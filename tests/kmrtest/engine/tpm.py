@@ -19,7 +19,7 @@ from kmrtest.engine.qtest import TIMEOUT_S, poll
 
 IMAGE_BYTES = 1 << 20
 MODELS = {"pc": "tpm-tis", "q35": "tpm-crb"}
-GUEST_PORT = 2321  # See tests/guest/workload_device.c.
+GUEST_PORT = 2321  # See qualify/workload/workload_device.c.
 BASE = 0xfed40000
 WIPE_FLAG = 0xfed45000 + 0x15a  # "movv" in QEMU's docs/specs/tpm.rst
 HEADER = struct.Struct(">HII")

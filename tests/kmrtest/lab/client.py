@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The client of a guest's test workload. See tests/guest/README.md."""
+"""The client of a guest's test workload. See qualify/README.md."""
 
 import contextlib
 import itertools
@@ -49,7 +49,7 @@ class Client:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(self.log)
         self.child = subprocess.Popen(
-            [*self.exec_prefix, build.directory() / "tests/guest/client",
+            [*self.exec_prefix, build.directory() / "qualify/workload-client",
              *self.arguments, "--log", self.log, "--json", self.json,
              "--ledger", f"{base.RECORDS}/client-{self.vm}.ledger",
              "--connect-ms", str(self.first_s * 1000),

@@ -5,8 +5,8 @@
  * and the format of the records on the disk. Both programs are built from this
  * tree for x86-64, so the structures are sent in their native layout.
  */
-#ifndef TESTS_GUEST_WORKLOAD_PROTOCOL_H
-#define TESTS_GUEST_WORKLOAD_PROTOCOL_H
+#ifndef QUALIFY_WORKLOAD_PROTOCOL_H
+#define QUALIFY_WORKLOAD_PROTOCOL_H
 
 #include <stdbool.h>
 #include <stdint.h>

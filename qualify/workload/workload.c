@@ -2,7 +2,7 @@
 /*
  * The test workload is a TCP server that stores each request on disk and in
  * memory, so that its client can detect what a failover has lost. This file has
- * the server and main(). See README.md.
+ * the server and main(). See ../README.md.
  *
  * In the test guest the program runs as init, and takes its parameters from the
  * kernel command line. Its own tests run it as a normal process, with the
@@ -47,6 +47,8 @@ static pthread_rwlock_t serving =
     PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
 static struct slot slots[WORKLOAD_MAX_CONNECTIONS];
 static uint64_t free_count;
+static pthread_cond_t slot_freed = PTHREAD_COND_INITIALIZER;
+static unsigned fixed_slots;
 
 void workload_log(const char *format, ...)
 {
@@ -144,13 +146,22 @@ static bool send_reply(int fd, struct workload_reply *reply,
 /*
  * Returns the connection's previous slot, or else the least recently used one.
  * Returns NULL if the previous slot is busy, or if no slot is free.
+ *
+ * With fixed slots, it waits for the slot with the connection's number. A
+ * connection then finds its records on the disk after a reboot.
  */
 static struct slot *acquire_slot(const struct workload_request *request)
 {
     struct slot *found = NULL;
 
     pthread_mutex_lock(&lock);
-    for (unsigned i = 0; i < WORKLOAD_MAX_CONNECTIONS; i++) {
+    if (fixed_slots) {
+        found = &slots[request->connection % WORKLOAD_MAX_CONNECTIONS];
+        while (found->in_use) {
+            pthread_cond_wait(&slot_freed, &lock);
+        }
+    }
+    for (unsigned i = 0; !fixed_slots && i < WORKLOAD_MAX_CONNECTIONS; i++) {
         struct slot *slot = &slots[i];
         if (slot->client == request->client &&
             slot->connection == request->connection) {
@@ -177,6 +188,7 @@ static void free_slot(struct slot *slot)
     pthread_mutex_lock(&lock);
     slot->in_use = false;
     slot->freed = ++free_count;
+    pthread_cond_broadcast(&slot_freed);
     pthread_mutex_unlock(&lock);
 }
 
@@ -397,6 +409,7 @@ static void parse_parameter(struct workload_config *config, const char *arg)
                sscanf(arg, "workload.clocks=%u", &config->clocks) == 1 ||
                sscanf(arg, "workload.extra_drivers=%u",
                       &config->extra_drivers) == 1 ||
+               sscanf(arg, "workload.fixed_slots=%u", &fixed_slots) == 1 ||
                sscanf(arg, "workload.rng=%u", &config->rng) == 1 ||
                sscanf(arg, "workload.ata=%u", &config->ata) == 1 ||
                sscanf(arg, "workload.trim=%u", &config->trim) == 1 ||

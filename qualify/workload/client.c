@@ -2,7 +2,7 @@
 /*
  * The test workload's client sends requests at a fixed interval, and keeps a
  * ledger of the acknowledged ones. At the end it verifies that the guest still
- * has all of them. See README.md.
+ * has all of them. See ../README.md.
  *
  * The exit status is 0 on success, 1 if a check failed or the guest was
  * unreachable, and 2 for a usage or local error.
@@ -60,6 +60,7 @@ static void usage(FILE *file)
           "              [--json FILE] [--seconds N] [--connections N]\n"
           "              [--interval-ms N] [--payload BYTES] [--drain-ms N]\n"
           "              [--connect-ms N] [--quiet] [--default-tcp]\n"
+          "              [--keepalive]\n"
           "       client blackout --log FILE --at MONO_US\n",
           file);
 }
@@ -94,6 +95,7 @@ static void parse_options(int argc, char **argv, struct options *ret_options)
         { "connect-ms", required_argument, NULL, 'f' },
         { "quiet", no_argument, NULL, 'q' },
         { "default-tcp", no_argument, NULL, 'O' },
+        { "keepalive", no_argument, NULL, 'k' },
         { NULL, 0, NULL, 0 },
     };
     struct options options = { .connections = 8,
@@ -133,7 +135,7 @@ static void parse_options(int argc, char **argv, struct options *ret_options)
                                                WORKLOAD_MAX_CONNECTIONS / 2);
             break;
         case 'i':
-            options.interval_ms = parse_number("interval-ms", optarg, 1, 60000);
+            options.interval_ms = parse_number("interval-ms", optarg, 0, 60000);
             break;
         case 'b':
             options.payload =
@@ -147,6 +149,9 @@ static void parse_options(int argc, char **argv, struct options *ret_options)
             break;
         case 'O':
             options.default_tcp = true;
+            break;
+        case 'k':
+            options.keepalive = true;
             break;
         case 'q':
             options.quiet = true;
@@ -200,7 +205,8 @@ static uint64_t send_due(struct client *client, uint64_t now)
                 client_link_send(client, link);
             }
         }
-        if (link->due_us < next) {
+        /* Without an interval, the next request is due after the reply. */
+        if (client->options.interval_ms && link->due_us < next) {
             next = link->due_us;
         }
     }

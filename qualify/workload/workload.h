@@ -5,8 +5,8 @@
  * Functions that return int return 0 or -errno. The threads that they start run
  * until the guest powers off.
  */
-#ifndef TESTS_GUEST_WORKLOAD_H
-#define TESTS_GUEST_WORKLOAD_H
+#ifndef QUALIFY_WORKLOAD_H
+#define QUALIFY_WORKLOAD_H
 
 #include "workload_protocol.h"
 #include <netinet/in.h>

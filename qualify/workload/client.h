@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 
 /* This is the internal interface of the workload's client (see client.c). */
-#ifndef TESTS_GUEST_CLIENT_H
-#define TESTS_GUEST_CLIENT_H
+#ifndef QUALIFY_CLIENT_H
+#define QUALIFY_CLIENT_H
 
 #include "workload_protocol.h"
 
@@ -34,6 +34,7 @@ struct options {
     /* timeout for the last replies */
     unsigned drain_ms;
     bool quiet;
+    bool keepalive;   /* Find the connections that a reboot has ended. */
     bool default_tcp; /* Use the kernel's default TCP timers. */
 };
 
@@ -49,7 +50,7 @@ struct samples {
     size_t capacity;
 };
 
-/* README.md explains these counters. */
+/* ../README.md explains these counters. */
 struct counts {
     uint64_t requests;
     uint64_t acknowledged;

@@ -1,0 +1,15 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The modules of kemari-qualify(8). They are not a public interface."""
+
+import re
+
+# kemarid/common/throwaway.h has the same pattern.
+VM_NAME = re.compile(r"kemari-qualify-[0-9]{8}")
+
+
+class Failure(Exception):
+    """Something did not work. The message is for the user."""
+
+
+class Aborted(Exception):
+    """The run ends for a reason that says nothing about Kemari."""

@@ -1,0 +1,159 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Runs one step on a host, within the limits of kemarid's systemd unit.
+
+A step accepts only the name of a throwaway VM, so it cannot affect another.
+"""
+
+import base64
+import contextlib
+import hashlib
+import json
+import os
+import random
+import re
+import shutil
+import signal
+import sys
+import time
+from pathlib import Path
+
+from . import VM_NAME, Failure, arp
+
+RUN = Path("/run/kemari")
+LIBVIRT_RUN = Path("/run/libvirt/qemu")
+LIBVIRT_LOGS = Path("/var/log/libvirt/qemu")
+LOG_BYTES = 6000
+REPLY_TIMEOUT_S = 15
+
+
+def field(path, name):
+    """Returns a value from a file with lines "name: value" or "name=value"."""
+    found = re.search(rf"^{name}\s*[:=]\s*(.*)", Path(path).read_text(), re.M)
+    return found[1] if found else ""
+
+
+def process_stat(directory):
+    """Returns the fields of proc_pid_stat(5), beginning with the state."""
+    return Path(directory, "stat").read_text().rpartition(")")[2].split()
+
+
+def is_stopped(pid):
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return all(process_stat(thread)[0] == "T"
+                   for thread in Path(f"/proc/{pid}/task").iterdir()
+                   # KVM's own threads run no code of QEMU.
+                   if not (thread / "comm").read_text().startswith("kvm-"))
+    return False
+
+
+class Steps:
+    def __init__(self, state, vm):
+        if vm is not None and not VM_NAME.fullmatch(vm):
+            raise Failure(f"{vm} is not a VM of kemari-qualify")
+        self._state = Path(state)
+        self._vm = vm
+        # This link lets a later cleanup find the VM's directory.
+        self._files = self._state / f"{vm}.files"
+
+    def leftovers(self):
+        return {"vms": [link.stem for link in self._state.glob("*.files")]}
+
+    def describe(self, directory):
+        return {
+            "cpu": field("/proc/cpuinfo", "model name"),
+            "cpus": os.cpu_count(),
+            "virtual": "hypervisor" in field("/proc/cpuinfo", "flags").split(),
+            "kvm": os.path.exists("/dev/kvm"),
+            "kernel": os.uname().release,
+            "available_mib":
+                int(field("/proc/meminfo", "MemAvailable").split()[0]) >> 10,
+            "disk_mib": shutil.disk_usage(directory).free >> 20,
+            "bridges": [path.parent.name for path
+                        in Path("/sys/class/net").glob("*/bridge")],
+            "domains": [path.stem for path in LIBVIRT_RUN.glob("*.xml")]}
+
+    def create(self, directory, disk_mib, kernel, sha256):
+        """Makes the disk, and copies the kernel if this host has it, too."""
+        path = Path(directory, self._vm)
+        self._files.symlink_to(path)
+        path.mkdir()
+        with open(path / "disk.raw", "xb") as disk:
+            disk.truncate(disk_mib << 20)
+        data = Path(kernel).read_bytes() if os.path.exists(kernel) else b""
+        has_kernel = hashlib.sha256(data).hexdigest() == sha256
+        if has_kernel:
+            (path / "vmlinuz").write_bytes(data)
+        return {"has_kernel": has_kernel}
+
+    def append(self, name, data):
+        with open(self._files / Path(name).name, "ab") as file:
+            file.write(base64.b64decode(data))
+
+    def _qemu(self):
+        """Returns the PID and a pidfd of the VM's QEMU."""
+        path = RUN / f"{self._vm}.pid"
+        if pid := field(path, "pid"):
+            pidfd = os.pidfd_open(int(pid))
+            if process_stat(f"/proc/{pid}")[19] == field(path, "start"):
+                return pid, pidfd
+        raise ProcessLookupError(f"{self._vm} has no QEMU")
+
+    def kill(self):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            signal.pidfd_send_signal(self._qemu()[1], signal.SIGKILL)
+
+    def pause_standby(self, guest, pause_s, count):
+        return {"probes": [self._probe(guest, pause_s) for _ in range(count)]}
+
+    def _probe(self, guest, pause_s):
+        """Probes the guest while the local standby cannot acknowledge."""
+        def expect_reply(probe):
+            if not probe.is_answered(REPLY_TIMEOUT_S):
+                raise Failure(f"the guest does not answer ARP on {guest[0]}")
+
+        pid, pidfd = self._qemu()
+        began = time.monotonic()
+        with arp.Probe(*guest) as first:
+            expect_reply(first)
+            round_trip_s = time.monotonic() - began
+            # A checkpoint in flight would keep the primary from taking another.
+            time.sleep(random.uniform(0.02, 0.1))
+            signal.pidfd_send_signal(pidfd, signal.SIGSTOP)
+            try:
+                while not is_stopped(pid):
+                    signal.pidfd_send_signal(pidfd, 0)  # It may be killed.
+                    time.sleep(0.001)
+                second = arp.Probe(*guest)
+                early = second.is_answered(pause_s)
+            finally:
+                signal.pidfd_send_signal(pidfd, signal.SIGCONT)
+        with second:
+            if not early:
+                expect_reply(second)
+        return {"early": early, "round_trip_s": round_trip_s}
+
+    def logs(self):
+        return {path.name:
+                path.read_bytes()[-LOG_BYTES:].decode(errors="replace")
+                for path in LIBVIRT_LOGS.glob(f"{self._vm}.*log")}
+
+    def remove(self):
+        if self._files.exists():
+            shutil.rmtree(self._files.readlink())
+        for directory in (LIBVIRT_LOGS, RUN, self._state / "definitions",
+                          self._state):
+            for pattern in f".{self._vm}.*", f"{self._vm}.*":
+                for path in directory.glob(pattern):
+                    path.unlink(missing_ok=True)
+
+
+def main(state):
+    request = json.load(sys.stdin)
+    arguments = request["arguments"]
+    os.umask(0o022)  # QEMU's user has to reach the files.
+    try:
+        steps = Steps(state, arguments.pop("vm", None))
+        result = getattr(steps, request["step"])(**arguments)
+    except (Failure, OSError) as error:
+        result = {"error": str(error)}
+    json.dump(result or {}, sys.stdout)
