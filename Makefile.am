@@ -29,6 +29,9 @@ EXTRA_DIST = .ci .clang-format .flake8 CHANGELOG.md CONTRIBUTING.md COPYING \
 	README.md SECURITY.md autogen.sh docs mce-monitor/README.md \
 	packages.list packaging qemu-patches quickstart
 
+# The page needs npm, so cockpit/build builds it, and not make.
+EXTRA_DIST += cockpit
+
 # make builds nothing in these directories, so they are distributed whole.
 EXTRA_DIST += tests/bench tests/cluster tests/component tests/engine \
 	tests/fuzz tests/guest tests/harness tests/kmrtest tests/lab tests/model \

@@ -44,6 +44,9 @@ EXEMPT = [
     (r"\.patch$", "^[- @].*"),
     # These cards are not NICs.
     ("", "(smart|memory|sd|ccid)[ -]card"),
+    ("cockpit", "(?i)card"),
+    # npm generates this file.
+    (r"package-lock\.json", ".+"),
     # Linux has this term for a memfd.
     ("kept.memory", "(?i)seal"),
     # Former names of settings, values and commands remain as aliases.

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: GPL-2.0-or-later
+// The expanded row of a VM.
+
+import { Timeline, isMajor } from "./events.jsx";
+import { dayAndClock, milliseconds } from "./format.js";
+
+const EVENTS = 3;
+
+const when = (unixTime) =>
+    unixTime ? dayAndClock(unixTime * 1000) : "None known";
+const quantiles = (us) =>
+    us?.max > 0 &&
+    `${milliseconds(us.p50)} median, ${milliseconds(us.max)} at most`;
+const instance = (side) =>
+    side &&
+    [side.node, side.qemu && `QEMU ${side.qemu}`].filter(Boolean).join(", ");
+
+function disksOf({ replicated_disks: replicated, reserved }) {
+    if (!replicated) {
+        return reserved ? "Reserved" : "Shared";
+    }
+    return [
+        `Replicated, current on ${replicated.current.join(" and ") || "no host"}`,
+        ...replicated.disks.map((disk) => disk.text),
+        ...replicated.replicas.flatMap((replica) => [
+            replica.text,
+            ...(replica.choices ?? []),
+        ]),
+    ].join("\n");
+}
+
+function factsOf(pair) {
+    return Object.entries({
+        Note: pair.note,
+        "State since": pair.since && dayAndClock(pair.since),
+        Primary: instance(pair.primary),
+        Standby: instance(pair.standby),
+        Network: pair.network?.reason || pair.network?.state,
+        Disks: disksOf(pair),
+        "Last verification": pair.verify && when(pair.verify.verified),
+        "Last backup": when(pair.last_backup),
+        "Freeze time": quantiles(pair.freeze_us),
+        Acknowledgment: quantiles(pair.ack_us),
+    }).filter(([, value]) => value);
+}
+
+export function VmDetails({ pair, incidents }) {
+    return (
+        <div className="rows vm-details">
+            {pair.state !== "unknown" && (
+                <dl className="facts">
+                    {factsOf(pair).map(([term, value]) => (
+                        <div key={term}>
+                            <dt>{term}</dt>
+                            <dd>{value}</dd>
+                        </div>
+                    ))}
+                </dl>
+            )}
+            <Timeline
+                incidents={incidents
+                    .filter(({ vm }) => vm === pair.name)
+                    .filter(isMajor)
+                    .slice(-EVENTS)}
+            />
+        </div>
+    );
+}
