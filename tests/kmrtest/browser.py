@@ -30,7 +30,7 @@ class Browser:
     def __init__(self):
         options = webdriver.ChromeOptions()
         options.binary_location = shutil.which("chromium")
-        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+        options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
         for flag in FLAGS:
             options.add_argument(flag)
         if os.geteuid() == 0:
@@ -92,8 +92,13 @@ class Browser:
         self.driver.switch_to.frame(
             self.wait(f"iframe[name$='/{page}'][data-loaded]"))
 
+    def resize(self, width, height):
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {
+            "width": width, "height": height, "deviceScaleFactor": 1,
+            "mobile": False})
+
     def console(self):
-        """Returns the console's messages since the last call."""
+        """Returns the console's errors since the last call."""
         return [entry["message"] for entry in self.driver.get_log("browser")]
 
 

@@ -80,5 +80,9 @@ def test_components(root):
     assert output.endswith(" passed, 0 failed, 0 skipped\n")
 
 
+def test_cockpit_page(root):
+    root.run("/kemari/quickstart test --ci cluster/cockpit/page")
+
+
 def test_demo(root):
     assert "nothing was lost" in root.run("/kemari/quickstart demo")

@@ -16,11 +16,13 @@ from kmrtest.lab import base, pair, power
 ADMIN, VIEWER = "labadmin", "labviewer"  # Only the first may use sudo.
 PACKAGES = "cockpit-ws", "cockpit-system", "dbus", "sudo"
 
-# Without systemd, cockpit-ws has to start the sessions itself.
+# Without systemd, cockpit-ws has to start the sessions itself, and the pages
+# about the system do not work.
 CONFIGURE = r"""
 printf '[basic]\nCommand = /usr/lib/cockpit/cockpit-session\n' \
     >/etc/cockpit/cockpit.conf
 sed -i /pam_loginuid/d /etc/pam.d/cockpit
+rm -rf /usr/share/cockpit/systemd
 mkdir -p /run/dbus /var/home
 [ -S /run/dbus/system_bus_socket ] || dbus-daemon --system >/dev/null 2>&1
 """
@@ -42,6 +44,15 @@ def install(node, *packages):
             pair.on(node, "env", "DEBIAN_FRONTEND=noninteractive", "dpkg",
                     "--install", "--no-triggers", "--force-unsafe-io",
                     "--force-depends", "--force-confold", *archives)
+
+
+def install_page(node):
+    """Does what the package cockpit-kemari does. Returns npm's directory."""
+    with tempfile.TemporaryDirectory(dir=build.CACHE) as stage:
+        modules = base.run([build.TOP / "cockpit/build", stage]).stdout.strip()
+        pair.on(node, "cp", "-r", f"{stage}/usr", "/")
+    pair.shell(node, "setsid -f kemarictl overview --publish &>/dev/null")
+    return Path(modules)
 
 
 class Cockpit:

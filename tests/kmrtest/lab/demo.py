@@ -11,8 +11,8 @@ import sys
 import time
 
 from kmrtest import build
-from kmrtest.lab import (base, cluster, detector, disks, evidence, faults,
-                         pacemaker, pair, protected, timeline)
+from kmrtest.lab import (base, cluster, cockpit, detector, disks, evidence,
+                         faults, pacemaker, pair, plain, protected, timeline)
 from kmrtest.lab.client import Client, mac
 from kmrtest.wait import Timeout, now_us, wait_for
 
@@ -28,6 +28,11 @@ print(now // 1000)
 
 def step(title):
     print(f"\n== {title}")
+
+
+def wait_for_user(purpose):
+    print(f"\nPress Enter to {purpose}.")
+    sys.stdin.readline()
 
 
 def signal_qemu(node, number):
@@ -78,11 +83,13 @@ FAULTS = {
 }
 
 
-def restore_power(node, since_us):
+def restore_power(node, since_us, interactive):
     wait_for("Pacemaker's attempt to fence the node",
              lambda: timeline.power_time(f"{node} reboot failed", since_us), 60)
     print(f"  Pacemaker cannot fence {node}. "
           f"The guest runs on {pair.primary()}.")
+    if interactive:
+        wait_for_user(f"bring {node} back")
     print(f"$ lab boot {node}        # the power is back")
     faults.power_on(node)
 
@@ -97,7 +104,7 @@ def create_resource(kind):
     protected.ProtectedVM(kind)
 
 
-def fail_over(name, client):
+def fail_over(name, client, interactive=False):
     """Injects one of FAULTS. Returns its blackout, timeline and replies."""
     title, inject = FAULTS[name]
     primary, standby = pair.sides()
@@ -108,7 +115,7 @@ def fail_over(name, client):
     wait_for("a new primary", lambda: pair.primary() not in (None, primary),
              60, 0.5)
     if name == "vanish":
-        restore_power(primary, at)
+        restore_power(primary, at, interactive)
     status = pair.wait_protected()
     time.sleep(TRAFFIC_S)
     events = pair.events()
@@ -147,13 +154,12 @@ def count_double_runs(kind, owners):
     return double_runs
 
 
-def verdict(client, kind, failovers):
+def verdict(client, kind, failovers, owners):
     ledger = client.stop()
     print(f"ledger: {ledger['acknowledged']} requests acknowledged, "
           f"{ledger['lost']} lost, {ledger['duplicated']} applied twice, "
           f"{ledger['resets']} resets: "
           f"{'good' if ledger['good'] else 'NOT GOOD'}")
-    owners = [failovers[0]["from"], *(each["to"] for each in failovers)]
     double_runs = count_double_runs(kind, owners)
     for each in failovers:
         fencing = (f", of which {each['fenced_ms']:.1f} until fencing was "
@@ -167,7 +173,49 @@ def verdict(client, kind, failovers):
             "ledger": ledger}
 
 
-def run(kind):
+def host_fault(kind):
+    # With plain shared disks, a takeover needs a fence device that answers.
+    return "node-kill" if kind == "shared" else "vanish"
+
+
+# Each scenario returns its failovers, and the nodes that have run the guest.
+
+def in_terminal(kind, client):
+    failovers = []
+    for name in "qemu-kill", host_fault(kind), "move":
+        time.sleep(TRAFFIC_S)
+        failovers.append(fail_over(name, client))
+        if kind == "replicated":
+            compare_replicas(client)
+    return failovers, [failovers[0]["from"],
+                       *(each["to"] for each in failovers)]
+
+
+def in_browser(kind, client):
+    owners, since_us = [pair.primary()], now_us()
+    node = pair.others(owners[0])[-1]
+    step(f"building the page, and installing Cockpit on {node}")
+    cockpit.install_page(node)
+    server = cockpit.Cockpit(node)
+    plain.start(node, "vm1")
+    print(f"  Open:      {server.url}/kemari\n"
+          f"  User name: {cockpit.ADMIN}\n"
+          f"  Password:  {server.password}\n"
+          "Keep the password secret: this user can become root on this "
+          "machine.\n"
+          'Click on "Limited access" at the top, to get all plots and actions.')
+    wait_for_user("cut the power of the host that runs vm0")
+    if pair.wait_protected()["primary"]["node"] == node:
+        print(f"$ kemarictl drill vm0        # {node} has to serve the page")
+        pair.on(node, "kemarictl", "drill", "vm0")
+    failover = fail_over(host_fault(kind), client, interactive=True)
+    print("\nNow try the page: hand vm0 over, drain a host, or adopt vm1.")
+    wait_for_user("end the demo")
+    pair.add_owners(owners, pair.events(), since_us)
+    return [failover], owners
+
+
+def run(kind, scenario):
     began = time.monotonic()
     step("a cluster of three nodes")
     cluster.up()
@@ -178,16 +226,9 @@ def run(kind):
     client = Client(connections=1, interval_ms=10)
     print("$ client", *client.arguments)
     client.start()
-    failovers = []
-    # With plain shared disks, a takeover needs a fence device that answers.
-    for name in ("qemu-kill", "node-kill" if kind == "shared" else "vanish",
-                 "move"):
-        time.sleep(TRAFFIC_S)
-        failovers.append(fail_over(name, client))
-        if kind == "replicated":
-            compare_replicas(client)
+    failovers, owners = scenario(kind, client)
     step("the verdict")
-    return {**verdict(client, kind, failovers),
+    return {**verdict(client, kind, failovers, owners),
             "seconds": round(time.monotonic() - began, 1)}
 
 
@@ -200,7 +241,8 @@ def on_signal(_number, _frame):
 def run_and_explain(arguments):
     """Returns the exit status, and keeps the logs of a failure."""
     try:
-        result = run(arguments.disks)
+        result = run(arguments.disks,
+                     in_browser if arguments.cockpit else in_terminal)
         if arguments.json:
             base.write_atomically(arguments.json,
                                   json.dumps(result, indent=1) + "\n")
@@ -217,6 +259,8 @@ def run_and_explain(arguments):
 
 def main():
     parser = argparse.ArgumentParser(prog="./quickstart demo")
+    parser.add_argument("--cockpit", action="store_true",
+                        help="watch a failover in a browser")
     parser.add_argument("--keep", action="store_true", help="leave the lab up")
     parser.add_argument("--json", metavar="FILE", help="write the results")
     parser.add_argument("--disks", choices=protected.DISK_PARAMETERS,
