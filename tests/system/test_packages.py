@@ -73,6 +73,11 @@ def voter(package):
 
 
 @pytest.fixture(scope="module")
+def page(package):
+    return next(package.parent.glob("cockpit-kemari_*.deb"))
+
+
+@pytest.fixture(scope="module")
 def installed(request, tmpfs):
     """A root with the package. Its dependencies install during its build."""
     root = debian.Root(tmpfs / "root")
@@ -110,9 +115,20 @@ def test_install(root):
     assert root.run(STATUS) == "installed"
 
 
-def test_lintian_has_no_warning(package, voter):
-    subprocess.run(["lintian", "--fail-on", "error,warning", package, voter],
-                   check=True)
+def test_lintian_has_no_warning(package, voter, page):
+    subprocess.run(["lintian", "--fail-on", "error,warning", package, voter,
+                    page], check=True)
+
+
+def test_cockpit_page(root, page):
+    shutil.copy(page, root / "page.deb")
+    root.run("""dpkg --install --ignore-depends=cockpit-bridge /page.deb
+                test -s /usr/share/cockpit/kemari/index.js
+                /usr/libexec/cockpit-kemari/jobs list
+                cat /lib/systemd/system/cockpit.service.d/kemari.conf""")
+    licenses = (root / "usr/share/doc/cockpit-kemari/copyright").read_text()
+    for work in "Kemari", "react-dom", "@patternfly/react-core", "uplot":
+        assert work in licenses
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
