@@ -287,7 +287,7 @@ def test_silent_host(page):
     bridges = pair.on(NODE, "pgrep", "-x", "cockpit-(ws|bridge)").split()
     pair.on(NODE, "kill", "-STOP", *bridges)
     assert_claims_nothing(page, "out of date")
-    pair.on(NODE, "kill", "-CONT", "-1")
+    pair.shell(NODE, "kill -CONT -1")
     wait_protected(page)
 
 
