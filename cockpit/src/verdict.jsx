@@ -45,6 +45,14 @@ function headline({ problem, verdict, counts, hosts, pairs }) {
     return `${all ? "All " : ""}${are(counts.protected)} protected`;
 }
 
+function explanation({ problem, summary, node }) {
+    // A minority's counts say nothing about the rest of the cluster.
+    if (problem === "no-quorum") {
+        return `${node} cannot tell the state of the VMs. If other hosts are running, open Cockpit on one of them.`;
+    }
+    return problem ? summary : `${summary}; as seen by ${node}`;
+}
+
 export function Verdict({ overview }) {
     const admin = useAdmin();
     const idle = overview.verdict === "ok" && overview.counts.protected === 0;
@@ -54,10 +62,7 @@ export function Verdict({ overview }) {
             <StatusIcon severity={idle ? "neutral" : overview.verdict} />
             <div role="status">
                 <Title headingLevel="h1">{headline(overview)}</Title>
-                <p className="subtle">
-                    {overview.summary}
-                    {!overview.problem && `; as seen by ${overview.node}`}
-                </p>
+                <p className="subtle">{explanation(overview)}</p>
             </div>
             <DialogButton dialog={<Adopt />}>Adopt a VM</DialogButton>
             {!admin && (

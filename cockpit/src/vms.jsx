@@ -32,9 +32,9 @@ const needsAttention = (pair) => pair.verdict !== "ok";
 function Lanes({ pair, hosts }) {
     const from = hosts.indexOf(pair.primary?.node);
     const to = hosts.indexOf(pair.standby?.node);
+    const [left, right] = [Math.min(from, to), Math.max(from, to)];
     // Tells whether the arrow crosses the left edge of a column.
-    const crosses = (column) =>
-        from >= 0 && to >= 0 && from < column !== to < column;
+    const crosses = (column) => left >= 0 && left < column && column <= right;
 
     return hosts.map((host, column) => {
         const role = { [to]: "standby", [from]: "primary" }[column];
@@ -128,7 +128,6 @@ function Vm({ pair, hosts, overview, index }) {
                 )}
             {!overview.problem &&
                 notable &&
-                !activity &&
                 pair.note &&
                 extraRow(<span className="subtle">{pair.note}</span>)}
             {expanded &&

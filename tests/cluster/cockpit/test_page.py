@@ -306,8 +306,8 @@ def test_suspended_tab(page):
                                     {"state": state})
     assert "out of date" in wait_for("the tab to resume", lambda: (
         page.driver.execute_script("return window.atResume")), 60)
-    wait_protected(page)
-    page.driver.switch_to.new_window()  # Chromium leaves that tab hidden.
+    # Chromium has closed that tab's connection, and leaves it hidden.
+    page.driver.switch_to.new_window("tab")
 
 
 def test_no_kemarid(page):
