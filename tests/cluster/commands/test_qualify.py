@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """kemari-qualify gives the right verdict, and leaves everything as it was.
 
-All tests but the first run beside another protected VM, which has a client.
+All tests but the last run beside another protected VM, which has a client.
 """
 
 import json
@@ -114,16 +114,6 @@ def qualify(request, lab, vm, final_check):
     return lambda options="": Run(release, options, logs)
 
 
-def test_cluster_without_vm(lab, tmp_path):
-    release = lab.once(install_kernel)
-    before = state()
-    run = Run(release, TWO_HOSTS, tmp_path)
-    run.read_until("Part 1")
-    run.signal("TERM")
-    assert run.wait() == 3
-    assert_state(before)
-
-
 def test_passes(qualify, vm, record_property):
     run = qualify(f"--fence={vm.third}")
     assert run.wait() == 0
@@ -171,7 +161,7 @@ def test_interrupt_cleans_up(qualify):
 
 def test_cleanup_after_kill(qualify):
     run = qualify(TWO_HOSTS)
-    run.read_until("Kill the primary")
+    run.read_until("Kill the standby")
     run.signal("KILL")
     run.wait()
     second = qualify()
@@ -225,3 +215,19 @@ def test_lost_write_fails(qualify):
             "write -z 0 4M"'""")
     assert run.wait() == 1
     assert "lost writes" in run.report()["reason"]
+
+
+@pytest.mark.disks("shared")  # Other markers give the test a new cluster.
+def test_new_cluster_with_unprivileged_qemu(lab, tmp_path):
+    for node in "node1", "node2":
+        pair.on(node, "sed", "-i", "/^user/d; /^group/d; /^dynamic_own/d",
+                "/etc/libvirt/qemu.conf")
+        faults.systemctl(node, "restart", "libvirtd")
+    release = install_kernel()
+    before = state()
+    run = Run(release, TWO_HOSTS, tmp_path)
+    run.read_until("Kill the standby")
+    assert "qemu" in pair.on("node1", "ps", "-u", "libvirt-qemu")
+    run.signal("TERM")
+    assert run.wait() == 3
+    assert_state(before)
