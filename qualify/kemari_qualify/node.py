@@ -21,6 +21,7 @@ from . import VM_NAME, Failure, arp
 
 RUN = Path("/run/kemari")
 LIBVIRT_RUN = Path("/run/libvirt/qemu")
+LIBVIRT_STATE = Path("/var/lib/libvirt/qemu")
 LIBVIRT_LOGS = Path("/var/log/libvirt/qemu")
 LOG_BYTES = 6000
 REPLY_TIMEOUT_S = 15
@@ -140,6 +141,11 @@ class Steps:
     def remove(self):
         if self._files.exists():
             shutil.rmtree(self._files.readlink())
+        # libvirt leaves these on a fenced host. It shortens the name.
+        for directory in LIBVIRT_STATE, LIBVIRT_STATE / "channel/target":
+            for path in directory.glob("domain-*-*"):
+                if path.name.split("-", 2)[2] == self._vm[:20]:
+                    shutil.rmtree(path, ignore_errors=True)
         for directory in (LIBVIRT_LOGS, RUN, self._state / "definitions",
                           self._state):
             for pattern in f".{self._vm}.*", f"{self._vm}.*":

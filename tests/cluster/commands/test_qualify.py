@@ -29,7 +29,7 @@ find /etc/kemari /etc/libvirt /var/lib/kemari /var/lib/libvirt/images \
     ! -name monitor
 find /run /var/lib/libvirt /var/cache/libvirt -name '*kemari-qual*'
 virsh list --all --name
-ip -oneline link | cut -d: -f2 | cut -d@ -f1; ip -4 -brief address; ip route
+ip -oneline link | cut -d: -f2 | cut -d@ -f1; hostname -I; ip route
 cat /sys/class/net/br-guest/{address,mtu}
 kemarictl status --all --output-as=json | jq '.pairs[].name'
 cibadmin --query --scope configuration
@@ -83,6 +83,9 @@ class Run:
             if text and text in line:
                 return
         assert not text, self.output
+
+    def vm_name(self):
+        return re.search(r"kemari-qualify-\d+", self.output)[0]
 
     def signal(self, name):
         pair.shell("node1", f"kill -{name} $(cat {PID_FILE})")
@@ -166,6 +169,9 @@ def test_cleanup_after_kill(qualify):
     run.wait()
     second = qualify()
     assert second.wait() == 3 and "--cleanup" in second.output
+    # libvirt leaves such directories when a host fails.
+    pair.shell("node3", "mkdir -p /var/lib/libvirt/qemu/{.,channel/target}/"
+               f"domain-6-{run.vm_name()[:20]}")
     pair.on("node3", "kemari-qualify", "--cleanup")
 
 
@@ -207,7 +213,7 @@ def test_lost_write_fails(qualify):
     """The disk loses its data in a reboot, so only the ledger can know."""
     run = qualify(TWO_HOSTS)
     run.read_until("of memory on node2")
-    name = re.search(r"kemari-qualify-\d+", run.output)[0]
+    name = run.vm_name()
     pair.shell("node2", f"""
         virsh event {name} reboot --timeout 300
         virsh qemu-monitor-command {name} --hmp \
