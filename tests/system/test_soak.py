@@ -31,7 +31,15 @@ GUEST_BYTES = 512 << 20
 # the guest's code on QEMU's heap.
 TOLERANCE_KIB = {"kemarid": 128, "kemari-mced": 128, "primary": 4096,
                  "standby": 4096}
+EVENTS_MAX, EVENT_BYTES = 8192, 472  # See kemarid/state/eventlog.h.
 DAEMONS = ("kemarid", "kemari-mced")
+
+
+def event_ring_kib(node):
+    """kemarid's ring of events has a fixed size, and is filled over time."""
+    events = sum(path.read_bytes().count(b"\n") for path
+                 in disks.live_path(node, "/run/kemari").glob("events*"))
+    return min(events, EVENTS_MAX) * EVENT_BYTES >> 10
 
 
 def spares_pair(fault):
@@ -120,6 +128,8 @@ class Soak:
             key = name, roles.get(node, "voter"), base.pid_of(node), pid
             usage = leaks.usage(disks.live_path(node, f"/proc/{pid}"),
                                 GUEST_BYTES)
+            if name == "kemarid":
+                usage = usage._replace(kib=usage.kib - event_ring_kib(node))
             self.samples[key].append(usage)
             self.note(f"{name} {key[1]} {node} {pid} {usage}")
 
