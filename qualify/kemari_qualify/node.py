@@ -77,7 +77,12 @@ class Steps:
         """Makes the disk, and copies the kernel if this host has it, too."""
         path = Path(directory, self._vm)
         self._files.symlink_to(path)
-        path.mkdir()
+        try:
+            path.mkdir()
+        except FileExistsError:
+            self._files.unlink()  # Only the host that has made it removes it.
+            raise Failure(f"another host shares {directory}; name a local "
+                          "one with --directory") from None
         with open(path / "disk.raw", "xb") as disk:
             disk.truncate(disk_mib << 20)
         data = Path(kernel).read_bytes() if os.path.exists(kernel) else b""
