@@ -8,6 +8,7 @@ running           whether Pacemaker runs
 used              whether the node has resources or ownership records
 fresh             whether it is unused, with at most Debian's corosync.conf
 no_quorum_policy  the cluster property
+fabric_devices    whether kemari.conf lists any
 vms               the VMs that have a resource
 adopting          the VMs whose adoption was interrupted here
 domains           the VMs that libvirt has, or that the cluster has ever run
@@ -23,6 +24,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.kemari import VM, pairs_of, query_cib, query_status
 
 COROSYNC_CONF = Path("/etc/corosync/corosync.conf")
+KEMARI_CONF = Path("/etc/kemari/kemari.conf")
 CIB_FILE = Path("/var/lib/pacemaker/cib/cib.xml")
 STATE_DIR = Path("/var/lib/kemari")
 
@@ -79,6 +81,8 @@ def main():
         used=used,
         fresh=not used and is_placeholder(module, conf),
         no_quorum_policy="stop" if policy is None else policy.get("value"),
+        fabric_devices=KEMARI_CONF.exists() and bool(re.search(
+            rb"^\s*fabric_devices\s*=.*\w", KEMARI_CONF.read_bytes(), re.M)),
         vms=vm_names(module, cib),
         adopting=stems(STATE_DIR, "*.transfer"),
         domains=records + stems(STATE_DIR, "*.transfer")

@@ -29,6 +29,16 @@
         quiet: true
       when: __kemari_node.fresh
 
+    # kemarid would then take an isolated QEMU for dead.
+    - name: Refuse to drop fabric_devices from kemari.conf
+      ansible.builtin.assert:
+        that: kemari_settings.fencing.fabric_devices is defined
+        fail_msg: >-
+          kemari.conf on {{ inventory_hostname }} sets fabric_devices. Copy that
+          and your other settings into kemari_settings.
+        quiet: true
+      when: __kemari_node.fabric_devices and kemari_settings | length > 0
+
     - name: Require that all nodes have passed
       ansible.builtin.import_tasks: all_nodes.yml
 
@@ -54,6 +64,7 @@
         src: kemari.conf.j2
         dest: /etc/kemari/kemari.conf
         mode: "0644"
+        backup: "{{ not __kemari_node.fresh }}"
         validate: kemarid -t -c %s
       when: kemari_settings | length > 0
       notify: Reload the daemons
