@@ -30,7 +30,7 @@ EXTRA_DIST += cluster-configs/kemarid.service.in \
 	cluster-configs/kemarictl.bash-completion
 CLEANFILES += $(systemd_units)
 
-$(systemd_units): Makefile
+$(systemd_units) $(libvirthook_SCRIPTS) $(dbuspolicy_DATA): Makefile
 	$(AM_V_GEN)$(MKDIR_P) $(@D) && \
 	$(edit) $(srcdir)/$@.in >$@.tmp && mv $@.tmp $@
 cluster-configs/kemarid.service: cluster-configs/kemarid.service.in
@@ -42,6 +42,15 @@ cluster-configs/kemari-site.service: cluster-configs/kemari-site.service.in
 cluster-configs/kemari-verify.service: cluster-configs/kemari-verify.service.in
 
 EXTRA_DIST += cluster-configs/ansible
+
+libvirthookdir = $(sysconfdir)/libvirt/hooks/qemu.d
+libvirthook_SCRIPTS = cluster-configs/kemari-guard
+dbuspolicydir = $(datadir)/dbus-1/system.d
+dbuspolicy_DATA = cluster-configs/kemari-guard.conf
+EXTRA_DIST += cluster-configs/kemari-guard.in cluster-configs/kemari-guard.conf.in
+CLEANFILES += $(libvirthook_SCRIPTS) $(dbuspolicy_DATA)
+cluster-configs/kemari-guard: cluster-configs/kemari-guard.in
+cluster-configs/kemari-guard.conf: cluster-configs/kemari-guard.conf.in
 
 completiondir = $(datadir)/bash-completion/completions
 install-data-hook:

@@ -78,6 +78,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/client_request.c kemarid/daemon/client_request.h \
 	kemarid/daemon/cluster_task.c kemarid/daemon/cluster_task.h \
 	kemarid/daemon/context.h \
+	kemarid/daemon/dbus_policy.c kemarid/daemon/dbus_policy.h \
 	kemarid/daemon/demote_stop_intent.c \
 	kemarid/daemon/demote_stop_intent.h \
 	kemarid/daemon/device_change.c kemarid/daemon/device_change.h \

@@ -42,7 +42,7 @@ Requires:       qemu-img
 Requires:       resource-agents
 Requires:       util-linux
 Recommends:     ipmitool
-Recommends:     pcs
+Recommends:     (pcs or crmsh)
 Recommends:     swtpm-tools
 
 %description
@@ -71,6 +71,8 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 
 %post
 %systemd_post kemarid.service kemari-mced.service kemari-overview.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
+# libvirt looks for hooks only when it starts or reloads.
+systemctl try-reload-or-restart libvirtd.service virtqemud.service >/dev/null 2>&1 || :
 
 %preun
 # Without kemarictl the resource agent can't stop a guest, and Pacemaker would
@@ -90,6 +92,8 @@ fi
 %dir %{_sysconfdir}/kemari
 %config(noreplace) %{_sysconfdir}/kemari/kemari.conf
 %config(noreplace) %{_sysconfdir}/logrotate.d/kemari
+%{_sysconfdir}/libvirt/hooks/qemu.d/kemari-guard
+%{_datadir}/dbus-1/system.d/kemari-guard.conf
 %{_bindir}/kemarictl
 %{_sbindir}/fence_kemari
 %{_sbindir}/kemari-mced

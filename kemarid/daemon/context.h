@@ -94,6 +94,8 @@ struct kmr_daemon {
 
     /* Each of the following members is managed by the module named. */
     GQueue task_calls, task_executions;         /* cluster_task.c */
+    struct kmr_timer dbus_policy_timer;         /* dbus_policy.c */
+    bool dbus_policy_failed;                    /* dbus_policy.c */
     struct kmr_timer shutdown_timer;            /* dispatch.c */
     unsigned last_port_offset;                  /* engine_driver.c */
     struct kmr_host_health *health;             /* host_health.c */

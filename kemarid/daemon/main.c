@@ -34,6 +34,7 @@
 #include "core/wire.h"
 #include "daemon/client_request.h"
 #include "daemon/cluster_task.h"
+#include "daemon/dbus_policy.h"
 #include "daemon/dispatch.h"
 #include "daemon/frame_relay.h"
 #include "daemon/hardware_report.h"
@@ -214,6 +215,7 @@ static int start(struct kmr_daemon *daemon)
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
     kmr_network_watch_start(daemon);
+    kmr_dbus_policy_start(daemon);
     /*
      * 2. Connect to libvirt, adopt the running QEMUs, and continue a self-fence
      * that the previous kemarid has begun.

@@ -110,6 +110,16 @@ xmlDoc *kmr_xml_parse(const char *text, size_t len)
                              XML_PARSE_NOWARNING);
 }
 
+xmlDoc *kmr_xml_read_file(const char *path)
+{
+    g_autofree char *text = NULL;
+    size_t len;
+
+    return g_file_get_contents(path, &text, &len, NULL)
+               ? kmr_xml_parse(text, len)
+               : NULL;
+}
+
 char *kmr_xml_dump(xmlDoc *doc, const char *encoding)
 {
     xmlChar *mem = NULL;

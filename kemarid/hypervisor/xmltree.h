@@ -49,6 +49,9 @@ void kmr_xml_drop_all(xmlNode *node, const char *path);
  * xmlFreeDoc(), or NULL if the text is not well-formed. */
 xmlDoc *kmr_xml_parse(const char *text, size_t len);
 
+/* Likewise parses a file, and may block. Returns NULL if it is unreadable. */
+xmlDoc *kmr_xml_read_file(const char *path);
+
 /* Serializes `doc` with indentation. A NULL `encoding` keeps the document's
  * own. Returns a text that the caller must free(), or NULL without memory. */
 char *kmr_xml_dump(xmlDoc *doc, const char *encoding);

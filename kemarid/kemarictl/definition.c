@@ -270,6 +270,20 @@ int kmr_ctl_definition_get(const char *vm,
                : kmr_ctl_definition_load(vm, ret_definition, ret_error);
 }
 
+struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
+    const xmlNode *primitive)
+{
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+    g_autofree char *path = g_strdup_printf(TEMPLATE, resource.id);
+    struct kmr_ctl_definition *definition = NULL;
+
+    if (!resource.config[0]) {
+        return parse_template(kmr_xml_find(primitive, path), resource.id);
+    }
+    read_from_file(resource.id, &resource, &definition, NULL);
+    return definition;
+}
+
 /* ---- Writing ---- */
 
 static int check_domain(const struct kmr_domxml *dom, const char *vm,

@@ -14,6 +14,8 @@
 
 #include <stdbool.h>
 
+#include <libxml/tree.h>
+
 #define KMR_CTL_DEFINITION_XML_MAX 65536 /* bytes */
 
 enum kmr_ctl_storage {
@@ -54,6 +56,13 @@ void kmr_ctl_definition_cleanup(struct kmr_ctl_definition **definition);
 int kmr_ctl_definition_get(const char *vm,
                            struct kmr_ctl_definition **ret_definition,
                            char **ret_error);
+
+/*
+ * Returns the same for a <primitive> in a copy of the whole CIB, or NULL. Its
+ * `vm` is the resource's ID.
+ */
+struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
+    const xmlNode *primitive);
 
 /*
  * Tests whether a definition can be stored. It is refused with -EINVAL if it

@@ -7,7 +7,24 @@
  * the copy of an XML. libvirt and QEMU notice that only within one node.
  */
 
+#include <libxml/tree.h>
+
+#include "hypervisor/domxml.h"
 #include "kemarictl/definition.h"
+
+/*
+ * Returns the domain of a definition for kmr_domxml_free(), or NULL if it is
+ * invalid. Its <uuid> is the one that libvirt gets, even if the XML has none.
+ */
+struct kmr_domxml *kmr_ctl_definition_conflict_parse(
+    const struct kmr_ctl_definition *definition);
+
+/*
+ * Returns what two <domain> elements have in common, such as "the image PATH",
+ * to g_free(). Returns NULL if they can run side by side.
+ */
+char *kmr_ctl_definition_conflict_find(const xmlNode *one,
+                                       const xmlNode *other);
 
 /*
  * Compares a valid `definition` with those of all other VMs in the CIB. Images

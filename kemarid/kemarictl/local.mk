@@ -36,6 +36,8 @@ kemarictl_SOURCES = \
 	%D%/events.c %D%/events.h \
 	%D%/free_space.c %D%/free_space.h \
 	%D%/grow.c %D%/grow.h \
+	%D%/guard.c %D%/guard.h \
+	%D%/guard_dbus.c %D%/guard_dbus.h \
 	%D%/health.c %D%/health.h \
 	%D%/host_loss.c %D%/host_loss.h \
 	%D%/hosts.c %D%/hosts.h \

@@ -22,6 +22,8 @@
 #include "kemarictl/drain.h"
 #include "kemarictl/events.h"
 #include "kemarictl/grow.h"
+#include "kemarictl/guard.h"
+#include "kemarictl/guard_dbus.h"
 #include "kemarictl/health.h"
 #include "kemarictl/hotplug.h"
 #include "kemarictl/import.h"
@@ -452,6 +454,16 @@ static const struct kmr_ctl_command commands[] = {
         .max_operands = 1,
         .summary = "Check the paths and backing chains in a domain XML",
         .run = kmr_ctl_check_files,
+    },
+    {
+        .name = "guard-start",
+        .summary = "Check that libvirt may start the domain on stdin",
+        .run = kmr_ctl_guard_run,
+    },
+    {
+        .name = "guard-dbus",
+        .summary = "Update the D-Bus policy for libvirt-dbus",
+        .run = kmr_ctl_guard_dbus_run,
     },
     {
         .name = "prepare-boot",

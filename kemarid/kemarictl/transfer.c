@@ -49,6 +49,13 @@ static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
     return 0;
 }
 
+bool kmr_ctl_transfer_exists(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(FILE_PATH, vm);
+
+    return access(path, F_OK) == 0;
+}
+
 int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
                            char **ret_error)
 {

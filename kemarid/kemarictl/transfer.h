@@ -59,4 +59,7 @@ int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
  */
 void kmr_ctl_transfer_hold_signals(bool hold);
 
+/* Returns true if this node has the file of a transfer of `vm`. */
+bool kmr_ctl_transfer_exists(const char *vm);
+
 #endif

@@ -33,6 +33,19 @@ static void read_parameter(const xmlNode *primitive, const char *name,
     kmr_xml_prop(kmr_xml_find(primitive, path), "value", ret_value, size);
 }
 
+struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
+{
+    struct kmr_ctl_vm_resource found = { 0 };
+
+    kmr_xml_prop(primitive, "id", found.id, sizeof(found.id));
+    read_parameter(primitive, "config", found.config, sizeof(found.config));
+    read_parameter(primitive, "disks", found.disks, sizeof(found.disks));
+    read_parameter(primitive, "origin", found.origin, sizeof(found.origin));
+    read_parameter(primitive, "restoring", found.restoring,
+                   sizeof(found.restoring));
+    return found;
+}
+
 /* As in the agent, the name in `config` overrides the resource's ID. */
 static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
 {
@@ -60,13 +73,8 @@ int kmr_ctl_vm_resource_find(const char *vm,
     }
     for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
          n = xmlNextElementSibling(n)) {
-        struct kmr_ctl_vm_resource each = { 0 };
+        struct kmr_ctl_vm_resource each = kmr_ctl_vm_resource_parse(n);
 
-        kmr_xml_prop(n, "id", each.id, sizeof(each.id));
-        read_parameter(n, "config", each.config, sizeof(each.config));
-        read_parameter(n, "disks", each.disks, sizeof(each.disks));
-        read_parameter(n, "origin", each.origin, sizeof(each.origin));
-        read_parameter(n, "restoring", each.restoring, sizeof(each.restoring));
         /* Of two resources for one VM, the one with its name is preferred. */
         if ((!found || strcmp(each.id, vm) == 0) && manages(&each, vm)) {
             *ret_resource = each;

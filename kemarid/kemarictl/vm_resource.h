@@ -15,6 +15,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <libxml/tree.h>
+
 #define KMR_CTL_RESOURCE_ID_MAX 128
 
 struct kmr_ctl_vm_resource {
@@ -29,6 +31,9 @@ struct kmr_ctl_vm_resource {
     bool active;       /* An instance is started, starting or stopping. */
     bool running;      /* It is promoted, or started if it is not promotable. */
 };
+
+/* Returns the ID and the parameters in a <primitive> of the CIB. */
+struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive);
 
 /* Gets only the ID and the parameters of the VM's resource. */
 int kmr_ctl_vm_resource_find(const char *vm,

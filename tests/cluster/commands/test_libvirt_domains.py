@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Kemari coexists with what an administrator has done in libvirt."""
 
+import re
+
 import pytest
 
-from kmrtest.lab import admin, base, cluster, faults, pair
+from kmrtest.lab import admin, base, cluster, disks, faults, pair
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import assert_stays, now_us, wait_for
 
@@ -85,3 +87,33 @@ def test_takeover_with_virtlockd(vm1_on_image_file):
     admin.run("kemarictl drill vm1", primary)
     assert pair.sides("vm1")[0] == primary
     delete_resource()
+
+
+def test_second_copy_is_refused(guest):
+    """On node3, no lock of QEMU and no running domain is in the way."""
+    def start(xml):
+        disks.live_path("node3", "/run/copy.xml").write_text(xml)
+        name = re.search("<name>(.*?)<", xml)[1]
+        return pair.output("node3", "virsh define /run/copy.xml; "
+                           f"virsh start --paused {name} && "
+                           f"virsh destroy {name}; virsh undefine {name}")
+
+    guest.deploy()
+    guest.create_image("node3")
+    admin.run(f"virsh pool-create-as p dir --target {guest.directory}", "node3")
+    own = pair.on("node3", "cat", guest.xml)
+    renamed = own.replace("<name>", "<name>x")
+    imported = re.sub("<uuid>.*</uuid>", "", renamed)
+    as_volume = re.sub("<source file='[^']*.qcow2'",
+                       "<source pool='p' volume='disk0.qcow2'",
+                       imported.replace("disk type='file", "disk type='volume"))
+    live = pair.on("node1", "virsh", "dumpxml", "--migratable", guest.name)
+    for xml, what in ((own, "name"), (live, "name"), (renamed, "UUID"),
+                      (imported, "image"), (as_volume, "image")):
+        assert re.search(f"the {what} .* belongs to the VM", start(xml))
+    assert "started" in start(re.sub("(?s)<disk .*</disk>", "", imported))
+
+    # At a boot of the host, libvirt autostarts its domains before Pacemaker.
+    faults.systemctl("node3", "stop", "corosync")
+    assert "belongs to the VM" in start(own)
+    guest.write()
