@@ -7,6 +7,7 @@
 #include "kemarictl/doctor_resources.h"
 
 #include <string.h>
+#include <unistd.h>
 
 #include <glib.h>
 
@@ -18,12 +19,14 @@
 #include "kemarictl/program.h"
 
 #define TEXT_MAX 128
+#define CRMSH_PAGE "docs/reference/crmsh.md"
 
 /* Of a definition (definition.c), only the storage mode is needed. */
 #define QUERY                                                             \
     KMR_CTL_CIB_RESOURCES                                                 \
     "/*[descendant-or-self::" KMR_CTL_CIB_VM "] | " KMR_CTL_CIB_RESOURCES \
-    "/template/*/nvpair[@name='disks'] | /cib/configuration/rsc_defaults"
+    "/template/*/nvpair[@name='disks'] | /cib/configuration/rsc_defaults" \
+    " | /cib/configuration/op_defaults"
 
 static bool is_true(const char *value)
 {
@@ -138,6 +141,35 @@ static void check_migration(json_t *findings, const xmlNode *primitive,
     }
 }
 
+/* Unlike pcs, crmsh 4 does not copy the actions from the agent's metadata. */
+static void check_operations(json_t *findings, const xmlNode *primitive,
+                             const char *id, bool promotable)
+{
+    g_autofree char *monitor =
+        g_strdup_printf("operations/op[@name='monitor']%s",
+                        promotable ? "[@role='Promoted' or @role='Master']"
+                                   : "");
+    const char *action = promotable ? "demote" : "stop";
+    g_autofree char *timeout =
+        g_strdup_printf("operations/op[@name='%s']/@timeout | "
+                        "/*/op_defaults//nvpair[@name='timeout']",
+                        action);
+
+    if (!kmr_xml_find(primitive, monitor)) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",
+                              "Pacemaker does not monitor the guest of %s; add "
+                              "the operations in " CRMSH_PAGE,
+                              id);
+    }
+    if (!kmr_xml_find(primitive, timeout)) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "resources",
+            "%s has no %s timeout, so its guest gets only 15 s to shut down; "
+            "add the operations in " CRMSH_PAGE,
+            id, action);
+    }
+}
+
 static void check_primitive(json_t *findings, const xmlNode *primitive)
 {
     char id[TEXT_MAX], promotable[TEXT_MAX];
@@ -151,6 +183,7 @@ static void check_primitive(json_t *findings, const xmlNode *primitive)
     get_meta(primitive->parent, "promotable", promotable);
     is_promotable =
         is_true(promotable) || kmr_xml_is(primitive->parent, "master");
+    check_operations(findings, primitive, id, is_promotable);
     check_migration(findings, primitive, id,
                     replicated      ? "has replicated disks"
                     : is_promotable ? "is promotable"
@@ -179,6 +212,12 @@ void kmr_ctl_doctor_resources_check(json_t *findings)
 {
     xmlDoc *doc;
 
+    /* pcs is not in the PATH of an ordinary user. */
+    if (access("/usr/sbin/pcs", F_OK) != 0) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "pcs",
+                              "not installed; where a message names a pcs "
+                              "command, see " CRMSH_PAGE);
+    }
     if (kmr_ctl_cib_query(QUERY, &doc, NULL) != 0) {
         return;
     }

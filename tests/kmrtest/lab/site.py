@@ -23,6 +23,7 @@ CLONE = """<clone id='{0}-clone'><meta_attributes id='{0}-meta'>
 <nvpair id='{0}-8' name='origin' value='{1}'/>
 </instance_attributes><operations>
 <op id='{0}-9' name='monitor' interval='40s' role='Promoted'/>
+<op id='{0}-10' name='demote' interval='0s' timeout='240s'/>
 </operations></primitive></clone>"""
 
 STOP_NODE = ("import os, signal, time; print(time.monotonic_ns() // 1000); "
