@@ -152,9 +152,10 @@ class Checks:
                 f"answered {early} of {PROBES} probes while its standby was "
                 "stopped. A takeover can lose acknowledged data")
         if min(probe["round_trip_s"] for probe in probes) > pause_s:
-            self.result["notes"].append(
-                f"The guest on {vm.primary} needs more than {pause_s} s for a "
-                "reply, so early output could have gone unnoticed.")
+            raise Aborted(
+                f"the guest on {vm.primary} needs more than {pause_s} s for a "
+                "reply, so early output would go unnoticed. Repeat the test "
+                "when the hosts and the replication link are less busy")
         return True
 
     def kill_standby(self):
