@@ -36,9 +36,10 @@ static bool has_role(const json_t *pair, const char *role, const char *node)
 static bool is_in_service(const json_t *overview, const json_t *pair,
                           const char *role)
 {
-    return kmr_ctl_json_is(find_host(overview,
-                                     kmr_ctl_pair_status_node(pair, role)),
-                           "state", "online");
+    const char *node = kmr_ctl_pair_status_node(pair, role);
+
+    return kmr_ctl_json_is(find_host(overview, node), "state", "online") &&
+           !kmr_ctl_pacemaker_is_down_on(node);
 }
 
 /* Returns true if it is not certain which nodes the guest needs. */
@@ -47,6 +48,50 @@ static bool is_unsettled(const json_t *pair)
     return kmr_ctl_pair_status_is(pair, "unknown") ||
            kmr_ctl_pair_status_is(pair, "holding") ||
            kmr_ctl_pair_status_is(pair, "migrating");
+}
+
+/*
+ * Returns what the scheduler would do with `node` in standby mode, for
+ * xmlFreeDoc(), or NULL after a message. Only a copy of the CIB is changed.
+ */
+static xmlDoc *simulate(const char *node)
+{
+    static const char script[] =
+        "set -e; copy=$(mktemp); trap 'rm -f \"$copy\"' EXIT;"
+        "cibadmin --query >\"$copy\"; export CIB_file=\"$copy\";"
+        "crm_attribute --node \"$1\" --name=standby --lifetime=forever "
+        "--update=on;"
+        "crm_simulate --xml-file \"$copy\" --run --output-as=xml";
+    g_autofree char *out = NULL, *error = NULL;
+    xmlDoc *plan = NULL;
+
+    if (kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, "sh", node), NULL,
+                            3 * PACEMAKER_TIMEOUT_S * 1000, &out,
+                            &error) != 0 ||
+        !(plan = kmr_xml_parse(out, strlen(out)))) {
+        fprintf(stderr, "cannot simulate the drain: %s\n",
+                error ? error : "crm_simulate has printed invalid XML");
+    }
+    return plan;
+}
+
+/*
+ * Returns true if `plan` stops the instance that is to keep the guest. With a
+ * mandatory constraint, that can happen on any node.
+ */
+static bool ends_guest(const xmlDoc *plan, const json_t *pair, const char *node)
+{
+    const char *id = kmr_ctl_json_str(pair, "resource");
+    const char *role = has_role(pair, "primary", node) ? "standby" : "primary";
+    /* Unlike "migrate", a "move" reboots a VM that is not a clone (ID:N). */
+    g_autofree char *path = g_strdup_printf(
+        "actions/rsc_action[starts-with(concat(@resource, ':'), '%s:')]"
+        "[(@source|@node)='%s'][@action='restart' or @action='stop' or "
+        "(@action='move' and not(contains(@resource, ':')))]",
+        *id ? id : kmr_ctl_json_str(pair, "name"),
+        kmr_ctl_pair_status_node(pair, role));
+
+    return kmr_xml_find(xmlDocGetRootElement(plan), path) != NULL;
 }
 
 /* Returns why a VM forbids the drain of `node`, or NULL. */
@@ -78,7 +123,7 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
 }
 
 /* Prints the plan and any obstacles. Returns true if there is no obstacle. */
-static bool check(const json_t *overview, const char *node)
+static bool check(const json_t *overview, const xmlDoc *plan, const char *node)
 {
     const json_t *pair;
     bool ok = true;
@@ -95,6 +140,12 @@ static bool check(const json_t *overview, const char *node)
 
         if (obstacle) {
             fprintf(stderr, "%s %s\n", vm, obstacle);
+            ok = false;
+        } else if (ends_guest(plan, pair, node)) {
+            fprintf(stderr,
+                    "%s would be stopped or restarted by Pacemaker; check its "
+                    "constraints and its group\n",
+                    vm);
             ok = false;
         } else if (has_role(pair, "primary", node)) {
             printf("%s moves to %s, and needs a new standby\n", vm,
@@ -178,7 +229,8 @@ static bool wait_until_empty(const char *node)
     return false;
 }
 
-static bool drain(const char *node, bool cancel, bool dry_run)
+/* Returns a complete overview that has `node`, or NULL after a message. */
+static json_t *collect(const char *node)
 {
     json_auto_t *overview = NULL;
 
@@ -189,16 +241,34 @@ static bool drain(const char *node, bool cancel, bool dry_run)
         !kmr_ctl_json_bool(overview, "pacemaker")) {
         fprintf(stderr, "%s is unchanged: %s\n", node,
                 kmr_ctl_json_str(overview, "summary"));
-        return false;
+        return NULL;
     }
     if (!find_host(overview, node)) {
         fprintf(stderr, "no such node: %s; see kemarictl overview\n", node);
+        return NULL;
+    }
+    return json_incref(overview);
+}
+
+static bool drain(const char *node, bool cancel, bool dry_run)
+{
+    json_auto_t *overview = collect(node);
+    xmlDoc *plan;
+    bool ok;
+
+    if (!overview) {
         return false;
     }
     if (cancel) {
         return dry_run || set_standby_mode(node, false);
     }
-    if (!check(overview, node)) {
+    plan = simulate(node);
+    /* Another node may have failed or been drained during the simulation. */
+    json_decref(overview);
+    overview = collect(node);
+    ok = plan && overview && check(overview, plan, node);
+    xmlFreeDoc(plan);
+    if (!ok) {
         fprintf(stderr, "%s cannot be drained now\n", node);
         return false;
     }

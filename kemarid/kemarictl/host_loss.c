@@ -83,6 +83,7 @@ static bool can_boot_elsewhere(const struct kmr_ctl_host_loss *loss,
 
         if (has_data && !kmr_ctl_json_is(host, "name", loss->node) &&
             kmr_ctl_json_is(host, "state", "online") &&
+            !kmr_ctl_pacemaker_is_down_on(kmr_ctl_json_str(host, "name")) &&
             !kmr_ctl_json_bool(host, "vote_only")) {
             return true;
         }

@@ -130,8 +130,10 @@ static void print_vms(const json_t *pairs)
     json_array_foreach(pairs, i, pair) {
         for (size_t k = 0; k < sizeof(states) / sizeof(states[0]); k++) {
             print_sample("kemari_vm_state", pair, "state", states[k],
-                         kmr_ctl_pair_status_is(pair, states[k]));
+                         kmr_ctl_pair_status_is_fresh(pair, states[k]));
         }
+        print_sample("kemari_vm_state", pair, "state", "unknown",
+                     kmr_ctl_json_bool(pair, "stale"));
     }
     print_family("kemari_vm_verdict", "gauge",
                  "Monitoring verdict: 0 OK, 1 no usable standby, 2 down.");
@@ -171,7 +173,7 @@ static void print_vms(const json_t *pairs)
     print_family("kemari_vm_lag_seconds", "gauge",
                  "Age of the standby's latest checkpoint.");
     json_array_foreach(pairs, i, pair) {
-        if (kmr_ctl_json_is(pair, "state", "protected")) {
+        if (kmr_ctl_pair_status_is_fresh(pair, "protected")) {
             print_sample("kemari_vm_lag_seconds", pair, NULL, NULL,
                          (double)kmr_ctl_json_int(pair, "lag_ms") / 1e3);
         }

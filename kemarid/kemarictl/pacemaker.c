@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <glib.h>
 #include <libxml/parser.h>
 
 #include "common/clock.h"
@@ -48,6 +49,15 @@ const xmlNode *kmr_ctl_pacemaker_section(const char *name)
 {
     kmr_ctl_pacemaker_refresh(CACHE_S, TIMEOUT_S);
     return kmr_xml_child(doc ? xmlDocGetRootElement(doc) : NULL, name);
+}
+
+bool kmr_ctl_pacemaker_is_down_on(const char *node)
+{
+    g_autofree char *path =
+        g_strdup_printf("node[@name='%s'][@online='false' or @shutdown='true']",
+                        node);
+
+    return kmr_xml_find(kmr_ctl_pacemaker_section("nodes"), path) != NULL;
 }
 
 /* Searches recursively, because resources are nested in clones and groups. */

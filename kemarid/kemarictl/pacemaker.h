@@ -41,6 +41,9 @@ void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s);
  */
 const xmlNode *kmr_ctl_pacemaker_section(const char *name);
 
+/* Returns true if Pacemaker is known to be stopped or stopping on `node`. */
+bool kmr_ctl_pacemaker_is_down_on(const char *node);
+
 /* Counts the working fence devices in `resources`. A clone counts once. */
 unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources);
 

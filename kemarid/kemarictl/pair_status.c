@@ -21,6 +21,12 @@ bool kmr_ctl_pair_status_is(const json_t *pair, const char *state)
     return kmr_ctl_json_is(pair, "state", state);
 }
 
+bool kmr_ctl_pair_status_is_fresh(const json_t *pair, const char *state)
+{
+    return kmr_ctl_pair_status_is(pair, state) &&
+           !kmr_ctl_json_bool(pair, "stale");
+}
+
 const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role)
 {
     return kmr_ctl_json_str(json_object_get(pair, role), "node");
@@ -89,6 +95,9 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
     if (kmr_ctl_pair_status_is(pair, "holding") ||
         kmr_ctl_pair_status_is(pair, "failed")) {
         return KMR_CTL_CRITICAL;
+    }
+    if (kmr_ctl_json_bool(pair, "stale")) {
+        return KMR_CTL_WARNING;
     }
     /* The guest runs without a standby, as a non-promotable VM always does. */
     return target == KMR_CTL_TARGET_NONPROMOTABLE ? KMR_CTL_OK

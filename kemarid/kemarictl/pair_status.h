@@ -32,6 +32,9 @@ const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm);
 /* Returns true if the pair is in `state`, for example "protected". */
 bool kmr_ctl_pair_status_is(const json_t *pair, const char *state);
 
+/* Also requires that the VM's nodes still report. */
+bool kmr_ctl_pair_status_is_fresh(const json_t *pair, const char *state);
+
 /* Returns the node that has `role` ("primary" or "standby"), or "". */
 const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role);
 

@@ -36,7 +36,7 @@ bool kmr_ctl_pair_wait_protected(const char *vm, long long generation,
 
     for (unsigned idle_ms = 0; idle_ms < NO_STANDBY_MS;) {
         kmr_ctl_pair_wait_refresh(vm, pair);
-        if (kmr_ctl_pair_status_is(*pair, "protected") &&
+        if (kmr_ctl_pair_status_is_fresh(*pair, "protected") &&
             kmr_ctl_json_int(*pair, "generation") > generation &&
             *kmr_ctl_pair_status_qemu(*pair, "primary") &&
             *kmr_ctl_pair_status_qemu(*pair, "standby") &&

@@ -25,6 +25,7 @@
 #include "kemarictl/lock.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/pair_status.h"
+#include "kemarictl/summary.h"
 #include "kemarictl/timestamp.h"
 
 #define POLL_MS 300
@@ -110,8 +111,8 @@ static bool report_misconfiguration(const char *vm, const json_t *pair)
 
 void kmr_ctl_protect_print_progress(const json_t *pair, char *last, size_t size)
 {
-    const char *state = kmr_ctl_json_str(pair, "state");
-    const char *reason = kmr_ctl_json_str(pair, "reason");
+    const char *state = kmr_ctl_summary_state(pair);
+    const char *reason = kmr_ctl_summary_reason(pair);
     char line[512];
 
     if (strcmp(state, "syncing") == 0 &&
@@ -207,7 +208,7 @@ static int wait_until_protected(const char *vm, bool hurry)
     while (true) {
         json_auto_t *root = query_status(vm, &error);
         const json_t *pair = kmr_ctl_pair_status_find(root, vm);
-        bool is_protected = kmr_ctl_json_is(pair, "state", "protected");
+        bool is_protected = kmr_ctl_pair_status_is_fresh(pair, "protected");
 
         if (is_protected && kmr_ctl_pair_status_network_is_pending(pair)) {
             kmr_ctl_protect_print_progress(pair, last, sizeof(last));

@@ -4,8 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <glib.h>
+
 #include "common/ipc.h"
 #include "common/loop.h"
+
+/* A test may put its own status here, in its private /run. */
+#define STATUS_FILE "/run/stub-status.json"
 
 static const char status[] =
     "{\"node\":\"node1\",\"quorate\":true,\"nodes\":[\"node1\",\"node2\"],"
@@ -55,6 +60,7 @@ static const char nodes[] =
 static void on_request(struct kmr_ipc_client *client, int argc,
                        const char *const *argv, void *user)
 {
+    g_autofree char *custom = NULL;
     char echoed[1024] = "";
 
     (void)user;
@@ -68,7 +74,10 @@ static void on_request(struct kmr_ipc_client *client, int argc,
         fflush(stdout);
         return;
     }
-    if (argc > 1 && strcmp(argv[1], "new") == 0) {
+    if (argc > 0 && strcmp(argv[0], "status") == 0 &&
+        g_file_get_contents(STATUS_FILE, &custom, NULL, NULL)) {
+        kmr_ipc_reply(client, 0, custom, "");
+    } else if (argc > 1 && strcmp(argv[1], "new") == 0) {
         kmr_ipc_reply(client, 1, "", "no such VM: new");
     } else if (argc > 1 && strcmp(argv[1], "worn") == 0) {
         kmr_ipc_reply(client, 0, unreadable, "");

@@ -58,6 +58,8 @@ def running_vms(pairs, cib):
 def vm_problem(name, pair):
     if pair is None:
         return f"kemarid does not know {name}"
+    if pair.get("stale"):  # An older kemarid lacks this member.
+        return f"kemarid does not report from a node of {name}"
     if pair["state"] != "protected":
         return f"{name} is {pair['state']}: {pair['reason']}".rstrip(": ")
     # A restarted kemarid knows a QEMU's version when it has adopted the QEMU.

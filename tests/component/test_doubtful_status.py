@@ -1,0 +1,134 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""No command may reassure if a daemon is missing, or a guest would end."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from kmrtest.component import cases, kemarictl, program, run
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel,
+              pytest.mark.usefixtures("kemarid_stub")]
+
+NODES = ["node1", "node2", "node3"]
+PRIMITIVE = "<resource id='vm0' resource_agent='ocf:kemari:vm'/>"
+CLONE = f"<clone multi_state='true' disabled='false'>{PRIMITIVE}</clone>"
+VOTES = "Total votes: 3\nQuorum: 2\n 1 1\n 2 1\n 3 1"
+NO_PACEMAKER = ["online='false'", "online='true' shutdown='true'"]
+CIB = """<cib validate-with="pacemaker-3.7" epoch="1" num_updates="0"
+admin_epoch="0" have-quorum="1"><configuration><crm_config>
+<cluster_property_set id="a"><nvpair id="b" name="stonith-enabled" value="0"/>
+</cluster_property_set></crm_config><nodes>{nodes}</nodes><resources>
+<primitive id="export" class="ocf" provider="pacemaker" type="Dummy"/>
+<clone id="vm0-clone"><meta_attributes id="c">
+<nvpair id="d" name="promotable" value="true"/></meta_attributes>
+<primitive id="vm0" class="ocf" provider="kemari" type="vm"/></clone>
+</resources><constraints>
+<rsc_location id="e" rsc="export" node="{export}" score="10"/>
+<rsc_order id="f" first="export" then="vm0-clone" kind="{kind}"/>
+</constraints></configuration><status/></cib>"""
+NODE = """<node id="{0}" uname="node{0}"><instance_attributes id="g{0}">
+<nvpair id="h{0}" name="master-vm0" value="{1}"/>
+</instance_attributes></node>"""
+
+
+def set_status(**changes):
+    """By default, vm0 is protected. node3 only votes."""
+    path = Path("/run/stub-status.new")
+    path.write_text(json.dumps({
+        "node": "node3", "quorate": True, "nodes": NODES,
+        "members": [{"name": name, "id": number, "corosync": True,
+                     "responsive": True, "vote_only": name == "node3"}
+                    for number, name in enumerate(NODES, 1)],
+        "pairs": [{"name": "vm0", "state": "protected", "voters": NODES,
+                   "primary": {"node": "node1"}, "standby": {"node": "node2"},
+                   **changes}]}))
+    path.rename(path.with_suffix(".json"))
+
+
+def overview():
+    return json.loads(kemarictl("overview", "--output-as=json"))
+
+
+@pytest.fixture(autouse=True)
+def pacemaker(fake_command):
+    def configure(resource=CLONE, node2="online='true'"):
+        fake_command("crm_mon", "echo " + shlex.quote(
+            f"<pacemaker-result><nodes><node name='node2' {node2}/></nodes>"
+            f"<resources>{resource}</resources></pacemaker-result>"))
+
+    fake_command("corosync-quorumtool", f"echo '{VOTES}'")
+    configure()
+    return configure
+
+
+@pytest.fixture
+def cib(workdir, monkeypatch):
+    """Gives Pacemaker's tools a CIB in which vm0 starts after `export`."""
+    def create(export="node3", kind="Optional"):
+        path = workdir / "cib.xml"
+        nodes = "".join(map(NODE.format, [1, 2, 3], [10000, 100, -1]))
+        path.write_text(CIB.format(nodes=nodes, export=export, kind=kind))
+        run("crm_simulate", "--xml-file", path, "--simulate", "--save-output",
+            path, *(f"--node-up={node}" for node in NODES))
+        monkeypatch.setenv("CIB_file", str(path))
+        return path
+
+    monkeypatch.setenv("CIB_shadow_dir", str(workdir))
+    return create
+
+
+@cases("node", primary="node1", standby="node2", third="node3")
+def test_drain_does_not_restart_a_dependent_vm(cib, node):
+    set_status()
+    cib(node, "Optional")
+    assert "can be drained" in kemarictl("drain", node, "--dry-run")
+    path = cib(node, "Mandatory")
+    assert "vm0 would be stopped" in kemarictl("drain", node, "--dry-run",
+                                               status=1)
+    assert "standby" not in path.read_text()
+
+
+def test_protect_waits_for_a_fresh_report(spawn):
+    set_status(stale=True)
+    command = spawn(program("kemarictl"), "protect", "vm0")
+    command.wait_output("unknown: kemarid does not report")
+    set_status()
+    command.wait_output("vm0 is protected")
+
+
+def test_metrics_show_a_stale_state_as_unknown():
+    set_status(stale=True)
+    metrics = kemarictl("metrics")
+    assert 'kemari_vm_state{vm="vm0",state="protected"} 0' in metrics
+    assert 'kemari_vm_state{vm="vm0",state="unknown"} 1' in metrics
+    assert "kemari_vm_lag_seconds{" not in metrics
+
+
+def test_non_promotable_vm_on_a_silent_node_is_not_ok(pacemaker):
+    pacemaker(PRIMITIVE)
+    set_status(state="unprotected", standby=None)
+    assert overview()["verdict"] == "ok"
+    set_status(state="unprotected", primary=None, standby=None, stale=True)
+    assert overview()["verdict"] == "warning"
+    assert "vm0  unknown" in kemarictl("status", status=1)
+
+
+@pytest.mark.parametrize("node2", NO_PACEMAKER, ids=["offline", "stopping"])
+def test_node_without_pacemaker_takes_no_guest(pacemaker, cib, node2):
+    def effect():
+        set_status(state="unprotected", standby=None)
+        return overview()["hosts"][0]["loss"]["vms"][0]["effect"]
+
+    def drain(status):
+        set_status()
+        return kemarictl("drain", "node1", "--dry-run", status=status)
+
+    cib()
+    assert effect() == "reboots"
+    assert "can be drained" in drain(0)
+    pacemaker(node2=node2)
+    assert effect() == "down"
+    assert "out of service" in drain(1)
