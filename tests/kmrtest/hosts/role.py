@@ -9,8 +9,10 @@ from kmrtest.hosts import install, ssh
 from kmrtest.hosts.machines import HOSTS
 from kmrtest.lab import base
 
-# Each monitor of a fence device takes a host's CPU for many seconds.
-TUNE_FENCING = """
+# Each monitor of a fence device takes a host's CPU for many seconds, and
+# Pacemaker runs only one action at a time while a host is busy.
+TUNE_PACEMAKER = """
+crm_attribute --name load-threshold --update 10000%
 cibadmin --query --scope resources | sed 's/ interval="60s"/ interval="1h"/' |
     cibadmin --modify --xml-pipe
 """
@@ -45,7 +47,7 @@ def run(packages):
                 Path(__file__).with_name("sitecustomize.py").read_text())
     ssh.on_each(HOSTS, install.copy_guest)
     play("site.yml", "--tags=kemari_cluster")
-    ssh.run("node1", install.HOLD_RESOURCES + TUNE_FENCING)
+    ssh.run("node1", install.HOLD_RESOURCES + TUNE_PACEMAKER)
     install.prepare_adoption()
     play("site.yml", "--tags=kemari_vms")
     done.touch()
