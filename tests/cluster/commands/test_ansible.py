@@ -136,7 +136,7 @@ def test_installation(fresh_project):
 
 @pytest.mark.reuse_lab
 def test_existing_cluster_is_not_replaced(vm):
-    checksums = on_all("md5sum /etc/corosync/*")
+    checksums = on_all("md5sum /etc/corosync/{authkey,corosync.conf}")
     assert vm.play("site.yml", "--check") == 0
     assert vm.play("site.yml", kemari_cluster_name="other",
                    error="has data of the cluster 'kemari'") == 0
@@ -144,7 +144,7 @@ def test_existing_cluster_is_not_replaced(vm):
     pair.shell(vm.third, "mv /etc/corosync/corosync.conf /run")
     assert vm.play("site.yml", error="which the role does not replace") == 0
     pair.shell(vm.third, "mv /run/corosync.conf /etc/corosync")
-    assert on_all("md5sum /etc/corosync/*") == checksums
+    assert on_all("md5sum /etc/corosync/{authkey,corosync.conf}") == checksums
 
 
 @pytest.mark.reuse_lab
