@@ -14,6 +14,7 @@
 #include "common/clock.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/json.h"
+#include "kemarictl/lock.h"
 #include "kemarictl/overview.h"
 #include "kemarictl/pacemaker.h"
 #include "kemarictl/pair_status.h"
@@ -281,9 +282,20 @@ static bool drain(const char *node, bool cancel, bool dry_run)
 
 int kmr_ctl_drain_run(const struct kmr_ctl_args *args)
 {
+    bool cancel = kmr_ctl_command_flag(args, "--cancel");
+    bool dry_run = kmr_ctl_command_flag(args, "--dry-run");
+    struct kmr_ctl_lock *lock = NULL;
+    bool ok;
+
     setlinebuf(stdout);
-    return drain(args->operands[0], kmr_ctl_command_flag(args, "--cancel"),
-                 kmr_ctl_command_flag(args, "--dry-run"))
-               ? KMR_CTL_SUCCESS
-               : KMR_CTL_FAILED;
+    /* Two drains could each count on the node that the other one empties. */
+    if (!cancel && !dry_run) {
+        lock = kmr_ctl_lock_acquire("standby-mode", "drain");
+        if (!lock) {
+            return KMR_CTL_FAILED;
+        }
+    }
+    ok = drain(args->operands[0], cancel, dry_run);
+    kmr_ctl_lock_release(lock);
+    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
 }

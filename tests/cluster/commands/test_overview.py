@@ -96,6 +96,16 @@ def test_drain(vm):
     vm.assert_recovers()
 
 
+def test_simultaneous_drains_end_no_guest(vm):
+    drains = {node: cluster.spawn(node, "kemarictl", "drain", node)
+              for node in (vm.primary, vm.standby, vm.third)}
+    printed = "".join(drain.communicate()[0] for drain in drains.values())
+    assert printed.count("is in standby mode") == 1, printed
+    for node in drains:
+        assert_kemarictl(node, f"drain {node} --cancel", 0)
+    vm.assert_recovers()
+
+
 def test_hung_kemarid_is_not_shown_as_protected(vm):
     # Pacemaker would otherwise recover the node whose monitor hangs.
     admin.pcs("property set maintenance-mode=true")
