@@ -98,6 +98,8 @@ int kmr_ctl_guard_run(const struct kmr_ctl_args *args)
     g_autofree char *what = NULL;
     struct kmr_ctl_vm_resource resource;
     xmlDoc *doc = kmr_xml_read_file("/dev/stdin");
+    g_autofree char *name =
+        kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "name"));
     const char *vm =
         kmr_ctl_guard_find_owner(vms, xmlDocGetRootElement(doc), &what);
 
@@ -107,7 +109,7 @@ int kmr_ctl_guard_run(const struct kmr_ctl_args *args)
      * A release starts the domain before it deletes the resource. And CIB_FILE
      * lags behind a deletion.
      */
-    if (!vm || kmr_ctl_transfer_exists(vm) ||
+    if (!vm || (name && kmr_ctl_transfer_is_active(name)) ||
         kmr_ctl_vm_resource_find(vm, &resource, NULL) == -ENOENT) {
         return KMR_CTL_SUCCESS;
     }

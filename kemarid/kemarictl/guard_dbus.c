@@ -112,19 +112,24 @@ static void deny_volumes(GString *rules, GString *lookups, const xmlNode *root)
     }
 }
 
-static void deny_devices(GString *rules, const char *lookups)
+static bool deny_devices(GString *rules, const char *lookups, char **ret_error)
 {
     /* A device may be in no pool. Only the last command sets the status. */
     g_autofree char *script = g_strconcat(lookups, "echo", NULL), *out = NULL;
+    g_auto(GStrv) keys = NULL;
 
-    if (*lookups && kmr_ctl_program_virsh(KMR_ARGV(script), NULL, TIMEOUT_MS,
-                                          &out, NULL) == 0) {
-        g_auto(GStrv) keys = g_strsplit(out, "\n", -1);
-
-        for (char **key = keys; *key; key++) {
-            deny_volume(rules, *key);
-        }
+    if (!*lookups) {
+        return true;
     }
+    if (kmr_ctl_program_virsh(KMR_ARGV(script), NULL, TIMEOUT_MS, &out,
+                              ret_error) != 0) {
+        return false;
+    }
+    keys = g_strsplit(out, "\n", -1);
+    for (char **key = keys; *key; key++) {
+        deny_volume(rules, *key);
+    }
+    return true;
 }
 
 static int install(const char *policy, char **ret_error)
@@ -175,7 +180,10 @@ int kmr_ctl_guard_dbus_run(const struct kmr_ctl_args *args)
         deny_domain(rules, root);
         deny_volumes(rules, lookups, root);
     }
-    deny_devices(rules, lookups->str);
+    if (!deny_devices(rules, lookups->str, &error)) {
+        fprintf(stderr, "keeping the previous rules: %s\n", error);
+        return KMR_CTL_FAILED;
+    }
     deny_definitions(rules, vms);
     g_string_append(rules, "</policy></busconfig>\n");
     if (install(rules->str, &error) != 0) {

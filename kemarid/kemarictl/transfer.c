@@ -49,13 +49,6 @@ static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
     return 0;
 }
 
-bool kmr_ctl_transfer_exists(const char *vm)
-{
-    g_autofree char *path = g_strdup_printf(FILE_PATH, vm);
-
-    return access(path, F_OK) == 0;
-}
-
 int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
                            char **ret_error)
 {
@@ -174,6 +167,20 @@ static int forget_if_obsolete(struct kmr_ctl_transfer *transfer,
         kmr_ctl_transfer_clear(transfer);
     }
     return err;
+}
+
+bool kmr_ctl_transfer_is_active(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(FILE_PATH, vm), *error = NULL;
+    struct kmr_ctl_vm_resource resource = { 0 };
+    char pinned[KMR_NODE_MAX];
+
+    if (access(path, F_OK) != 0) {
+        return false;
+    }
+    return find_pin(vm, pinned, &error) != 0 || pinned[0] ||
+           kmr_ctl_vm_resource_get(vm, &resource, &error) != 0 ||
+           !resource.enabled;
 }
 
 int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,

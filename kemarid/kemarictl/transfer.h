@@ -59,7 +59,7 @@ int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
  */
 void kmr_ctl_transfer_hold_signals(bool hold);
 
-/* Returns true if this node has the file of a transfer of `vm`. */
-bool kmr_ctl_transfer_exists(const char *vm);
+/* Returns true if this node has a transfer, unless that is surely obsolete. */
+bool kmr_ctl_transfer_is_active(const char *vm);
 
 #endif

@@ -113,6 +113,11 @@ def test_second_copy_is_refused(guest):
         assert re.search(f"the {what} .* belongs to the VM", start(xml))
     assert "started" in start(re.sub("(?s)<disk .*</disk>", "", imported))
 
+    # A killed release can leave this file behind.
+    pair.on("node3", "touch", f"/var/lib/kemari/{guest.name}.transfer")
+    assert "belongs to the VM" in start(own)
+    pair.on("node3", "rm", f"/var/lib/kemari/{guest.name}.transfer")
+
     # At a boot of the host, libvirt autostarts its domains before Pacemaker.
     faults.systemctl("node3", "stop", "corosync")
     assert "belongs to the VM" in start(own)
