@@ -267,6 +267,10 @@ class TestAnsible:
     def install(request):
         role.run(request.getfixturevalue("packages"))
 
+    def test_package_accepts_debians_placeholder_cluster(self, hosts):
+        assert "fix its configuration" not in ssh.run(
+            "node1", "cat /var/log/apt/term.log")
+
     def test_second_run_changes_nothing(self, hosts, packages):
         assert state.vm_status("node1")["state"] == "protected"
         assert role.project(packages).play("site.yml") == 0
