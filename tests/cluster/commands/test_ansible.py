@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from kmrtest import ansible, build, debian
-from kmrtest.lab import base, disks, emulators, faults, pair, power
+from kmrtest.lab import base, configure, disks, emulators, faults, pair, power
 from kmrtest.lab.protected import ProtectedVM
 
 pytestmark = [
@@ -158,6 +158,14 @@ def test_stopped_node_is_not_started(vm):
 def test_invalid_setting_is_not_written(vm):
     assert vm.play("site.yml", kemari_settings={"node": {"color": 1}},
                    error="failed to validate") == 0
+
+
+@pytest.mark.reuse_lab
+def test_fabric_devices_are_not_dropped(vm):
+    configure.kemarid(vm.third, "[fencing]", "fabric_devices = switch")
+    assert vm.play("site.yml", kemari_settings=SETTINGS,
+                   error="sets fabric_devices") == 0
+    configure.kemarid(vm.third)
 
 
 @pytest.mark.reuse_lab
