@@ -58,7 +58,7 @@
       ansible.builtin.import_tasks: create.yml
       when: __kemari_members != kemari_nodes
 
-    # Its validation reads corosync.conf.
+    # Its validation can fail while Debian's placeholder cluster runs.
     - name: Write kemari.conf
       ansible.builtin.template:
         src: kemari.conf.j2
