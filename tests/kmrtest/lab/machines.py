@@ -8,10 +8,10 @@ from kmrtest.lab import cockpit, disks, pair
 DIALOG = "[role=dialog]"
 POOL = "pool-default-system"
 # Without polkit, only the socket's mode admits libvirt-dbus. The session bus
-# would start another libvirtd, and Cockpit would preload the pages for systemd.
+# would start another libvirtd.
 PREPARE = f"""
 chmod 777 /run/libvirt/libvirt-sock
-rm -r /usr/share/dbus-1/services/org.libvirt.service /usr/share/cockpit/systemd
+rm /usr/share/dbus-1/services/org.libvirt.service
 virsh pool-define-as default dir --target {disks.IMAGE_DIR}
 virsh pool-start default --build
 """
