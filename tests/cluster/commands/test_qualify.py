@@ -228,6 +228,8 @@ def test_new_cluster_with_unprivileged_qemu(lab, tmp_path):
     for node in "node1", "node2":
         pair.on(node, "sed", "-i", "/^user/d; /^group/d; /^dynamic_own/d",
                 "/etc/libvirt/qemu.conf")
+        # If only root can use KVM, libvirt probes QEMU again for each call.
+        pair.shell(node, "[ ! -e /dev/kvm ] || mount --bind $(mktemp) /dev/kvm")
         faults.systemctl(node, "restart", "libvirtd")
     release = install_kernel()
     before = state()
