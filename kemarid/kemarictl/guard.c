@@ -21,7 +21,7 @@ static void free_domain(void *dom)
     kmr_domxml_free(dom);
 }
 
-GPtrArray *kmr_ctl_guard_list_vms(void)
+GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared)
 {
     GPtrArray *vms = g_ptr_array_new_with_free_func(free_domain);
     xmlDoc *cib = kmr_xml_read_file(CIB_FILE);
@@ -36,6 +36,10 @@ GPtrArray *kmr_ctl_guard_list_vms(void)
 
         if (dom) {
             g_ptr_array_add(vms, dom);
+            if (ret_shared &&
+                definition->storage != KMR_CTL_STORAGE_REPLICATED) {
+                *ret_shared = true;
+            }
         }
     }
     xmlFreeDoc(cib);
@@ -94,7 +98,7 @@ const char *kmr_ctl_guard_find_owner(const GPtrArray *vms, xmlNode *root,
 
 int kmr_ctl_guard_run(const struct kmr_ctl_args *args)
 {
-    g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms();
+    g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(NULL);
     g_autofree char *what = NULL;
     struct kmr_ctl_vm_resource resource;
     xmlDoc *doc = kmr_xml_read_file("/dev/stdin");

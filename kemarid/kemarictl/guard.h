@@ -7,6 +7,8 @@
  * domain on its disks. See docs/design/guard.md. The functions block.
  */
 
+#include <stdbool.h>
+
 #include <glib.h>
 #include <libxml/tree.h>
 
@@ -16,9 +18,10 @@
 /*
  * Returns the domain (struct kmr_domxml) of each VM that has a resource, for
  * g_ptr_array_unref(). This works without Pacemaker. A VM whose definition is
- * unreadable is left out.
+ * unreadable is left out. The optional `ret_shared` is set to true if one of
+ * them has shared or reserved disks, and is otherwise unchanged.
  */
-GPtrArray *kmr_ctl_guard_list_vms(void);
+GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared);
 
 /*
  * Returns the name of the one of `vms` that has the name, the UUID or a

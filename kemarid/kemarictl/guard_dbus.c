@@ -165,7 +165,8 @@ static int install(const char *policy, char **ret_error)
 
 int kmr_ctl_guard_dbus_run(const struct kmr_ctl_args *args)
 {
-    g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms();
+    bool shared = false;
+    g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(&shared);
     g_autoptr(GString) lookups = g_string_new(NULL);
     g_autoptr(GString) rules =
         g_string_new("<!-- kemarid maintains this file. -->\n"
@@ -185,6 +186,12 @@ int kmr_ctl_guard_dbus_run(const struct kmr_ctl_args *args)
         return KMR_CTL_FAILED;
     }
     deny_definitions(rules, vms);
+    /* The bus cannot see whether the device is the only copy of a VM's disk. */
+    if (shared) {
+        g_string_append(rules, "<deny send_destination='org.libvirt' "
+                               "send_interface='org.libvirt.Domain' "
+                               "send_member='AttachDevice'/>\n");
+    }
     g_string_append(rules, "</policy></busconfig>\n");
     if (install(rules->str, &error) != 0) {
         fprintf(stderr, "%s\n", error);

@@ -308,6 +308,17 @@ def test_disks_of_a_stopped_vm_stay(vm, page, browser):
     vm.start_client()
 
 
+def test_shared_disk_is_not_added_to_another_vm(vm, page):
+    attach = ("dbus-send --system --print-reply --dest=org.libvirt "
+              "/org/libvirt/QEMU/domain/_other org.libvirt.Domain.AttachDevice")
+    page.open_pool(vm.third)
+    assert DENIED not in pair.output(vm.third, attach)
+    admin.pcs("resource create vm1 ocf:kemari:vm config=/etc/kemari/vm1.xml "
+              "--disabled")
+    pair.wait_for_output(vm.third, attach, DENIED)
+    admin.pcs("resource delete vm1")
+
+
 def test_old_snapshot_is_not_reverted(vm, page, browser, leftover):
     admin.run("virsh snapshot-create-as vm0 'old one'", vm.third)
     browser.driver.get("about:blank")  # libvirt has no event for a snapshot.
