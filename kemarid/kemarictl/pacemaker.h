@@ -9,6 +9,8 @@
  */
 
 #include <jansson.h>
+#include <stdbool.h>
+
 #include <libxml/tree.h>
 
 /* The clone options that kemarictl suggests; see ocf_kemari_vm(7). */
