@@ -151,6 +151,17 @@ def test_leak_is_found():
     assert growth.fds == 3 and growth.kib > 8 << 10
 
 
+def test_buffer_counts_before_it_is_filled():
+    map_noreserve = 0x4000
+    before = leaks.usage("/proc/self").kib
+    with mmap.mmap(-1, 32 << 20, mmap.MAP_PRIVATE | map_noreserve) as buffer:
+        empty = leaks.usage("/proc/self").kib
+        for offset in range(0, len(buffer), mmap.PAGESIZE):
+            buffer[offset] = 1
+        full = leaks.usage("/proc/self").kib
+    assert empty - before > 16 << 10 > full - empty
+
+
 def test_warm_up_and_peaks_are_no_leak():
     assert leaks.growth([(1, 1), (2, 2), (5, 5), (5, 5), (5, 5),
                          (9, 9)]) == (0, 0)

@@ -8,7 +8,9 @@ from pathlib import Path
 
 Usage = collections.namedtuple("Usage", "kib fds")
 MIN_SAMPLES = 6
-MAPPING = re.compile(r"^(\w+)-(\w+) (\S+) .*?^Anonymous: +(\d+)", re.M | re.S)
+MAPPING = re.compile(r"^(\w+)-(\w+) .*?^Anonymous: +(\d+).*?^VmFlags:(.*?)$",
+                     re.M | re.S)
+MIN_BUFFER_BYTES = 32 << 20
 
 
 def usage(proc, guest_bytes=0):
@@ -16,11 +18,17 @@ def usage(proc, guest_bytes=0):
 
     Memory is the resident anonymous memory, without the guest's RAM and TCG's
     code buffer. Those two have a fixed size, and become resident over time.
+    So do the engine's staging buffer and delta cache (MAP_NORESERVE). Each
+    standby gets new ones, which could leak, so they count with their size.
     """
-    kib = sum(int(resident) for start, end, access, resident
-              in MAPPING.findall(Path(proc, "smaps").read_text())
-              if "x" not in access
-              and int(end, 16) - int(start, 16) != guest_bytes)
+    kib = 0
+    for start, end, resident, flags in MAPPING.findall(
+            Path(proc, "smaps").read_text()):
+        size = int(end, 16) - int(start, 16)
+        if "ex" in flags or size == guest_bytes:
+            continue
+        is_buffer = "wr" in flags and "nr" in flags and size >= MIN_BUFFER_BYTES
+        kib += size >> 10 if is_buffer else int(resident)
     return Usage(kib, len(os.listdir(Path(proc, "fd"))))
 
 

@@ -21,8 +21,11 @@ CMDLINE = (f"console=ttyS0 root=/dev/vda net.ifnames=0 ip={ADDRESS}::"
            f"{base.address('guest', 200)}:255.255.255.0::eth0:none")
 TIMEOUT = 120
 CONSOLE = "/var/log/libvirt/qemu/vm0-console.log"
+# A skew of the clock is an error. Linux also gives up the TSC if the emulated
+# HPET has a "read-back delay" of about 0.1 ms, which a busy machine causes.
 KERNEL_ERROR = (r"BUG:|Call Trace|I/O error|EXT4-fs (error|warning)|Oops|"
-                r"soft lockup|rcu: INFO|clocksource: .*unstable")
+                r"soft lockup|rcu: INFO|"
+                r"clocksource: (?!.*read-back delay).*unstable")
 # The test connects while the server is starting up.
 SERVER_ERROR = r" (WARNING|ERROR|FATAL|PANIC): (?!.*is starting up)"
 SERVER_LOG = """SELECT pg_read_file('/var/log/postgresql/' || name)
