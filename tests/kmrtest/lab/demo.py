@@ -83,7 +83,7 @@ FAULTS = {
 }
 
 
-def restore_power(node, since_us, interactive):
+def restore_power(node, since_us, interactive=False):
     wait_for("Pacemaker's attempt to fence the node",
              lambda: timeline.power_time(f"{node} reboot failed", since_us), 60)
     print(f"  Pacemaker cannot fence {node}. "
