@@ -5,9 +5,11 @@ Fails if the client has lost anything, or if an event costs more than 2 % of the
 memory.
 """
 
+import json
 import statistics
 import sys
 import time
+from pathlib import Path
 
 from bench.common import argument_parser
 from kmrtest.lab import cluster, configure, faults, net, pair, protected
@@ -58,7 +60,7 @@ EVENTS = {
 
 
 def measure(name, event, verbose):
-    """Returns the seconds from the event's end to the new protection."""
+    """Returns the seconds since the event's end, and the share of RAM sent."""
     began_us = now_us()
     event(*pair.sides())
     over_us = now_us()
@@ -80,7 +82,7 @@ def measure(name, event, verbose):
           f"{ram['transferred'] / MIB:.1f} of {ram['total'] // MIB} MiB "
           f"({ram['transferred'] / ram['total']:.2%})")
     assert event is full_copy or ram["transferred"] <= 0.02 * ram["total"]
-    return seconds
+    return {"seconds": seconds, "sent": ram["transferred"] / ram["total"]}
 
 
 def benchmark(arguments):
@@ -90,15 +92,18 @@ def benchmark(arguments):
         f"[node]\nvm_memory_mib = {2 * arguments.mib + 2048}\n"))
     vm = FullVM(arguments.disks, arguments.mib)
     vm.start_client(connections=1, interval_ms=50, first_s=TIMEOUT_S)
-    seconds = {name: [] for name in arguments.event or EVENTS}
-    for name in list(seconds) * arguments.runs:
+    samples = {name: [] for name in arguments.event or EVENTS}
+    for name in list(samples) * arguments.runs:
         time.sleep(3)  # The pages of the last event leave the dirty log.
-        seconds[name].append(measure(name, EVENTS[name], arguments.verbose))
+        samples[name].append(measure(name, EVENTS[name], arguments.verbose))
         wait_for("healthy nodes", lambda: ": yellow" not in pair.output(
             "node1", "kemarictl health"), TIMEOUT_S, 1)
-    full_s = measure("full copy", full_copy, arguments.verbose)
-    for name, each in seconds.items():
-        print(f"{name}: {statistics.median(each) / full_s:.2f} of a full copy")
+    full = measure("full copy", full_copy, arguments.verbose)
+    for name, runs in samples.items():
+        seconds = statistics.median(run["seconds"] for run in runs)
+        print(f"{name}: {seconds / full['seconds']:.2f} of a full copy")
+    if arguments.json:
+        arguments.json.write_text(json.dumps(samples | {"full copy": [full]}))
     return not vm.client.stop()["good"]
 
 
@@ -110,6 +115,7 @@ def main():
     add("--event", action="append", choices=EVENTS, help="default: all")
     add("--disks", choices=protected.DISK_PARAMETERS, default="replicated")
     add("--verbose", action="store_true", help="print each event's timeline")
+    add("--json", type=Path, metavar="FILE", help="write the results")
     arguments = parser.parse_args()
     cluster.check_free()
     try:

@@ -130,6 +130,23 @@ def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
         "| `repeated` | full | passed | * | new |  |"])
 
 
+def test_only_passed_tests_update_the_manual(run, pytester, monkeypatch):
+    monkeypatch.setenv("KEMARI_REVISION", "abc")
+    source = "".join(f"def test_{name}(record_property):\n"
+                     f"    record_property('tables', {{'{name}': 'new '}})\n"
+                     f"    assert '{name}' == 'good'\n"
+                     for name in ("good", "bad"))
+    block = "<!-- generated table: {} -->\n\n{}\n\n<!-- end of table -->".format
+    assert_ends(run(source), passed=1, failed=1)
+    run(source, "--report=report.md").stderr.fnmatch_lines("*no page*good")
+
+    page = pytester.mkdir("performance") / "page.md"
+    page.write_text(block("good", "old") + block("bad", "old"))
+    run(source, "--report=report.md")
+    assert page.read_text() == (block("good", "new Measured on revision abc.")
+                                + block("bad", "old"))
+
+
 def test_file_without_the_parallel_marker_runs_alone(run, pytester):
     source = """
 import os, time

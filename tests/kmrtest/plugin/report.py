@@ -6,6 +6,8 @@ import itertools
 import re
 from pathlib import Path
 
+import pytest
+
 from kmrtest import build, coverage
 from kmrtest.plugin import results
 from kmrtest.plugin.selection import TIERS, normalize, tier_of
@@ -14,6 +16,8 @@ RESULTS = ("passed", "failed", "skipped", "not run")
 NOT_RUN = {"result": "not run", "seconds": 0, "revision": "", "figures": ""}
 TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|"
                       r"(?: (.*) \|)?")
+GENERATED_TABLE = re.compile(r"(<!-- generated table: (\S+) -->\n).*?"
+                             r"(<!-- end of table -->)", re.S)
 INTRODUCTION = """\
 # Test report
 
@@ -74,6 +78,23 @@ def figures_of(record):
                      if isinstance(value, (int, float)))
 
 
+def update_tables(manual, records):
+    """Copies each test's property "tables", {name: text}, into the manual."""
+    tables = {name: f"\n{text}Measured on revision {record['revision']}.\n\n"
+              for record in records if record["result"] == "passed"
+              for name, text in record["properties"].get("tables", {}).items()}
+
+    def replace(match):
+        start, name, end = match.groups()
+        return start + tables.pop(name) + end if name in tables else match[0]
+
+    for page in manual.glob("performance/*.md"):
+        page.write_text(GENERATED_TABLE.sub(replace, page.read_text()))
+    if tables:
+        raise pytest.UsageError(f"no page in {manual}/performance has the "
+                                f"generated table {', '.join(tables)}")
+
+
 def write_report(config, items):
     recorded = {test: {**record, "figures": figures_of(record)}
                 for test, record in results.load(config).items()}
@@ -86,6 +107,7 @@ def write_report(config, items):
                         "name": name})
     config.option.report.write_text(
         render(records, sum(item.nodeid in recorded for item in items)))
+    update_tables(config.option.report.parent, recorded.values())
     # This file tells ./quickstart that there is nothing left to resume.
     complete = config.option.results / "complete"
     complete.unlink(missing_ok=True)
