@@ -7,6 +7,8 @@ import mmap
 import random
 import struct
 import time
+import subprocess
+import sys
 
 import pytest
 
@@ -14,6 +16,7 @@ from kmrtest.campaign import leaks, plan, records
 from kmrtest.campaign.faults import KINDS
 from kmrtest.lab import base, pair
 from kmrtest.wait import now_us
+from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.quick, pytest.mark.parallel]
 
@@ -162,6 +165,24 @@ def test_buffer_counts_before_it_is_filled():
     assert empty - before > 16 << 10 > full - empty
 
 
+def test_heap_probe_follows_allocations(tmp_path):
+    leaks.build_heap_probe(tmp_path / "probe.so")
+    # The probe samples each second, so the first value needs a pause.
+    script = ("import time; time.sleep(2); input('?'); "
+              "leak = [bytearray(1024) for _ in range(500)]; input()")
+    with subprocess.Popen(
+            [sys.executable, "-c", script],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
+            env={"LD_PRELOAD": tmp_path / "probe.so", "HEAP_USAGE_OF": "*",
+                 "HEAP_USAGE": tmp_path / "heap"}) as child:
+        child.stdout.read(1)
+        path = tmp_path / f"heap.{child.pid}"
+        before = leaks.heap_kib(path)
+        child.stdin.write(b"\n")
+        wait_for("the leak", lambda: leaks.heap_kib(path) > before + 400, 60)
+        child.kill()
+
+
 def test_warm_up_and_peaks_are_no_leak():
     assert leaks.growth([(1, 1), (2, 2), (5, 5), (5, 5), (5, 5),
-                         (9, 9)]) == (0, 0)
+                         (9, 9)]) == leaks.Usage(0, 0)

@@ -7,39 +7,39 @@ primary. They always spare the daemons of one node, whose role changes.
 """
 
 import collections
+import operator
 import random
 import time
 
 import pytest
 
+from kmrtest import build
 from kmrtest.campaign import leaks, plan, records, runner
 from kmrtest.campaign.faults import KINDS
 from kmrtest.lab import (base, cluster, disks, faults, pacemaker, pair,
                          postgres, postgres_backup, protected)
 
+DAEMONS = ("kemarid", "kemari-mced")
+HEAP_PROBE = build.CACHE / "heap-usage.so"
+HEAP_USAGE = "/run/lab/heap"
+ENVIRONMENT = (("LD_PRELOAD", str(HEAP_PROBE)), ("HEAP_USAGE", HEAP_USAGE),
+               ("HEAP_USAGE_OF", f"@({'|'.join(DAEMONS)})"))
+
 pytestmark = [
     pytest.mark.timeout(0),  # Each wait has its own timeout.
     pytest.mark.lab(**{**cluster.RELAXED_TIMEOUTS, "why":
-                       "an unplanned failover would end the measured QEMUs"}),
+                       "an unplanned failover would end the measured QEMUs"},
+                    environment=ENVIRONMENT),
 ]
 
 SPARED_NODE = "node1"
 PAUSE_S = 25
 STEPS_PER_BACKUP = 10
 GUEST_BYTES = 512 << 20
-# The allocator's fragmentation explains this much. TCG also keeps an index of
-# the guest's code on QEMU's heap.
-TOLERANCE_KIB = {"kemarid": 128, "kemari-mced": 128, "primary": 4096,
-                 "standby": 4096}
-EVENTS_MAX, EVENT_BYTES = 8192, 472  # See kemarid/state/eventlog.h.
-DAEMONS = ("kemarid", "kemari-mced")
-
-
-def event_ring_kib(node):
-    """kemarid's ring of events has a fixed size, and is filled over time."""
-    events = sum(path.read_bytes().count(b"\n") for path
-                 in disks.live_path(node, "/run/kemari").glob("events*"))
-    return min(events, EVENTS_MAX) * EVENT_BYTES >> 10
+# The resident size rises in steps, whenever malloc uses another arena or an
+# untouched free block. TCG also keeps an index of the guest's code on QEMU's
+# heap. The daemons' allocated bytes are free of both effects.
+TOLERANCE = leaks.Usage(kib=4096, fds=0, heap_kib=64)
 
 
 def spares_pair(fault):
@@ -128,8 +128,9 @@ class Soak:
             key = name, roles.get(node, "voter"), base.pid_of(node), pid
             usage = leaks.usage(disks.live_path(node, f"/proc/{pid}"),
                                 GUEST_BYTES)
-            if name == "kemarid":
-                usage = usage._replace(kib=usage.kib - event_ring_kib(node))
+            if name in DAEMONS:
+                usage = usage._replace(heap_kib=leaks.heap_kib(
+                    disks.live_path(node, f"{HEAP_USAGE}.{pid}")))
             self.samples[key].append(usage)
             self.note(f"{name} {key[1]} {node} {pid} {usage}")
 
@@ -174,6 +175,11 @@ def guest():
     return postgres.guest()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def heap_probe():
+    leaks.build_heap_probe(HEAP_PROBE)
+
+
 def test_soak(guest, lab, runs, seed, pytestconfig, record_property):
     with open(pytestconfig.option.results / "soak.log", "w") as log:
         soak = Soak(seed, log)
@@ -188,4 +194,4 @@ def test_soak(guest, lab, runs, seed, pytestconfig, record_property):
     record_property("transactions",
                     len(soak.pgbench.commit_times) + soak.ledger.rows)
     assert not [(name, usage) for name, usage in growth
-                if usage.fds > 0 or usage.kib > TOLERANCE_KIB[name]]
+                if any(map(operator.gt, usage, TOLERANCE))]

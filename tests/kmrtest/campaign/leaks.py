@@ -4,9 +4,11 @@
 import collections
 import os
 import re
+import subprocess
+import sys
 from pathlib import Path
 
-Usage = collections.namedtuple("Usage", "kib fds")
+Usage = collections.namedtuple("Usage", "kib fds heap_kib", defaults=[0])
 MIN_SAMPLES = 6
 MAPPING = re.compile(r"^(\w+)-(\w+) .*?^Anonymous: +(\d+).*?^VmFlags:(.*?)$",
                      re.M | re.S)
@@ -30,6 +32,16 @@ def usage(proc, guest_bytes=0):
         is_buffer = "wr" in flags and "nr" in flags and size >= MIN_BUFFER_BYTES
         kib += size >> 10 if is_buffer else int(resident)
     return Usage(kib, len(os.listdir(Path(proc, "fd"))))
+
+
+def build_heap_probe(library):
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library,
+                    Path(__file__).with_name("heap-usage.c")], check=True)
+
+
+def heap_kib(path):
+    """Returns what a process has allocated, from its file of heap-usage.c."""
+    return int.from_bytes(path.read_bytes(), sys.byteorder) >> 10
 
 
 def growth(samples):
