@@ -6,17 +6,16 @@ import datetime
 import mmap
 import random
 import struct
-import time
 import subprocess
 import sys
+import time
 
 import pytest
 
 from kmrtest.campaign import leaks, plan, records
 from kmrtest.campaign.faults import KINDS
 from kmrtest.lab import base, pair
-from kmrtest.wait import now_us
-from kmrtest.wait import wait_for
+from kmrtest.wait import now_us, wait_for
 
 pytestmark = [pytest.mark.quick, pytest.mark.parallel]
 
