@@ -18,6 +18,7 @@ from kmrtest.campaign import leaks, plan, records, runner
 from kmrtest.campaign.faults import KINDS
 from kmrtest.lab import (base, cluster, disks, faults, pacemaker, pair,
                          postgres, postgres_backup, protected)
+from kmrtest.wait import now_us, wait_for
 
 DAEMONS = ("kemarid", "kemari-mced")
 HEAP_PROBE = build.CACHE / "heap-usage.so"
@@ -89,6 +90,15 @@ class Soak:
     def sides(self):
         status = protected.wait_stable()
         return status["primary"]["node"], status["standby"]["node"]
+
+    def fill_recorder(self):
+        """kemarid's flight recorder grows to 1 MiB, by 120 KiB per standby."""
+        for _ in range(10):
+            since_us = now_us()
+            faults.signal_qemu(self.sides()[1])
+            wait_for("a new standby",
+                     lambda: pair.transitions(since_us, "PROTECTED"),
+                     postgres.TIMEOUT, 1)
 
     def inject(self, allowed):
         placement = {"vm0": self.sides()}
@@ -183,6 +193,7 @@ def heap_probe():
 def test_soak(guest, lab, runs, seed, pytestconfig, record_property):
     with open(pytestconfig.option.results / "soak.log", "w") as log:
         soak = Soak(seed, log)
+        soak.fill_recorder()
         end = time.monotonic()
         growth = []
         for share, allowed, survivors in PHASES:
