@@ -24,7 +24,7 @@ pytestmark = [
     pytest.mark.reuse_lab, pytest.mark.timeout(5 * TIMEOUT_S),
     pytest.mark.lab(
         why="many QEMUs on few cores must not cause a failover",
-        token_ms=5000, token_rotations=2,
+        token_ms=5000,
         settings="[timeouts]\nheartbeat_ms = 3000\nstream_ms = 10000\n"
                  "[replication]\ncheckpoint_interval_ms = 2000\n"),
 ]

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.timeout(2400), pytest.mark.reuse_lab, pytest.mark.lab(
     why="soft-RoCE needs hosts with their own kernel, which have no CPU time "
         "to spare for heartbeats, idle checkpoints or kemari-mced",
     vm_nodes=nested.HOSTS, vm_kernel="linux-image-6.12-amd64", token_ms=10000,
-    token_rotations=2, mced=False,
+    mced=False,
     settings=nested.SETTINGS.replace("tls = no",
                                      "checkpoint_interval_ms = 1000"))]
 

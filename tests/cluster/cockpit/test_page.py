@@ -16,7 +16,7 @@ pytestmark = [
     pytest.mark.reuse_lab, pytest.mark.parallel,
     pytest.mark.lab(
         why="a browser on the same cores must not cause a failover",
-        token_ms=5000, token_rotations=2,
+        token_ms=5000,
         settings="[timeouts]\nheartbeat_ms = 3000\nstream_ms = 10000\n"
                  "[replication]\ncheckpoint_interval_ms = 1000\n"),
 ]

@@ -7,16 +7,10 @@ from pathlib import Path
 import pytest
 
 from kmrtest import build
-from kmrtest.lab import admin, cluster, emulators, ledger, pair
+from kmrtest.lab import admin, emulators, ledger, pair
 from kmrtest.wait import now_us
 
-pytestmark = [
-    pytest.mark.parallel,
-    pytest.mark.lab(
-        why="the emulator comes from a package, and the timeouts are relaxed",
-        token_ms=cluster.RELAXED_TIMEOUTS["token_ms"],
-        settings=cluster.RELAXED_TIMEOUTS["settings"] + emulators.SETTINGS),
-]
+pytestmark = [pytest.mark.parallel, pytest.mark.lab(**emulators.LAB_OPTIONS)]
 
 
 def corrupt(guest, node):

@@ -53,7 +53,7 @@ class Site:
                         importlib.import_module(f"kmrtest.lab.{name}"))
 
     def up(self):
-        options = dict(self.ledger.LAB_OPTIONS, token_rotations=2)
+        options = dict(self.ledger.LAB_OPTIONS)
         del options["why"]
         self.incoming.mkdir()
         with mock.patch.dict(os.environ, self.variables):
