@@ -84,8 +84,7 @@ def main():
         parser.error("--vms must be at least 2")
     cluster.check_free()
     try:
-        cluster.up(cluster.Options(token_ms=5000,
-                                   settings=SETTINGS))
+        cluster.up(cluster.Options(token_ms=5000, settings=SETTINGS))
         benchmark(count)
     finally:
         cluster.down()
