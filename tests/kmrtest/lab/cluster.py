@@ -58,7 +58,8 @@ class Options:
 RELAXED_TIMEOUTS = {
     "why": "long timeouts let this file run beside others",
     "token_ms": 3000,
-    "settings": "[timeouts]\nheartbeat_ms = 2000\nstream_ms = 5000\n",
+    "settings": "[cluster]\nheartbeat_interval_ms = 100\n"
+                "[timeouts]\nheartbeat_ms = 2000\nstream_ms = 5000\n",
 }
 
 
