@@ -78,6 +78,8 @@ class Pair:
         standby = self.standby = self.start_peer()
         settings = {**self.settings, **settings, "confirm": True,
                     "generation": next(self._generations)}
+        # query-kemari can show a state before its event has arrived.
+        primary.run_state()
         primary.clear_events()
         for machine, peer in (standby, primary), (primary, standby):
             if self.config.replicated:
