@@ -220,8 +220,9 @@ def test_memory_failure_in_qemu_causes_a_takeover(lab, vm):
     lab.discard()  # kemarid remembers the failure.
     vm.verify()
     at_us = now_us()
-    pair.on(vm.primary, "virsh", "qemu-monitor-command", "--hmp", "vm0",
-            "mce 0 9 0xbd00000000000134 0 0x1000000 0x8c")
+    # The command fails if kemarid kills QEMU before it has replied.
+    print(pair.output(vm.primary, "virsh qemu-monitor-command --hmp vm0 "
+                      "mce 0 9 0xbd00000000000134 0 0x1000000 0x8c"))
     kemarid.wait_primary(vm.standby)
     kemarid.wait_event(at_us, "takeover", "memory failure")
     health.wait_status(vm.primary, vm.standby, memory_failures=1)
