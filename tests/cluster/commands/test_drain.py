@@ -22,6 +22,7 @@ pytestmark = [
         why="nothing here is about timing, so load must not cause a takeover",
         token_ms=10000,
         settings="[timeouts]\nstream_ms = 20000\nheartbeat_ms = 20000\n"
+                 "kept_memory_ms = 0\n"  # It would make each sync short.
                  "shutdown_ms = 5000\n[overload]\npolicy = unprotected\n"),
 ]
 

@@ -32,6 +32,16 @@ def test_kemarictl(vm, command):
     vm.assert_recovers(on=vm.standby)
 
 
+def start_slow_sync(vm):
+    """With kept memory, the synchronization would end at once."""
+    for node in base.nodes():
+        configure.kemarid(node, "[replication]", "sync_rate_mib_s = 8",
+                          "[timeouts]", "kept_memory_ms = 0")
+    faults.signal_qemu(vm.standby)
+    wait_for("progress", lambda: (status := pair.status())["progress"]
+             and status["state"] == "syncing", 60)
+
+
 @pytest.mark.parametrize("command, undo", [
     pytest.param("node standby {}", "node unstandby --all", id="standby"),
     pytest.param("resource ban vm0-clone {} --promoted",
@@ -39,10 +49,7 @@ def test_kemarictl(vm, command):
 ])
 def test_move_during_initial_sync(vm, command, undo):
     """A rolling upgrade drains a node before the new standby is in sync."""
-    for node in base.nodes():
-        configure.kemarid(node, "[replication]\nsync_rate_mib_s = 8")
-    faults.signal_qemu(vm.standby)
-    wait_for("a new standby", lambda: pair.status().get("progress"), 30)
+    start_slow_sync(vm)
     admin.pcs(command.format(vm.primary), vm.third)
     vm.wait_for_failover()
     vm.client.wait_for_answers()
@@ -53,14 +60,12 @@ def test_move_during_initial_sync(vm, command, undo):
 
 
 def test_progress_ends_with_its_sync(vm):
-    configure.kemarid(vm.primary, "[replication]\nsync_rate_mib_s = 8")
-    faults.signal_qemu(vm.standby)
-    wait_for("progress", lambda: (status := pair.status())["progress"]
-             and status["state"] == "syncing", 60)
+    start_slow_sync(vm)
     pair.wait_for_output(vm.third, "kemarictl status vm0", " left)")
     admin.run("kemarictl unprotect vm0 --for 5m", vm.primary)
     assert pair.status(nodes=[vm.primary])["progress"] == 0
-    configure.kemarid(vm.primary)
+    for node in base.nodes():
+        configure.kemarid(node)
     admin.run("kemarictl protect vm0", vm.primary)
 
 
