@@ -52,8 +52,10 @@ systemctl_binary = systemctl_exec = "/usr/local/sbin/pcs-systemctl"
 END
 """
 TUNE_TOKEN = "sed -i '/^totem {/a token: 10000' /etc/corosync/corosync.conf"
+# Without a cipher, ipmitool waits 10 s for a list that ipmi_sim never sends.
 FENCE_DEVICE = """<primitive id="{0}">
 <instance_attributes id="{0}-instance_attributes">
+<nvpair id="{0}-cipher" name="cipher" value="3"/>
 <nvpair id="{0}-monitor" name="pcmk_monitor_timeout" value="300"/>
 <nvpair id="{0}-reboot" name="pcmk_reboot_timeout" value="300"/>
 <nvpair id="{0}-off" name="pcmk_off_timeout" value="300"/>
