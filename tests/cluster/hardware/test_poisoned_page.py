@@ -58,4 +58,5 @@ def test_standby_takes_over_from_the_last_checkpoint(lab, record_property):
     health.wait_status(old, nested.QUORUM_NODE, health="red")
     assert cluster.in_node(old, "kill", "-0", pid).returncode != 0, \
         "the QEMU with the poisoned page still runs"
+    assert f"kept memory on {old} discarded" in logs.of(old)
     guest.verify()
