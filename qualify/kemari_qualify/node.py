@@ -17,12 +17,13 @@ import sys
 import time
 from pathlib import Path
 
-from . import VM_NAME, Failure, arp
+from . import VM_NAME, Failure, arp, domain_uuid
 
 RUN = Path("/run/kemari")
 LIBVIRT_RUN = Path("/run/libvirt/qemu")
 LIBVIRT_STATE = Path("/var/lib/libvirt/qemu")
 LIBVIRT_LOGS = Path("/var/log/libvirt/qemu")
+APPARMOR_PROFILES = Path("/etc/apparmor.d/libvirt")
 LOG_BYTES = 6000
 REPLY_TIMEOUT_S = 15
 
@@ -151,6 +152,9 @@ class Steps:
             for path in directory.glob("domain-*-*"):
                 if path.name.split("-", 2)[2] == self._vm[:20]:
                     shutil.rmtree(path, ignore_errors=True)
+        # libvirt unloads a domain's profile, but leaves its file.
+        for path in APPARMOR_PROFILES.glob(f"libvirt-{domain_uuid(self._vm)}*"):
+            path.unlink()
         for directory in (LIBVIRT_LOGS, RUN, self._state / "definitions",
                           self._state):
             for pattern in f".{self._vm}.*", f"{self._vm}.*":

@@ -8,7 +8,7 @@ import tempfile
 from html import escape
 from pathlib import Path
 
-from . import Aborted, Failure, cluster
+from . import Aborted, Failure, cluster, domain_uuid
 from .plan import DISK_MIB
 
 # A node task has at most 256 KiB, and base64 adds a third.
@@ -17,6 +17,7 @@ PROGRESS_S = 20
 
 DOMAIN = """<domain type='{type}'>
   <name>{name}</name>
+  <uuid>{uuid}</uuid>
   <memory unit='MiB'>{memory}</memory>
   <vcpu>{vcpus}</vcpu>
   {cpu}
@@ -120,7 +121,8 @@ class VM:
         options = self.options
         with tempfile.NamedTemporaryFile("w", suffix=".xml") as file:
             print(DOMAIN.format(
-                name=self.name, type="qemu" if options.emulate else "kvm",
+                name=self.name, uuid=domain_uuid(self.name),
+                type="qemu" if options.emulate else "kvm",
                 memory=options.memory, used_mib=self.used_mib,
                 vcpus=options.vcpus, cpu=cpu_xml(options.cpu),
                 files=escape(f"{options.directory}/{self.name}"),

@@ -8,8 +8,12 @@ from kmrtest import build
 VM = "kemari-qualify-12345678"
 
 
-def test_shared_directory_is_refused(tmp_path_factory, monkeypatch):
+@pytest.fixture(autouse=True)
+def module_path(monkeypatch):
     monkeypatch.syspath_prepend(build.TOP / "qualify")
+
+
+def test_shared_directory_is_refused(tmp_path_factory):
     from kemari_qualify import Failure, node
 
     shared = tmp_path_factory.mktemp("images")
@@ -20,3 +24,15 @@ def test_shared_directory_is_refused(tmp_path_factory, monkeypatch):
         second.create(shared, 1, "", "")
     assert first.leftovers() == {"vms": [VM]}
     assert second.leftovers() == {"vms": []}
+
+
+def test_removes_only_its_own_apparmor_profile(tmp_path, monkeypatch):
+    from kemari_qualify import domain_uuid, node
+
+    own = f"libvirt-{domain_uuid(VM)}"
+    other = f"libvirt-{domain_uuid('kemari-qualify-12345679')}"
+    for name in own, f"{own}.files", other:
+        (tmp_path / name).touch()
+    monkeypatch.setattr(node, "APPARMOR_PROFILES", tmp_path)
+    node.Steps(tmp_path / "state", VM).remove()
+    assert [path.name for path in tmp_path.iterdir()] == [other]
