@@ -12,12 +12,14 @@ import shutil
 import pytest
 
 from kmrtest import build, debian
+from kmrtest.component import run
 from kmrtest.plugin.failures import copy_logs
 
 # The first test also builds QEMU.
 pytestmark = pytest.mark.timeout(5400)
 
-RESULTS = "var/cache/kemari/results"
+CACHE = "var/cache/kemari"
+RESULTS = f"{CACHE}/results"
 # These tests run Kemari against the release's corosync, Pacemaker and libvirt.
 COMPONENT_TESTS = (
     "unit/adapters", "component/resource_agent", "component/fence_agent",
@@ -80,7 +82,10 @@ def test_components(root):
     assert output.endswith(" passed, 0 failed, 0 skipped\n")
 
 
-def test_cockpit_page(root):
+def test_cockpit_page(root, tmp_path):
+    # The root lacks this machine's settings for npm, such as its certificates.
+    run(build.TOP / "cockpit/build", tmp_path)
+    run("cp", "-au", build.CACHE / "npm", root / CACHE)
     root.run("/kemari/quickstart test --ci cluster/cockpit/page")
 
 
