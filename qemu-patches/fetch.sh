@@ -12,7 +12,7 @@ private_apt()
         -o "Dir::Etc::SourceParts=$tmp/none" \
         -o "Dir::State::Lists=$tmp/lists" -o "Dir::Cache=$tmp/cache" \
         -o APT::Sandbox::User=root -o Acquire::Languages=none \
-        -o APT::Get::List-Cleanup=false "$@"
+        -o Dir::State::Status=/dev/null -o APT::Get::List-Cleanup=false "$@"
 }
 
 # mirror_of SUITE: prints the URI from which the host's apt reads SUITE, if any.

@@ -34,7 +34,7 @@ DOWNLOAD = """
     apt=(apt-get -qq -o "Dir::Etc::SourceList=$PWD/sources.list"
          -o Dir::Etc::SourceParts=/dev/null -o "Dir::State::Lists=$PWD/lists"
          -o "Dir::Cache=$PWD" -o APT::Sandbox::User=root
-         -o Acquire::Languages=none)
+         -o Dir::State::Status=/dev/null -o Acquire::Languages=none)
     "${apt[@]}" update
     "${apt[@]}" download "${@:3}"
     for archive in *.deb; do dpkg-deb --extract "$archive" root; done"""
