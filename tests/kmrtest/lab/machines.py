@@ -3,7 +3,9 @@
 
 from selenium.webdriver.support.select import Select
 
+from kmrtest.browser import TIMEOUT_S
 from kmrtest.lab import cockpit, disks, pair
+from kmrtest.wait import wait_for
 
 DIALOG = "[role=dialog]"
 POOL = "pool-default-system"
@@ -50,9 +52,18 @@ class Machines:
         self.browser.wait(f"#{self.prefix}-disks-vda-device")
 
     def open_pool(self, node):
+        tab = "a, button", "Storage volumes"
+
+        def expand():
+            # The button toggles, and a page that is loading can lose a click.
+            if self.browser.find_all(*tab):
+                return True
+            self.browser.click(f"[data-row-id={POOL}] [aria-label=Details]")
+            return False
+
         self._open(node, "storages")
-        self.browser.click(f"[data-row-id={POOL}] [aria-label=Details]")
-        self.browser.click("a, button", "Storage volumes")
+        wait_for("the pool's details", expand, TIMEOUT_S, 1)
+        self.browser.click(*tab)
 
     def press(self, *ids):
         for each in ids:
