@@ -5,6 +5,8 @@ import pytest
 
 from kmrtest import build
 
+pytestmark = [pytest.mark.quick, pytest.mark.parallel]
+
 VM = "kemari-qualify-12345678"
 
 
