@@ -142,7 +142,7 @@ static KemariFile *encode(void)
 {
     KemariFile *f;
 
-    if (qemu_uuid_is_null(&kemari_bitmap.pairing.id)) {
+    if (kemari_pairing_is_null(&kemari_bitmap.pairing)) {
         return NULL;
     }
     f = g_malloc0(file_size(kemari_bitmap.n));
@@ -406,11 +406,11 @@ static KemariDoubt load(const QemuUUID *previous)
     if (memcmp(&f->checksum, &digest, sizeof(digest))) {
         return KEMARI_DOUBT_DAMAGED;
     }
-    if (!qemu_uuid_is_equal(&f->data_id, &file.data_id)) {
+    if (memcmp(&f->data_id, &file.data_id, sizeof(file.data_id))) {
         return KEMARI_DOUBT_FOREIGN;
     }
     if (qemu_uuid_is_null(previous) ||
-        !qemu_uuid_is_equal(&f->writer, previous)) {
+        memcmp(&f->writer, previous, sizeof(*previous))) {
         return KEMARI_DOUBT_STALE;
     }
     /* An older copy from the same QEMU would pass all other checks. */

@@ -40,6 +40,18 @@ typedef struct QEMU_PACKED KemariPairing {
     uint64_t needed;            /* The cleared marks rely on so many of them. */
 } KemariPairing;
 
+/* The functions of qemu/uuid.h need an alignment that a packed id may lack. */
+static inline bool kemari_pairing_id_is_equal(const KemariPairing *a,
+                                              const KemariPairing *b)
+{
+    return !memcmp(&a->id, &b->id, sizeof(a->id));
+}
+
+static inline bool kemari_pairing_is_null(const KemariPairing *pairing)
+{
+    return kemari_pairing_id_is_equal(pairing, &(KemariPairing) {});
+}
+
 /* The file and the stream have one bit for each extent. */
 typedef struct KemariMarks {
     uint8_t bits[KEMARI_MAX_EXTENTS / 8];

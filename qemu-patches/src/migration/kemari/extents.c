@@ -267,9 +267,9 @@ bool kemari_extents_handshake(QIOChannel *ioc, Error **errp)
         peer = theirs;
     }
     if (kemari.role == KEMARI_ROLE_STANDBY) {
-        return qemu_uuid_is_null(&ours.pairing.id) || send_marks(ioc, errp);
+        return kemari_pairing_is_null(&ours.pairing) || send_marks(ioc, errp);
     }
-    return qemu_uuid_is_null(&theirs.pairing.id) || recv_marks(ioc, errp);
+    return kemari_pairing_is_null(&theirs.pairing) || recv_marks(ioc, errp);
 }
 
 /* Returns a new text that says why the files don't apply, or NULL. */
@@ -277,16 +277,16 @@ static char *find_doubt(void)
 {
     const KemariPairing *ours = &kemari_bitmap.pairing;
 
-    if (qemu_uuid_is_null(&ours->id)) {
+    if (kemari_pairing_is_null(ours)) {
         return g_strconcat("the primary's bitmap file ",
                            doubt_text[kemari_bitmap.doubt], NULL);
     }
-    if (qemu_uuid_is_null(&peer.pairing.id)) {
+    if (kemari_pairing_is_null(&peer.pairing)) {
         return g_strconcat("the standby's bitmap file ",
                            peer.doubt < KEMARI_DOUBT__MAX ?
                                doubt_text[peer.doubt] : "is in doubt", NULL);
     }
-    if (!qemu_uuid_is_equal(&ours->id, &peer.pairing.id)) {
+    if (!kemari_pairing_id_is_equal(ours, &peer.pairing)) {
         return g_strdup("the two bitmap files are from different pairs");
     }
     if (ours->position < peer.pairing.needed ||
@@ -339,8 +339,8 @@ void kemari_extents_joined(void)
         return;
     }
     kemari_bitmap.others |= kemari_bitmap.binding &&
-        (qemu_uuid_is_null(&peer.pairing.id) ||
-         !qemu_uuid_is_equal(&peer.pairing.id, &kemari_bitmap.pairing.id));
+        (kemari_pairing_is_null(&peer.pairing) ||
+         !kemari_pairing_id_is_equal(&peer.pairing, &kemari_bitmap.pairing));
     if (!peer.open) {
         kemari_bitmap_file_invalidate(KEMARI_DOUBT_PEER);
         return;
