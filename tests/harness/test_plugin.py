@@ -130,6 +130,17 @@ def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
         "| `repeated` | full | passed | * | new |  |"])
 
 
+def test_partial_run_keeps_the_coverage_of_a_larger_one(run, pytester):
+    source = "def test_first(): pass\ndef test_second(): pass"
+    old = "\n## Line coverage\n\nThe coverage is from a run of 3 tests.\n"
+    report = pytester.path / "report.md"
+    report.write_text(old)
+    for name, kept in ("first", True), ("second", False):
+        run(source, f"--only={name}")
+        run(source, "--report=report.md")
+        assert (old in report.read_text()) == kept
+
+
 def test_only_passed_tests_update_the_manual(run, pytester, monkeypatch):
     monkeypatch.setenv("KEMARI_REVISION", "abc")
     source = "".join(f"def test_{name}(record_property):\n"

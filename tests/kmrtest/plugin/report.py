@@ -18,6 +18,7 @@ TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|"
                       r"(?: (.*) \|)?")
 GENERATED_TABLE = re.compile(r"(<!-- generated table: (\S+) -->\n).*?"
                              r"(<!-- end of table -->)", re.S)
+COVERAGE = re.compile(r"\n## Line coverage.*?a run of (\d+) tests\.\n", re.S)
 INTRODUCTION = """\
 # Test report
 
@@ -57,10 +58,10 @@ class Reporter:
         return True
 
 
-def read_report(path):
+def read_report(text):
     """Returns the results in an existing report, by file and test name."""
     reported, file = {}, None
-    for line in path.read_text().splitlines() if path.exists() else []:
+    for line in text.splitlines():
         if line.startswith("### "):
             file = line.removeprefix("### ")
         elif row := TEST_ROW.fullmatch(line):
@@ -98,16 +99,18 @@ def update_tables(manual, records):
 def write_report(config, items):
     recorded = {test: {**record, "figures": figures_of(record)}
                 for test, record in results.load(config).items()}
-    reported = read_report(config.option.report)
+    path = config.option.report
+    previous = path.read_text() if path.exists() else ""
+    reported = read_report(previous)
     records = []
     for item in items:
         file, name = map(normalize, item.nodeid.split("::", 1))
         last = recorded.get(item.nodeid) or reported.get((file, name), NOT_RUN)
         records.append({**last, "tier": tier_of(item), "file": file,
                         "name": name})
-    config.option.report.write_text(
-        render(records, sum(item.nodeid in recorded for item in items)))
-    update_tables(config.option.report.parent, recorded.values())
+    tests_in_run = sum(item.nodeid in recorded for item in items)
+    path.write_text(render(records, tests_in_run, previous))
+    update_tables(path.parent, recorded.values())
     # This file tells ./quickstart that there is nothing left to resume.
     complete = config.option.results / "complete"
     complete.unlink(missing_ok=True)
@@ -129,13 +132,22 @@ def totals(label, records):
     return [label, *(counts[result] for result in RESULTS), f"{minutes:.0f}"]
 
 
-def coverage_rows():
-    return [[f"`{directory}`", covered, total, f"{100 * covered / total:.0f} %"]
+def coverage_section(previous, tests_in_run, all_tests):
+    """A partial run keeps the figures of a larger run in `previous`."""
+    old = COVERAGE.search(previous)
+    if old and tests_in_run < min(int(old[1]), all_tests):
+        return old[0]
+    rows = [[f"`{directory}`", covered, total, f"{100 * covered / total:.0f} %"]
             for directory, (covered, total)
             in sorted(coverage.measure(build.directory()).items()) if total]
+    if not rows:
+        return ""
+    return (table("## Line coverage of the C, without QEMU",
+                  ["directory", "executed", "lines", "coverage"], rows)
+            + f"\nThe coverage is from a run of {tests_in_run} tests.\n")
 
 
-def render(records, tests_in_run):
+def render(records, tests_in_run, previous):
     files = {file: list(group) for file, group
              in itertools.groupby(records, lambda record: record["file"])}
     columns = [*RESULTS, "minutes"]
@@ -143,17 +155,14 @@ def render(records, tests_in_run):
         *(totals(tier, [each for each in records if each["tier"] == tier])
           for tier in TIERS), totals("all", records)])
     if tests_in_run < len(records):
-        text += (f"\nThe last run had {tests_in_run} of these tests, and only "
-                 "they count for the coverage.\nAll other results are from "
-                 "earlier runs.\n")
+        text += (f"\nThe last run had {tests_in_run} of these tests. All other "
+                 "results are from earlier runs.\n")
     if incomplete := [totals(f"`{file}`", group)
                       for file, group in files.items()
                       if any(each["result"] != "passed" for each in group)]:
         text += table("## Files that have not passed", ["file", *columns],
                       incomplete)
-    if rows := coverage_rows():
-        text += table("## Line coverage of the C, without QEMU",
-                      ["directory", "executed", "lines", "coverage"], rows)
+    text += coverage_section(previous, tests_in_run, len(records))
     text += "\n## Tests\n"
     for file, group in files.items():
         columns = ["tier", "result", "seconds", "revision"]
