@@ -127,5 +127,5 @@ fi
 %dir %{_localstatedir}/log/kemari
 
 %changelog
-* Sat Dec 19 2026 Kemari maintainers <maintainers@users.noreply.kemari.example> - 0.1.0-1
+* Fri Jan 01 2027 Kemari maintainers <maintainers@users.noreply.kemari.example> - 0.1.0-1
 - First package
