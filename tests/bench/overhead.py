@@ -99,7 +99,8 @@ def describe(arguments, emulator):
         cpu = next(line for line in file if line.startswith("model name"))
     version = subprocess.check_output([emulator, "-version"], text=True)
     mbit = arguments.link_mbit
-    return {"processor": f"{os.cpu_count()} x {cpu.split(':')[1].strip()}",
+    return {"revision": os.environ.get("KEMARI_REVISION") or "unknown",
+            "processor": f"{os.cpu_count()} x {cpu.split(':')[1].strip()}",
             "kernel": platform.release(),
             "load before": f"{os.getloadavg()[0]:.1f}",
             "QEMU": f"{version.split()[3]}, -accel {arguments.accel}",
