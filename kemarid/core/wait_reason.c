@@ -60,12 +60,32 @@ static void explain_alive(const struct kmr_pair *pair, enum kmr_blocker blocker,
     }
 }
 
+/*
+ * Returns a voter that has lost its state file, if so many have that the others
+ * are no majority. Otherwise returns NULL.
+ */
+static const char *lost_voter(const struct kmr_consensus *consensus)
+{
+    unsigned voters = kmr_record_voters(&consensus->record), lost = 0;
+
+    for (unsigned i = 0; i < voters; i++) {
+        const struct kmr_voter *voter = &consensus->record.voters[i];
+        const char *id = kmr_consensus_id_of(consensus, voter->node);
+
+        lost += id[0] != '\0' && !kmr_text_equal(id, voter->id);
+        if (voters - lost <= voters / 2) {
+            return voter->node;
+        }
+    }
+    return NULL;
+}
+
 /* Explains which voter is missing for a majority. */
 static void explain_no_majority(const struct kmr_pair *pair, char *text)
 {
     const struct kmr_record *record = &pair->consensus.record;
     unsigned voters = kmr_record_voters(record), online = 0;
-    const char *missing = NULL;
+    const char *missing = NULL, *lost = lost_voter(&pair->consensus);
     const struct kmr_peer *peer;
 
     for (unsigned i = 0; i < voters; i++) {
@@ -77,6 +97,15 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
         } else if (!missing) {
             missing = node;
         }
+    }
+    /* An offline voter may have a newer record, so it should return first. */
+    if (lost && !missing) {
+        append(text, "no majority, because ", lost);
+        append(text,
+               " has lost its state file; if the VM runs nowhere, run: "
+               "kemarictl force-boot ",
+               pair->vm);
+        return;
     }
     /* Name a node only if its vote alone would complete the majority. */
     if (!missing || online + 1 <= voters / 2) {

@@ -248,19 +248,39 @@ static bool is_certain(const struct sim_node *node)
                    node->pair.consensus.record.data.min_epoch)));
 }
 
-/* Forces a boot if the replicas block it on every node. */
+/*
+ * A third node can give up its vote before it notices that another has lost
+ * power. If that one is reinstalled, no majority is left.
+ */
+static bool one_of_two_voters_is_lost(const struct sim *sim)
+{
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        const struct kmr_consensus *consensus = &sim->node[n].pair.consensus;
+
+        if (kmr_record_voters(&consensus->record) == 2 &&
+            kmr_record_voter(&consensus->record, sim->node[n].name) &&
+            !kmr_consensus_is_voter(consensus)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Forces a boot if the replicas or a lost voter block it on every node. */
 static void answer_boot(struct sim *sim)
 {
     const struct kmr_record *record = &sim->node[0].pair.consensus.record;
     unsigned best = 0;
     bool all = true, current = false;
+    bool lost = sim->faults.mistakes && one_of_two_voters_is_lost(sim);
 
     for (unsigned n = 0; n < sim->nodes; n++) {
         const struct sim_node *node = &sim->node[n];
         const struct sim_image *image = &node->replica.image,
                                *chosen = &sim->node[best].replica.image;
 
-        if (!kmr_blocker_is_data_error(kmr_pair_may_boot(&node->pair))) {
+        if (!lost &&
+            !kmr_blocker_is_data_error(kmr_pair_may_boot(&node->pair))) {
             return;
         }
         all &= is_certain(node);
@@ -272,7 +292,7 @@ static void answer_boot(struct sim *sim)
             best = n;
         }
     }
-    if (all || current) {
+    if (!lost && (all || current)) {
         sim_world_fail(sim, "invariant 17: a current replica does not boot");
     }
     sim_trace_log(sim, "%s: the operator forces the boot",

@@ -76,6 +76,34 @@ static void test_files_lost_while_down(void **state)
     assert_true(kmr_pair_owns(scenario_pair(1)));
 }
 
+/* One of two voters is reinstalled, so no majority can admit it again. */
+static void test_majority_lost_with_file(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(2, KMR_EVENT_LEAVE);
+    scenario_run(100);
+    scenario_kill_daemon(2);
+    scenario_event(0, KMR_EVENT_DEMOTE);
+    scenario_run(5000);
+    scenario_kill_daemon(1);
+    sim.node[1].has_file = false;
+    scenario_start_daemon(1);
+    scenario_start_daemon(2);
+    scenario_run(5000);
+    scenario_clear_log();
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(5000);
+    scenario_expect(
+        "node1 waits to boot: no majority, because node2 has lost its state "
+        "file; if the VM runs nowhere, run: kemarictl force-boot vm0\n");
+    scenario_event(0, KMR_EVENT_FORCE_BOOT);
+    scenario_run(10000);
+    assert_true(kmr_pair_owns(scenario_pair(0)));
+    assert_int_equal(voters(0), 3);
+}
+
 /*
  * A dead node loses its vote when it is removed from corosync's node list.
  * Otherwise its replacement would raise the size of a majority.
@@ -192,6 +220,7 @@ int main(void)
         cmocka_unit_test(test_stopped_daemon_gives_up_vote),
         cmocka_unit_test(test_returning_daemon_votes_again),
         cmocka_unit_test(test_files_lost_while_down),
+        cmocka_unit_test(test_majority_lost_with_file),
         cmocka_unit_test(test_removed_node_loses_vote),
         cmocka_unit_test(test_node_with_qemu_keeps_vote),
         cmocka_unit_test(test_force_boot),
