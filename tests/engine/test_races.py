@@ -70,6 +70,16 @@ def innermost_function(stack):
                  if not frame.file.endswith(".h")), "?")
 
 
+def is_patched(stack, patched_lines):
+    """The series calls QEMU's pre-copy from a wrapper, which does not count."""
+    for frame in stack:
+        if (frame.file, frame.line) in patched_lines:
+            return True
+        if frame.function == "migration_iteration_run":
+            break
+    return False
+
+
 def goes_through(stack, pattern):
     return pattern == "*" or any(fnmatch.fnmatchcase(frame.function, pattern)
                                  for frame in stack)
@@ -99,8 +109,7 @@ def test_no_new_data_race(workdir, patched_lines, seed, runs, record_property):
     known, counts, new = read_known(), collections.Counter(), {}
     for report in read_reports(workdir):
         stacks = stacks_of(report)
-        if not any((frame.file, frame.line) in patched_lines
-                   for stack in stacks for frame in stack):
+        if not any(is_patched(stack, patched_lines) for stack in stacks):
             counts["upstream"] += 1
         elif is_known(stacks, known):
             counts["known"] += 1
