@@ -182,7 +182,13 @@ static void reconcile_idle(struct kmr_step *step)
         }
         return;
     }
-    kmr_claim_propose(step, KMR_CLAIM_BOOT);
+    /*
+     * force-boot gives this step's UUID to a dead owner. The new QEMU needs
+     * another, so it waits for the next event, such as that record's broadcast.
+     */
+    if (!kmr_inst_is(&pair->consensus.record.owner, step->event->fresh)) {
+        kmr_claim_propose(step, KMR_CLAIM_BOOT);
+    }
 }
 
 /*

@@ -203,6 +203,22 @@ static void test_no_wait_after_io_error(void **state)
     assert_non_null(strstr(scenario_log(), "starting a standby on node3"));
 }
 
+/* The forced record and the boot's claim then become possible in one step. */
+static void test_force_boot_while_promote_waits(void **state)
+{
+    (void)state;
+    scenario_event(0, KMR_EVENT_DEMOTE);
+    scenario_run(5000);
+    scenario_power_off(1);
+    scenario_power_off(2);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(5000);
+    assert_false(kmr_pair_owns(scenario_pair(0)));
+    scenario_event(0, KMR_EVENT_FORCE_BOOT);
+    scenario_run(1000);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_DEGRADED);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -217,6 +233,7 @@ int main(void)
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
         cmocka_unit_test_setup(test_waits_only_if_resync_is_slower, paired),
         cmocka_unit_test_setup(test_no_wait_after_io_error, paired),
+        cmocka_unit_test_setup(test_force_boot_while_promote_waits, paired),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -58,3 +58,26 @@ def test_guest_boots_unattended_after_power_cut(guest):
     for node in reversed(ledger.NODES):
         faults.power_on(node)
     guest.write()
+
+
+def test_force_boot_after_most_state_files_are_lost(guest):
+    """The promote that waits for a majority must succeed, and not time out."""
+    def advising_nodes():
+        return [node for node in ledger.NODES
+                if "lost its state file" in guest.output(node, "status")]
+
+    guest.deploy()
+    guest.stop()
+    for node in ledger.NODES:
+        faults.systemctl(node, "stop", "kemarid")
+    for node in "node1", "node3":
+        pair.on(node, "rm", f"/var/lib/kemari/{guest.name}.state")
+    for node in reversed(ledger.NODES):
+        faults.systemctl(node, "start", "kemarid")
+    guest.start()
+    node = guest.wait("to advise force-boot", advising_nodes)[0]
+
+    guest.kemarictl(node, "force-boot", "--accept-data-loss")
+
+    guest.write()
+    assert not pair.failed_actions()
