@@ -56,7 +56,7 @@ void kmr_local_replica_check(struct kmr_vm *vm);
  */
 void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml);
 
-/* Returns those sizes (kemarictl/image_size.h) once known, or else "". */
+/* Returns those sizes (kemarictl/disk/image_size.h) once known, or else "". */
 const char *kmr_local_replica_sizes(const struct kmr_vm *vm);
 
 /*

@@ -30,7 +30,7 @@ typedef int (*kmr_disk_find_fn)(const char *path, const char *sys,
 /*
  * Adds the identifier and size of each block device to the metadata of a live
  * XML. For replicated disks it also adds each writable image's allocated size,
- * and the text `sizes` (kemarictl/image_size.h), which is otherwise NULL.
+ * and the text `sizes` (kemarictl/disk/image_size.h), which is otherwise NULL.
  * Returns 0 or -errno. The caller must free() `*ret_text`.
  */
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,

@@ -58,7 +58,7 @@ EXEMPT = [
     (r"stateformat\.c", '"own disks, "'),
     (r"incident\.c", '"(IN_STEP|SOLO|SYNCHRONISED)"'),
     # An older kemarid or QEMU may still be running after an upgrade.
-    (r"kemarictl/pair_status\.c", '"(own_disks|solo)"'),
+    (r"kemarictl/vm/pair_status\.c", '"(own_disks|solo)"'),
     (r"qmp\.c", '"(in-step|synchronised|beat-ms)'),
 ]
 

@@ -152,8 +152,8 @@ tests_unit_test_config_docs_CFLAGS = $(AM_CFLAGS) \
 tests_unit_test_dump_limit_SOURCES = tests/unit/test_dump_limit.c \
 	kemarid/daemon/guest_thaw.c kemarid/daemon/guest_watch.c
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
-	kemarid/kemarictl/incident.c kemarid/kemarictl/incident_json.c \
-	kemarid/kemarictl/timestamp.c
+	kemarid/kemarictl/monitor/incident.c kemarid/kemarictl/monitor/incident_json.c \
+	kemarid/kemarictl/util/timestamp.c
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "kemarictl/incident.h"
+#include "kemarictl/monitor/incident.h"
 
 /*
  * Converts lines of "SECOND NODE FROM -> TO (REASON)" to an event log that

@@ -4,7 +4,7 @@
 
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
-#include "kemarictl/swtpm.h"
+#include "kemarictl/disk/swtpm.h"
 
 static void check_image(struct kmr_check *check, const xmlNode *image)
 {

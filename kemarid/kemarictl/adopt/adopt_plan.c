@@ -1,0 +1,312 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Plans `kemarictl adopt`. A running guest can continue in Kemari's QEMU if it
+ * sees the same machine there, so its live XML is converted first. If that
+ * changes a device, the XML of the domain's next boot is converted instead.
+ */
+#include "kemarictl/adopt/adopt_plan.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/define/convert.h"
+#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/define/definition_pin.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/define/provision.h"
+#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/settings.h"
+#include "kemarictl/adopt/transfer_save.h"
+#include "kemarictl/adopt/transfer_tpm.h"
+#include "kemarictl/vm/vm_resource.h"
+
+#define RESTORE_MIB_S 300u /* a cautious rate for loading a saved state */
+
+/* ---- What rules an adoption out ---- */
+
+/* Each of these belongs to libvirt's definition, and would be lost with it. */
+static const struct {
+    const char *filter, *problem;
+} attachments[] = {
+    { "--with-managed-save", "a managed save; resume it with `virsh start`, or "
+                             "drop it with `virsh managedsave-remove`" },
+    { "--with-snapshot",
+      "snapshots; remove them with `virsh snapshot-delete`" },
+    { "--with-checkpoint",
+      "backup checkpoints; remove them with `virsh checkpoint-delete`" },
+};
+
+static int inspect_domain(struct kmr_ctl_transfer *transfer, const char *node,
+                          char **ret_error)
+{
+    const char *vm = transfer->vm;
+    struct kmr_ctl_local_domain domain;
+    int found = kmr_ctl_local_domain_get(vm, &domain, ret_error);
+
+    if (found < 0) {
+        return found;
+    }
+    if (domain.state == KMR_CTL_RUN_OFF && !domain.persistent) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOENT,
+            "libvirt on %s has no domain %s; run this command on its node",
+            node, vm);
+    }
+    if (domain.state != KMR_CTL_RUN_OFF &&
+        domain.state != KMR_CTL_RUN_RUNNING) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "%s is paused or suspended; resume it, or shut it down", vm);
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(attachments); i++) {
+        found = kmr_ctl_local_domain_is(vm, attachments[i].filter, ret_error);
+        if (found != 0) {
+            return found < 0 ? found
+                             : kmr_ctl_error_set(ret_error, -EBUSY, "%s has %s",
+                                                 vm, attachments[i].problem);
+        }
+    }
+    found = kmr_ctl_local_domain_is(vm, "--autostart", ret_error);
+    transfer->autostart = found > 0;
+    transfer->transient = !domain.persistent;
+    transfer->running = domain.state == KMR_CTL_RUN_RUNNING;
+    return MIN(found, 0);
+}
+
+/* Such a resource would start the domain again as soon as it is saved. */
+static int check_virtual_domains(const char *vm, char **ret_error)
+{
+    xmlDoc *doc = NULL;
+    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                                "//primitive[@type='VirtualDomain']",
+                                &doc, ret_error);
+
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc));
+         n && !err; n = xmlNextElementSibling(n)) {
+        char path[PATH_MAX], id[KMR_CTL_RESOURCE_ID_MAX];
+        struct kmr_domxml *dom = NULL;
+
+        kmr_xml_prop(n, "id", id, sizeof(id));
+        kmr_xml_prop(kmr_xml_find(n, "*/nvpair[@name='config']"), "value", path,
+                     sizeof(path));
+        if (kmr_domxml_read_file(path, &dom, NULL) == 0 &&
+            strcmp(kmr_domxml_name(dom), vm) == 0) {
+            err = kmr_ctl_error_set(ret_error, -EBUSY,
+                                    "the VirtualDomain resource %s manages %s; "
+                                    "remove it from Pacemaker first",
+                                    id, vm);
+        }
+        kmr_domxml_free(dom);
+    }
+    xmlFreeDoc(doc);
+    return err;
+}
+
+static int check_cluster(const char *vm, char **ret_error)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    int err = kmr_ctl_definition_get(vm, &definition, ret_error);
+
+    if (err != -ENOENT) {
+        return err ? err
+                   : kmr_ctl_error_set(
+                         ret_error, -EEXIST,
+                         "the cluster already has a definition of %s; rename "
+                         "the domain, or run: kemarictl undefine %s",
+                         vm, vm);
+    }
+    g_clear_pointer(ret_error, g_free);
+    err = check_virtual_domains(vm, ret_error);
+    return err ? err : kmr_ctl_vm_resource_check_id(vm, ret_error);
+}
+
+/* ---- The new definition ---- */
+
+/*
+ * Returns true unless all writable disks are on a network or a cluster storage.
+ */
+static bool has_local_disk(xmlDoc *doc)
+{
+    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
+
+    for (xmlNode *n = xmlFirstElementChild(devices); n;
+         n = xmlNextElementSibling(n)) {
+        struct kmr_shareddisk device = { 0 };
+        struct kmr_sharedfs fs = { 0 };
+        char path[PATH_MAX];
+
+        if (!kmr_domxml_is_writable(n) ||
+            !kmr_ctl_replica_images_source_path(n, path)) {
+            continue;
+        }
+        if (kmr_shareddisk_find(path, NULL, &device) != 0) {
+            kmr_sharedfs_find(path, NULL, &fs);
+        }
+        if (device.shared != KMR_SHARED_YES && fs.shared != KMR_SHARED_YES) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns why the guest cannot be saved and restored, to g_free(), or NULL. */
+static char *reason_to_reboot(xmlDoc *live,
+                              const struct kmr_ctl_conversion *conversion)
+{
+    g_autofree char *vm =
+        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
+    uint64_t restore_ms =
+        kmr_ctl_transfer_save_mib(live) * 1000 / RESTORE_MIB_S;
+    char *reason = NULL;
+
+    if (conversion->hardware->len > 0) {
+        return g_strdup_printf("its hardware changes (%s)",
+                               conversion->hardware->str);
+    }
+    if (restore_ms > kmr_ctl_settings_start_ms(vm)) {
+        return g_strdup_printf(
+            "restoring its memory may take %" PRIu64
+            " ms; to allow that, raise qemu_start_ms in kemari.conf, and "
+            "reload kemarid",
+            restore_ms);
+    }
+    kmr_ctl_transfer_save_check_domain(live, &reason);
+    return reason;
+}
+
+/*
+ * Converts the domain, and prints the changes. `live` is NULL if the guest
+ * boots anyway. Returns the XML, or NULL, and any reason why it has to boot.
+ */
+static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
+                     bool allow_guest_changes, char **ret_reason)
+{
+    struct kmr_ctl_conversion conversion =
+        kmr_ctl_convert(live ? live : next, replicated, allow_guest_changes);
+    char *xml;
+
+    *ret_reason = live ? reason_to_reboot(live, &conversion) : NULL;
+    if (*ret_reason) {
+        kmr_ctl_convert_clear(&conversion);
+        conversion = kmr_ctl_convert(next, replicated, allow_guest_changes);
+    }
+    fputs(conversion.report->str, stdout);
+    xml = g_steal_pointer(&conversion.xml);
+    kmr_ctl_convert_clear(&conversion);
+    return xml;
+}
+
+static int build_definition(const struct kmr_ctl_args *args,
+                            struct kmr_ctl_transfer *transfer,
+                            struct kmr_ctl_adopt_plan *plan, char **ret_reason,
+                            char **ret_error)
+{
+    const char *vm = transfer->vm;
+    xmlDoc *next = NULL, *live = NULL;
+    int err = kmr_ctl_local_domain_xml(vm, false, &next, ret_error);
+
+    if (!err && transfer->running && !kmr_ctl_command_flag(args, "--reboot")) {
+        err = kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
+    }
+    /* `virsh edit` can name a volume for the TPM's state without a reboot. */
+    if (live && kmr_domxml_tpm_image(xmlDocGetRootElement(next))) {
+        kmr_domxml_tpm_add_image(xmlDocGetRootElement(live),
+                                 xmlDocGetRootElement(next), false);
+    }
+    if (!err) {
+        transfer->libvirt_xml = kmr_xml_dump(next, "UTF-8");
+        transfer->replicated =
+            kmr_ctl_command_flag(args, "--disks=replicated") ||
+            (!kmr_ctl_command_flag(args, "--disks=shared") &&
+             has_local_disk(live ? live : next));
+        plan->definition = g_new0(struct kmr_ctl_definition, 1);
+        plan->definition->vm = g_strdup(vm);
+        plan->definition->xml =
+            convert(live, next, transfer->replicated,
+                    kmr_ctl_command_flag(args, "--allow-guest-changes"),
+                    ret_reason);
+        plan->live = live && !*ret_reason;
+    }
+    xmlFreeDoc(next);
+    xmlFreeDoc(live);
+    return err;
+}
+
+/* ---- The plan ---- */
+
+static int refuse(const char *vm, char **ret_error)
+{
+    return kmr_ctl_error_set(
+        ret_error, -EINVAL,
+        "%s cannot be adopted; fix the errors above, and try again", vm);
+}
+
+static int ask_to_reboot(const char *vm, char **ret_error)
+{
+    if (kmr_ctl_command_confirm("Reboot", vm)) {
+        return 0;
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ECANCELED,
+        "%s was not adopted; to allow the reboot, add --reboot", vm);
+}
+
+int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
+                       struct kmr_ctl_transfer *transfer,
+                       struct kmr_ctl_adopt_plan *plan, char **ret_error)
+{
+    const char *vm = transfer->vm;
+    g_autofree char *reason = NULL;
+    int err;
+
+    puts("Checking the domain");
+    if ((err = inspect_domain(transfer, node, ret_error)) ||
+        (err = check_cluster(vm, ret_error)) ||
+        (err = kmr_ctl_transfer_save_check(transfer, ret_error)) ||
+        (err = build_definition(args, transfer, plan, &reason, ret_error))) {
+        return err;
+    }
+    if (!plan->definition->xml) {
+        return refuse(vm, ret_error);
+    }
+    if (transfer->replicated) {
+        plan->definition->storage = KMR_CTL_STORAGE_REPLICATED;
+        plan->definition->origin = g_strdup(node);
+    }
+    if ((err = kmr_ctl_definition_pin(plan->definition, NULL, ret_error)) ||
+        (err = kmr_ctl_definition_validate(plan->definition, ret_error)) ||
+        (err = kmr_ctl_transfer_tpm_check(plan->definition->xml, ret_error)) ||
+        (err =
+             kmr_ctl_definition_conflict_check(plan->definition, ret_error))) {
+        return err;
+    }
+    puts("Checking the nodes");
+    if (!kmr_ctl_provision(&(struct kmr_ctl_provision){
+            .xml = plan->definition->xml,
+            .replicated = transfer->replicated })) {
+        return refuse(vm, ret_error);
+    }
+    printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
+           "libvirt's definition%s is removed.\n",
+           vm, vm, transfer->replicated ? "replicated" : "shared",
+           transfer->autostart ? ", with its autostart," : "");
+    if (reason) {
+        printf("The guest has to reboot, because %s.\n", reason);
+        return kmr_ctl_command_flag(args, "--dry-run")
+                   ? 0
+                   : ask_to_reboot(vm, ret_error);
+    }
+    puts(plan->live ? "The guest pauses while its memory is saved and restored."
+         : transfer->running ? "The guest is shut down, and boots again."
+                             : "The guest boots.");
+    return 0;
+}

@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Saves a guest, and keeps the evidence that the saved state matches its disks:
+ *
+ * - "before" has the stamps of the writable images (replica_images.h).
+ * - "after" has them after the save, unless the command was killed.
+ * - "log_bytes" is the length of libvirt's log of the domain before the save.
+ *
+ * Stamps do not show every write to a block device, and a network disk has
+ * none. With such a disk, any later start in libvirt's log counts as a write.
+ */
+#include "kemarictl/adopt/transfer_save.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/file.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/adopt/transfer_roms.h"
+#include "kemarictl/adopt/transfer_xml.h"
+#include "state/replicajson.h"
+#include "storage/imagewatch.h"
+
+#define LIBVIRT_LOG "/var/log/libvirt/qemu/%s.log"
+#define COMPLETE_MAGIC "LibvirtQemudSave" /* libvirt writes this header last. */
+#define RESERVE_MIB 256u /* for video memory, and for kemarid's state files */
+
+uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
+{
+    g_autofree char *kib =
+        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "memory"));
+
+    return kib ? g_ascii_strtoull(kib, NULL, 10) >> 10 : 0;
+}
+
+int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error)
+{
+    uint64_t needed_mib = kmr_ctl_transfer_save_mib(live) + RESERVE_MIB,
+             free_mib;
+    g_autofree char *vm =
+        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
+    struct statvfs fs = { 0 };
+
+    /* See docs/develop/qemu-bugs.md. */
+    if (kmr_xml_find(xmlDocGetRootElement(live),
+                     "devices/video/model[@type='virtio'][@heads > 1]")) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "QEMU cannot reliably restore virtio video "
+                                 "with several heads");
+    }
+    statvfs(KMR_SAVED_STATE_DIR, &fs);
+    free_mib = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
+    if (free_mib < needed_mib) {
+        return kmr_ctl_error_set(ret_error, -ENOSPC,
+                                 "saving the guest's memory needs %" PRIu64
+                                 " MiB in " KMR_SAVED_STATE_DIR ", and %" PRIu64
+                                 " MiB are free",
+                                 needed_mib, free_mib);
+    }
+    return kmr_ctl_transfer_roms_check(vm, ret_error);
+}
+
+/* ---- The evidence ---- */
+
+/* Returns a new list with the present stamps of the images in `list`. */
+static json_t *take_stamps(const json_t *list)
+{
+    json_t *now = json_deep_copy(list), *image;
+    const char *path;
+    struct stat status;
+
+    json_object_foreach(now, path, image) {
+        /* This refreshes the attributes that NFS caches. */
+        stat(path, &status);
+    }
+    kmr_ctl_replica_images_close(now); /* A replaced image gets no stamp. */
+    return now;
+}
+
+static json_t *log_length(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(LIBVIRT_LOG, vm);
+    struct stat status = { 0 };
+
+    stat(path, &status);
+    return json_integer(status.st_size);
+}
+
+/* Returns true if libvirt has logged a QEMU command line after `offset`. */
+static bool started_since(const char *vm, size_t offset)
+{
+    static const char option[] = "-name guest=";
+    g_autofree char *path = g_strdup_printf(LIBVIRT_LOG, vm), *log = NULL;
+    size_t len = 0;
+
+    /* A rotated log proves nothing. */
+    return !g_file_get_contents(path, &log, &len, NULL) || len < offset ||
+           memmem(log + offset, len - offset, option, strlen(option));
+}
+
+static json_t *collect_evidence(const char *vm, xmlDoc *live)
+{
+    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(live), "devices");
+    json_auto_t *images = json_object();
+    bool only_files = true;
+    char path[PATH_MAX];
+
+    for (xmlNode *n = xmlFirstElementChild(devices); n;
+         n = xmlNextElementSibling(n)) {
+        /* The saved state includes the TPM's. */
+        if (!kmr_domxml_is_writable(n) || kmr_domxml_tpm_is_image(n)) {
+            continue;
+        }
+        only_files &= kmr_xml_prop_is(n, "type", "file");
+        if (kmr_ctl_replica_images_source_path(n, path)) {
+            json_object_set_new(images, path,
+                                json_pack("{s:s, s:s}", "kind", "disk", "path",
+                                          path));
+        }
+    }
+    return json_pack("{s:o, s:o*}", "before", take_stamps(images), "log_bytes",
+                     only_files ? NULL : log_length(vm));
+}
+
+/*
+ * Returns the path of an image that differs from the state in `file`, or NULL.
+ */
+static const char *find_changed(const json_t *evidence, const char *file)
+{
+    json_t *before = json_object_get(evidence, "before"), *old;
+    const json_t *after = json_object_get(evidence, "after");
+    uint64_t saved_ns = kmr_imagewatch_stat(file).mtime_ns;
+    json_auto_t *now = take_stamps(before);
+    const char *path;
+
+    json_object_foreach(before, path, old) {
+        const json_t *image = json_object_get(now, path);
+        uint64_t stamp = kmr_json_u64(image, "stamp");
+        uint64_t mtime_ns = kmr_json_u64(image, "mtime");
+        /* QEMU's last write precedes the completion of the saved state. */
+        bool same =
+            after ? stamp == kmr_json_u64(json_object_get(after, path), "stamp")
+                  : mtime_ns >= kmr_json_u64(old, "mtime") &&
+                        mtime_ns <= saved_ns;
+
+        if (stamp == 0 || !same) {
+            return path;
+        }
+    }
+    return NULL;
+}
+
+/*
+ * Returns why the state in `file` must not be restored, to g_free(), or NULL.
+ */
+static char *find_objection(const struct kmr_ctl_transfer *transfer,
+                            const char *file)
+{
+    const json_t *log_bytes = json_object_get(transfer->evidence, "log_bytes");
+    const char *changed = find_changed(transfer->evidence, file);
+    char magic[sizeof(COMPLETE_MAGIC)];
+
+    kmr_file_read(magic, sizeof(magic), "%s", file);
+    if (!transfer->evidence || strcmp(magic, COMPLETE_MAGIC) != 0) {
+        return g_strdup("it is incomplete");
+    }
+    if (changed) {
+        return g_strdup_printf("%s has changed since", changed);
+    }
+    if (log_bytes &&
+        started_since(transfer->vm, (size_t)json_integer_value(log_bytes))) {
+        return g_strdup("the guest may have run since");
+    }
+    return NULL;
+}
+
+int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
+                                char **ret_error)
+{
+    g_autofree char *file = kmr_saved_state_path(transfer->vm);
+    g_autofree char *objection = kmr_saved_state_exists(transfer->vm)
+                                     ? find_objection(transfer, file)
+                                     : NULL;
+
+    return objection
+               ? kmr_ctl_error_set(ret_error, -ESTALE,
+                                   "the saved memory of %s cannot be used: %s; "
+                                   "to boot from the disks instead, delete %s",
+                                   transfer->vm, objection, file)
+               : 0;
+}
+
+int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
+                                char **ret_error)
+{
+    if (json_object_get(transfer->evidence, "log_bytes")) {
+        json_object_set_new(transfer->evidence, "log_bytes",
+                            log_length(transfer->vm));
+    }
+    return kmr_ctl_transfer_store(transfer, ret_error);
+}
+
+/* ---- Saving and resuming ---- */
+
+int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
+                          char **ret_error)
+{
+    const char *vm = transfer->vm;
+    g_autofree char *file = kmr_saved_state_path(vm);
+    xmlDoc *live;
+    int err = kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
+
+    if (err) {
+        return err;
+    }
+    json_decref(transfer->evidence);
+    transfer->evidence = collect_evidence(vm, live);
+    xmlFreeDoc(live);
+    if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
+        (err =
+             kmr_ctl_local_domain_run(KMR_ARGV("save", vm, file,
+                                               xml ? "--xml=/dev/stdin" : NULL),
+                                      xml, ret_error))) {
+        return err;
+    }
+    json_object_set_new(transfer->evidence, "after",
+                        take_stamps(
+                            json_object_get(transfer->evidence, "before")));
+    return kmr_ctl_transfer_store(transfer, ret_error);
+}
+
+int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
+                                 char **ret_error)
+{
+    int err = kmr_saved_state_retire(vm);
+
+    if (err) {
+        return kmr_ctl_error_set(
+            ret_error, err,
+            "cannot rename the saved memory of %s in " KMR_SAVED_STATE_DIR
+            ": %s",
+            vm, strerror(-err));
+    }
+    return state == KMR_CTL_RUN_RESTORED
+               ? kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,
+                                          ret_error)
+               : 0;
+}
+
+/* ---- Preparing kemarid's restore ---- */
+
+int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
+                                  char **ret_error)
+{
+    struct kmr_ctl_transfer transfer = { .vm = vm };
+    int err = kmr_ctl_transfer_open(&transfer, node, ret_error);
+
+    if (!err && transfer.to_libvirt) {
+        err = kmr_ctl_error_set(ret_error, -EBUSY,
+                                "the guest is saved for plain libvirt; run on "
+                                "%s: kemarictl release %s",
+                                node, vm);
+    }
+    if (!err && !(err = kmr_ctl_transfer_save_check(&transfer, ret_error))) {
+        err = kmr_ctl_transfer_xml_allow_vhost_off(vm, ret_error);
+    }
+    kmr_ctl_transfer_clear(&transfer);
+    return err;
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_ADOPT_TRANSFER_SAVE_H
+#define KMR_KEMARICTL_ADOPT_TRANSFER_SAVE_H
+
+/*
+ * Saves a guest's memory during a transfer (transfer.h), and proves before a
+ * restore that its disks have not changed since. A guest that resumed over
+ * newer disks would corrupt them.
+ *
+ * The functions block, and return 0 or -errno. On failure, `ret_error` receives
+ * a message to g_free().
+ */
+
+#include <stdint.h>
+
+#include <libxml/tree.h>
+
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/transfer.h"
+
+/* Returns the memory size in `live`, an XML that libvirt has printed. */
+uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live);
+
+/* Checks that there is room to save that domain, and that it could resume. */
+int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error);
+
+/*
+ * Saves the running guest, which ends its QEMU. Unless it is NULL, `xml`
+ * replaces the domain in the saved state. A failed save resumes the guest.
+ */
+int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
+                          char **ret_error);
+
+/* Succeeds if there is no saved state, or if it may be restored. */
+int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
+                                char **ret_error);
+
+/*
+ * Records that the starts of the domain since the caller's last check have
+ * failed before the guest ran, and stores the transfer.
+ */
+int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
+                                char **ret_error);
+
+/* Retires any saved state, and resumes a domain whose `state` is RESTORED. */
+int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
+                                 char **ret_error);
+
+/* Checks the state on this `node`, and prepares it for kemarid's restore. */
+int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
+                                  char **ret_error);
+
+#endif

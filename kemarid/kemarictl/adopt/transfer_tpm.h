@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_ADOPT_TRANSFER_TPM_H
+#define KMR_KEMARICTL_ADOPT_TRANSFER_TPM_H
+
+/*
+ * Carries a guest's TPM through an adoption or a release (transfer.h). Under
+ * libvirt its state is in swtpm's file, and in the cluster in its image.
+ *
+ * The functions do nothing for a domain without a TPM. They return 0, or -errno
+ * and a message to g_free().
+ */
+
+#include "kemarictl/vm/transfer.h"
+
+/* Refuses the new definition `xml` if its image already has a state. */
+int kmr_ctl_transfer_tpm_check(const char *xml, char **ret_error);
+
+/* Copies swtpm's file, which libvirt deletes when an undefined domain stops. */
+int kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer,
+                              char **ret_error);
+
+/* Moves the state from the image to swtpm's file. No QEMU may be running. */
+int kmr_ctl_transfer_tpm_give_back(const struct kmr_ctl_transfer *transfer,
+                                   char **ret_error);
+
+/* Deletes the copy, once the transfer has succeeded or is undone. */
+void kmr_ctl_transfer_tpm_end(const struct kmr_ctl_transfer *transfer);
+
+#endif

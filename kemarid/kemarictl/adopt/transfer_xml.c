@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Edits a saved state in place; see transfer_xml.h. libvirt 9.0 to 11.3 have
+ * the same header. With another, no XML is found, and nothing is written.
+ */
+#include "kemarictl/adopt/transfer_xml.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+
+/* The file begins like this, in the host's byte order. */
+struct head {
+    char magic[16];
+    uint32_t version, data_bytes, was_running, format, cookie_offset;
+    uint32_t reserved[14];
+    /* The XML and the optional cookie each end with a NUL. Padding follows. */
+    char data[KMR_DOMXML_TEXT_MAX];
+};
+
+/* An edit returns true if it has changed the saved <domain> `root`. */
+typedef bool (*edit_fn)(xmlNode *root, const xmlNode *operand);
+
+static int write_xml(int fd, struct head *head, xmlDoc *doc)
+{
+    size_t room = MIN(head->data_bytes, sizeof(head->data) - 1);
+    size_t bytes = offsetof(struct head, data) + room;
+    g_autofree char *xml = kmr_xml_dump(doc, "UTF-8"), *cookie = NULL;
+    struct stat status;
+
+    if (!xml || head->cookie_offset >= room) {
+        return -EBADMSG;
+    }
+    cookie =
+        g_strdup(head->cookie_offset ? head->data + head->cookie_offset : "");
+    if (strlen(xml) + strlen(cookie) + 2 > room) {
+        return -E2BIG;
+    }
+    memset(head->data, 0, room);
+    strcpy(stpcpy(head->data, xml) + 1, cookie);
+    head->cookie_offset = cookie[0] ? (uint32_t)strlen(xml) + 1 : 0;
+    errno = EIO;
+    if (fstat(fd, &status) != 0 ||
+        pwrite(fd, head, bytes, 0) != (ssize_t)bytes) {
+        return -errno;
+    }
+    /* transfer_save.c takes the mtime for the time of the save. */
+    futimens(fd, (struct timespec[]){ status.st_atim, status.st_mtim });
+    return fsync(fd) == 0 ? 0 : -errno;
+}
+
+static int edit(const char *vm, edit_fn apply, const xmlNode *operand,
+                char **ret_error)
+{
+    g_autofree char *file = kmr_saved_state_path(vm);
+    g_autofree struct head *head = g_new0(struct head, 1);
+    int fd = open(file, O_RDWR | O_CLOEXEC);
+    int err = fd < 0 || read(fd, head, sizeof(*head) - 1) < 0 ? -errno : 0;
+    xmlDoc *doc = err ? NULL : kmr_xml_parse(head->data, strlen(head->data));
+
+    if (doc && apply(xmlDocGetRootElement(doc), operand)) {
+        err = write_xml(fd, head, doc);
+    }
+    xmlFreeDoc(doc);
+    if (fd >= 0) {
+        close(fd);
+    }
+    return err ? kmr_ctl_error_set(ret_error, -EIO, "cannot edit %s: %s", file,
+                                   strerror(-err))
+               : 0;
+}
+
+/* Each NIC that may use vhost gets an empty <driver>, which changes nothing. */
+static bool add_drivers(xmlNode *root, const xmlNode *unused)
+{
+    bool added = false;
+    xmlNode *nic;
+
+    (void)unused;
+    while ((nic = kmr_xml_find(root,
+                               "devices/interface[@type!='user'][not(driver)]"
+                               "[starts-with(model/@type, 'virtio')]"))) {
+        xmlNewChild(nic, NULL, BAD_CAST "driver", NULL);
+        added = true;
+    }
+    return added;
+}
+
+int kmr_ctl_transfer_xml_allow_vhost_off(const char *vm, char **ret_error)
+{
+    return edit(vm, add_drivers, NULL, ret_error);
+}
+
+static bool set_tpm_image(xmlNode *root, const xmlNode *domain)
+{
+    bool removed = kmr_domxml_tpm_remove_image(root);
+
+    return domain ? kmr_domxml_tpm_add_image(root, domain, false) : removed;
+}
+
+int kmr_ctl_transfer_xml_set_tpm_image(const char *vm, const xmlNode *domain,
+                                       char **ret_error)
+{
+    return edit(vm, set_tpm_image, domain, ret_error);
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_ADOPT_TRANSFER_XML_H
+#define KMR_KEMARICTL_ADOPT_TRANSFER_XML_H
+
+/*
+ * Edits the domain XML inside a VM's saved state. libvirt takes these edits for
+ * changes of the guest's ABI, and refuses them even in `virsh
+ * save-image-define`.
+ *
+ * The functions return 0, or -errno and a message to g_free().
+ */
+
+#include <libxml/tree.h>
+
+/* Lets a restore turn vhost off with <driver name='qemu'/>. */
+int kmr_ctl_transfer_xml_allow_vhost_off(const char *vm, char **ret_error);
+
+/* Gives the saved domain the TPM state image of `domain`, or none for NULL. */
+int kmr_ctl_transfer_xml_set_tpm_image(const char *vm, const xmlNode *domain,
+                                       char **ret_error);
+
+#endif

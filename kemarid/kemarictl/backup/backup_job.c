@@ -1,0 +1,415 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Starts and ends libvirt's backup job; see backup_job.h.
+ *
+ * In this file, a checkpoint is libvirt's name for a set of dirty bitmaps. Each
+ * backup creates one with a unique name, so no other backup can mistake it for
+ * its own. libvirt knows it only while a job runs: a failover would lose that
+ * metadata anyway, and virtnbdbackup refuses other programs' checkpoints.
+ */
+#include "kemarictl/backup/backup_job.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/file.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/free_space.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+
+#define VIRSH_TIMEOUT_MS 60000u
+/* libvirtd would go on to start a job that nobody ends. */
+#define BEGIN_TIMEOUT_MS 600000u
+#define END_TIMEOUT_US (60 * G_USEC_PER_SEC)
+#define POLL_US 100000u
+#define CHECKPOINT_PREFIX "kemari-"
+#define SOCKET_NAME "kemari-backup.sock"
+/* libvirt's AppArmor profile lets QEMU create sockets in this directory. */
+#define SOCKET_PATH "/var/lib/libvirt/qemu/domain-%s-%.20s/" SOCKET_NAME
+/* Older bitmaps serve other backup directories, or precede failed backups. */
+#define BITMAPS_KEPT 4u
+
+struct job {
+    const char *vm, *scratch, *path, *parent;
+    struct kmr_domxml *dom; /* the live XML */
+    char socket[128];
+};
+
+static int virsh(const char *const *args, char **ret_out, char **ret_error)
+{
+    return kmr_ctl_program_virsh(args, NULL, VIRSH_TIMEOUT_MS, ret_out,
+                                 ret_error);
+}
+
+/* ---- Cleaning up ---- */
+
+static bool has_own_job(const char *vm)
+{
+    g_autofree char *xml = NULL;
+
+    return virsh(KMR_ARGV("backup-dumpxml", vm), &xml, NULL) == 0 &&
+           strstr(xml, "/" SOCKET_NAME);
+}
+
+static void abort_own_job(const char *vm)
+{
+    int64_t deadline_us = g_get_monotonic_time() + END_TIMEOUT_US;
+
+    if (has_own_job(vm) &&
+        virsh(KMR_ARGV("domjobabort", vm), NULL, NULL) == 0) {
+        while (has_own_job(vm) && g_get_monotonic_time() < deadline_us) {
+            g_usleep(POLL_US);
+        }
+    }
+}
+
+/* Deletes libvirt's metadata of the checkpoints, and keeps their bitmaps. */
+static void forget_checkpoints(const char *vm)
+{
+    g_autofree char *out = NULL;
+    g_auto(GStrv) names = NULL;
+
+    virsh(KMR_ARGV("checkpoint-list", vm, "--name"), &out, NULL);
+    names = g_strsplit(out ? out : "", "\n", 0);
+    for (char **name = names; *name; name++) {
+        if (g_str_has_prefix(*name, CHECKPOINT_PREFIX)) {
+            virsh(KMR_ARGV("checkpoint-delete", vm, *name, "--metadata"), NULL,
+                  NULL);
+        }
+    }
+}
+
+/* The names of the bitmaps sort by their time. */
+static bool is_expired(const char *name, const json_t *bitmaps)
+{
+    const json_t *bitmap;
+    unsigned newer = 0;
+    size_t i;
+
+    json_array_foreach(bitmaps, i, bitmap) {
+        const char *other = kmr_ctl_json_str(bitmap, "name");
+
+        newer += g_str_has_prefix(other, CHECKPOINT_PREFIX) &&
+                 strcmp(other, name) > 0;
+    }
+    return g_str_has_prefix(name, CHECKPOINT_PREFIX) && newer >= BITMAPS_KEPT;
+}
+
+/* Only QEMU can list the bitmaps that libvirt has forgotten. */
+static void remove_old_bitmaps(const char *vm)
+{
+    g_autofree char *out = NULL;
+    json_auto_t *reply = NULL;
+    const json_t *node, *bitmap;
+    size_t i, k;
+
+    virsh(KMR_ARGV("qemu-monitor-command", vm, "query-named-block-nodes"), &out,
+          NULL);
+    reply = json_loads(out ? out : "", 0, NULL);
+    json_array_foreach(json_object_get(reply, "return"), i, node) {
+        const json_t *bitmaps = json_object_get(node, "dirty-bitmaps");
+
+        json_array_foreach(bitmaps, k, bitmap) {
+            const char *name = kmr_ctl_json_str(bitmap, "name");
+            json_auto_t *arguments =
+                json_pack("{s:s, s:s}", "node",
+                          kmr_ctl_json_str(node, "node-name"), "name", name);
+            g_autofree char *text = json_dumps(arguments, 0);
+
+            if (is_expired(name, bitmaps)) {
+                virsh(KMR_ARGV("qemu-monitor-command", vm,
+                               "block-dirty-bitmap-remove", text),
+                      NULL, NULL);
+            }
+        }
+    }
+}
+
+/* Waits for the process of an earlier backup, and finishes its work. */
+static int clear_earlier_job(const char *vm, char **ret_error)
+{
+    int64_t deadline_us = g_get_monotonic_time() + END_TIMEOUT_US;
+    g_autofree char *lock = g_strconcat(vm, ".backup", NULL);
+
+    while (kmr_file_lock(KMR_CTL_RUN_DIR, lock) != 0) {
+        if (g_get_monotonic_time() >= deadline_us) {
+            return kmr_ctl_error_set(ret_error, -EBUSY,
+                                     "an earlier `kemarictl backup-job %s` has "
+                                     "not ended; check that libvirtd responds",
+                                     vm);
+        }
+        g_usleep(POLL_US);
+    }
+    abort_own_job(vm);
+    if (virsh(KMR_ARGV("backup-dumpxml", vm), NULL, NULL) == 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "another program's backup of %s is running; if that program has "
+            "died, run: virsh domjobabort %s",
+            vm, vm);
+    }
+    forget_checkpoints(vm);
+    return 0;
+}
+
+/* ---- Starting ---- */
+
+/* Reads the live XML, and saves it without what belongs to this QEMU. */
+static int read_domain(struct job *job, char **ret_error)
+{
+    /* The rules for replicas keep any cache mode that a live XML has. */
+    const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN,
+                                          .replicated = true };
+    g_autofree char *xml = NULL, *plain = NULL;
+    g_autofree char *store = g_path_get_dirname(job->path);
+    char id[16];
+    int err = virsh(KMR_ARGV("dumpxml", job->vm), &xml, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if ((err = kmr_domxml_read_text(xml, strlen(xml), job->vm, &job->dom,
+                                    NULL)) ||
+        (err = kmr_domxml_derive(job->dom, NULL, &role, &plain))) {
+        return kmr_ctl_error_set(ret_error, err, "cannot use the XML of %s: %s",
+                                 job->vm, strerror(-err));
+    }
+    if (!kmr_domxml_next_writable(job->dom, NULL)) {
+        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no writable disk",
+                                 job->vm);
+    }
+    /* --keep would remove that VM's backups. */
+    if (kmr_ctl_backup_store_is_foreign(store, job->dom)) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "%s has the backups of a VM with another UUID; rename it, or "
+            "use another directory",
+            store);
+    }
+    kmr_xml_prop(xmlDocGetRootElement(kmr_domxml_doc(job->dom)), "id", id,
+                 sizeof(id));
+    snprintf(job->socket, sizeof(job->socket), SOCKET_PATH, id, job->vm);
+    return kmr_ctl_backup_store_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain,
+                                      ret_error);
+}
+
+/* Returns the parent's checkpoint if QEMU has all its bitmaps, or else NULL. */
+static xmlDoc *redefine_parent(const struct job *job)
+{
+    g_autofree char *path = NULL, *xml = NULL;
+    size_t length;
+
+    if (!job->parent) {
+        return NULL;
+    }
+    path = g_build_filename(job->parent, KMR_CTL_BACKUP_CHECKPOINT, NULL);
+    if (!g_file_get_contents(path, &xml, &length, NULL) ||
+        virsh(KMR_ARGV("checkpoint-create", job->vm, path, "--redefine",
+                       "--redefine-validate"),
+              NULL, NULL) != 0) {
+        return NULL;
+    }
+    return kmr_xml_parse(xml, length);
+}
+
+/* Adds a disk to the job's XML. `parent` is a <domaincheckpoint>, or NULL. */
+static void add_disk(GString *xml, const struct job *job, const char *target,
+                     const xmlNode *parent)
+{
+    g_autofree char *query = g_strdup_printf("disks/disk[@name='%s']", target);
+    g_autofree char *since = kmr_xml_text(kmr_xml_child(parent, "name"));
+    g_autofree char *scratch = g_strdup_printf("%s/%s.%s.kemari-scratch",
+                                               job->scratch, job->vm, target);
+    g_autofree char *escaped = g_markup_escape_text(scratch, -1);
+
+    unlink(scratch); /* A crash of the host leaves this file behind. */
+    g_string_append_printf(xml, "<disk name='%s' type='file'", target);
+    if (since && kmr_xml_find(parent, query)) {
+        g_string_append_printf(xml,
+                               " backupmode='incremental' incremental='%s' "
+                               "exportbitmap='" KMR_CTL_BACKUP_JOB_BITMAP "'",
+                               since);
+    }
+    g_string_append_printf(xml, "><scratch file='%s'/></disk>", escaped);
+}
+
+/* kemarid ends a freeze that lasts too long, and so may another program. */
+static bool is_frozen(const char *vm)
+{
+    g_autofree char *out = NULL;
+
+    return virsh(KMR_ARGV("qemu-agent-command", vm,
+                          "{\"execute\":\"guest-fsfreeze-status\"}"),
+                 &out, NULL) == 0 &&
+           strstr(out, "\"frozen\"");
+}
+
+/* Starts the job. `checkpoint` is the path of an XML file, or NULL. */
+static int begin_frozen(const struct job *job, const char *xml,
+                        const char *checkpoint, char **ret_error)
+{
+    bool agent = kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(job->dom)),
+                              KMR_DOMXML_AGENT_CONNECTED);
+    g_autofree char *freeze_error = NULL, *thaw_error = NULL;
+    bool frozen = agent && virsh(KMR_ARGV("domfsfreeze", job->vm), NULL,
+                                 &freeze_error) == 0;
+    int err = kmr_ctl_program_virsh(KMR_ARGV("backup-begin", job->vm,
+                                             "/dev/stdin", checkpoint),
+                                    xml, BEGIN_TIMEOUT_MS, NULL, ret_error);
+
+    if (frozen && !is_frozen(job->vm)) {
+        frozen = false;
+        freeze_error = g_strdup("the freeze has ended too early");
+    }
+    /* A freeze that has timed out may still take effect. */
+    if (agent &&
+        virsh(KMR_ARGV("domfsthaw", job->vm), NULL, &thaw_error) != 0) {
+        fprintf(stderr, "%s: cannot thaw the guest; kemarid keeps trying: %s\n",
+                job->vm, thaw_error);
+    }
+    if (!err && !frozen) {
+        fprintf(stderr, "%s: the backup is only crash-consistent: %s\n",
+                job->vm, agent ? freeze_error : "no guest agent is connected");
+    }
+    return err;
+}
+
+static int save_checkpoint(const struct job *job, const char *disks,
+                           char **ret_error)
+{
+    g_autofree char *xml =
+        g_strdup_printf("<domaincheckpoint>\n"
+                        "  <name>" CHECKPOINT_PREFIX "%lld-%08x</name>\n"
+                        "  <creationTime>%lld</creationTime>\n"
+                        "  <disks>\n%s  </disks>\n"
+                        "</domaincheckpoint>\n",
+                        (long long)g_get_real_time(), g_random_int(),
+                        (long long)time(NULL), disks);
+
+    return kmr_ctl_backup_store_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml,
+                                      ret_error);
+}
+
+static int begin(const struct job *job, char **ret_error)
+{
+    g_autofree char *checkpoint =
+        g_build_filename(job->path, KMR_CTL_BACKUP_CHECKPOINT, NULL);
+    g_autoptr(GString) xml = g_string_new("<domainbackup mode='pull'>");
+    g_autoptr(GString) tracked = g_string_new("");
+    xmlDoc *parent = redefine_parent(job);
+    int err;
+
+    g_string_append_printf(xml, "<server transport='unix' socket='%s'/><disks>",
+                           job->socket);
+    for (const xmlNode *disk = kmr_domxml_next_writable(job->dom, NULL); disk;
+         disk = kmr_domxml_next_writable(job->dom, disk)) {
+        char target[64];
+
+        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
+                     sizeof(target));
+        add_disk(xml, job, target, xmlDocGetRootElement(parent));
+        /* libvirt creates bitmaps only for this format. */
+        if (kmr_xml_prop_is(kmr_xml_child(disk, "driver"), "type", "qcow2")) {
+            g_string_append_printf(
+                tracked, "    <disk name='%s' checkpoint='bitmap'/>\n", target);
+        }
+    }
+    g_string_append(xml, "</disks></domainbackup>");
+    xmlFreeDoc(parent);
+    if (tracked->len == 0) {
+        return begin_frozen(job, xml->str, NULL, ret_error);
+    }
+    err = save_checkpoint(job, tracked->str, ret_error);
+    return err ? err : begin_frozen(job, xml->str, checkpoint, ret_error);
+}
+
+/* Returns when the input ends, or when the scratch files must stop growing. */
+static void supervise(const struct job *job, char **ret_error)
+{
+    struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
+
+    while (poll(&input, 1, POLL_US / 1000) <= 0) {
+        if (kmr_ctl_free_space_check(job->scratch, job->scratch, 0,
+                                     ret_error)) {
+            return;
+        }
+    }
+}
+
+/* Prints the socket's path, and keeps the job until the input ends. */
+int kmr_ctl_backup_job_run(const struct kmr_ctl_args *args)
+{
+    struct job job = { .vm = args->operands[0],
+                       .scratch = args->operands[1],
+                       .path = args->operands[2],
+                       .parent = args->operands[3] };
+    g_autofree char *error = NULL;
+
+    /* Neither Ctrl-C nor `systemctl stop` may interrupt a freeze. */
+    setsid();
+    signal(SIGTERM, SIG_IGN);
+    signal(SIGPIPE, SIG_IGN);
+    if (clear_earlier_job(job.vm, &error) != 0) {
+        return kmr_ctl_error_exit_status(error);
+    }
+    if (read_domain(&job, &error) == 0 && begin(&job, &error) == 0) {
+        dprintf(STDOUT_FILENO, "%s", job.socket);
+        supervise(&job, &error);
+    }
+    abort_own_job(job.vm);
+    forget_checkpoints(job.vm);
+    remove_old_bitmaps(job.vm);
+    kmr_domxml_free(job.dom);
+    return kmr_ctl_error_exit_status(error);
+}
+
+/* ---- The caller's side ---- */
+
+int kmr_ctl_backup_job_start(const char *vm, const char *scratch,
+                             const char *path, const char *parent,
+                             struct kmr_ctl_backup_job *ret_job,
+                             char **ret_error)
+{
+    struct kmr_ctl_backup_job job = { 0 };
+    g_autoptr(GError) error = NULL;
+    ssize_t length;
+    int output;
+
+    if (!g_spawn_async_with_pipes_and_fds(
+            NULL,
+            KMR_ARGV("/proc/self/exe", "kemarictl", "backup-job", vm, scratch,
+                     path, parent),
+            NULL,
+            G_SPAWN_FILE_AND_ARGV_ZERO | G_SPAWN_DO_NOT_REAP_CHILD |
+                G_SPAWN_CLOEXEC_PIPES,
+            NULL, NULL, -1, -1, -1, NULL, NULL, 0, &job.pid, &job.input,
+            &output, NULL, &error)) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+    }
+    length =
+        TEMP_FAILURE_RETRY(read(output, job.socket, sizeof(job.socket) - 1));
+    close(output);
+    if (length <= 0) {
+        kmr_ctl_backup_job_end(&job);
+        return kmr_ctl_error_set(ret_error, -EIO,
+                                 "the backup job did not start");
+    }
+    *ret_job = job;
+    return 0;
+}
+
+void kmr_ctl_backup_job_end(struct kmr_ctl_backup_job *job)
+{
+    close(job->input);
+    TEMP_FAILURE_RETRY(waitpid(job->pid, NULL, 0));
+}

@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_BACKUP_SITE_H
+#define KMR_KEMARICTL_BACKUP_SITE_H
+
+/* `kemarictl site` moves a VM between two clusters. */
+
+#include "kemarictl/util/command.h"
+
+/* These are the command's options, and the details of its help. */
+extern const struct kmr_ctl_option kmr_ctl_site_options[];
+extern const char kmr_ctl_site_details[];
+
+/* Runs the action in the first operand, and returns the exit status. */
+int kmr_ctl_site_run(const struct kmr_ctl_args *args);
+
+#endif

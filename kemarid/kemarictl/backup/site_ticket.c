@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Grants and revokes booth's manual tickets; see site_ticket.h. */
+#include "kemarictl/backup/site_ticket.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/program.h"
+
+#define TOOL_TIMEOUT_MS 10000u
+/* booth may look at a manual ticket only once a minute. */
+#define COMMIT_TIMEOUT_US (90 * G_USEC_PER_SEC)
+#define POLL_US 500000u
+
+static int run(const char *const *argv, char **ret_out, char **ret_error)
+{
+    return kmr_ctl_program_run(argv, NULL, TOOL_TIMEOUT_MS, ret_out, ret_error)
+               ? -EIO
+               : 0;
+}
+
+int kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held,
+                             char **ret_error)
+{
+    const char *option = other ? "-sother" : NULL;
+    g_autofree char *name = g_regex_escape_string(ticket, -1);
+    g_autofree char *pattern =
+        g_strdup_printf("^ticket: %s, leader: ([^, ]+).* \\[manual mode\\]$",
+                        name);
+    g_autofree char *list = NULL, *peers = NULL, *error = NULL, *leader = NULL;
+    g_auto(GStrv) parts = NULL;
+
+    if (run(KMR_ARGV("booth", "list", option), &list, &error) != 0 ||
+        run(KMR_ARGV("booth", "peers", option), &peers, &error) != 0) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOTCONN,
+            "booth does not answer (%s); check its resource with `pcs status`; "
+            "on Linux 6.9 or later, it needs version 1.2",
+            error);
+    }
+    parts = g_regex_split_simple(pattern, list, G_REGEX_MULTILINE, 0);
+    if (g_strv_length(parts) < 2) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOENT,
+            "booth has no ticket %s with `mode = manual`; add it to "
+            "booth.conf, and restart booth",
+            ticket);
+    }
+    /* Without a majority, booth does not tell Pacemaker of a forced grant. */
+    if (!strstr(peers, "arbitrator ")) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "booth could not grant %s after the loss of a site; add an "
+            "arbitrator to booth.conf",
+            ticket);
+    }
+    /* A site's peers are all members except itself. */
+    leader = g_strdup_printf(" %s,", parts[1]);
+    *ret_held =
+        g_ascii_strcasecmp(parts[1], "none") != 0 && !strstr(peers, leader);
+    return 0;
+}
+
+/* The client's exit status does not tell whether the CIB has the result. */
+static int change(const char *const *argv, const char *ticket, bool granted,
+                  char **ret_error)
+{
+    int64_t deadline_us = g_get_monotonic_time() + COMMIT_TIMEOUT_US;
+
+    printf("asking booth to %s the ticket %s\n", argv[1], ticket);
+    run(argv, NULL, NULL);
+    while (g_get_monotonic_time() < deadline_us) {
+        g_autofree char *out = NULL;
+
+        if (run(KMR_ARGV("crm_ticket", "--ticket", ticket, "--get-attr=granted",
+                         "--default=false"),
+                &out, NULL) == 0 &&
+            g_str_has_prefix(out, "true") == granted) {
+            return 0;
+        }
+        g_usleep(POLL_US);
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT,
+        "booth did not %s the ticket %s; check with `booth peers` that it "
+        "reaches the arbitrator, and repeat the command",
+        argv[1], ticket);
+}
+
+int kmr_ctl_site_ticket_grant(const char *ticket, char **ret_error)
+{
+    return change(KMR_ARGV("booth", "grant", "-F", ticket), ticket, true,
+                  ret_error);
+}
+
+int kmr_ctl_site_ticket_revoke(const char *ticket, char **ret_error)
+{
+    bool held = false;
+    int err = kmr_ctl_site_ticket_held(ticket, false, &held, ret_error);
+
+    /* booth would pass the request to the other site, and stop the VM there. */
+    if (err || !held) {
+        return err;
+    }
+    return change(KMR_ARGV("booth", "revoke", ticket), ticket, false,
+                  ret_error);
+}
+
+int kmr_ctl_site_ticket_require(const char *ticket, const char *resource,
+                                char **ret_error)
+{
+    g_autofree char *xml = g_markup_printf_escaped(
+        "<rsc_ticket id='kemari-ticket-%s' rsc='%s' ticket='%s' "
+        "loss-policy='stop'/>",
+        resource, resource, ticket);
+
+    return run(KMR_ARGV("cibadmin", "--modify", "--allow-create", "--scope",
+                        "constraints", "--xml-text", xml),
+               NULL, ret_error);
+}

@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Runs the domain checker (check/domain.h), and prints its findings. */
+#include "kemarictl/define/check.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "common/config.h"
+#include "hypervisor/domfile_guard.h"
+#include "hypervisor/domxml_backends.h"
+#include "hypervisor/virt.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/check/domain.h"
+#include "kemarictl/check/finding.h"
+#include "kemarictl/util/output.h"
+
+bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args)
+{
+    return kmr_ctl_command_flag(args, "--disks=replicated") ||
+           kmr_ctl_command_flag(args, "--disks=own");
+}
+
+static GPtrArray *collect(const char *path, const char *text,
+                          bool replicated_disks)
+{
+    struct kmr_check_options options = { .replicated_disks = replicated_disks,
+                                         .text = text };
+    struct kmr_config config;
+    GPtrArray *findings;
+    char error[512];
+    int err;
+
+    kmr_config_init(&config);
+    err = kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
+    options.emulator = kmr_config_emulator(&config);
+    if (!options.emulator[0]) {
+        options.emulator = NULL;
+    }
+    options.libvirt_uri =
+        config.libvirt_uri[0] ? config.libvirt_uri : KMR_VIRT_URI_DEFAULT;
+    findings = kmr_check_domain_file(path, &options);
+    if (err < 0 && err != -ENOENT) {
+        /* Add an error, not a warning, without a line number. */
+        kmr_finding_add(findings, true, 0, "kemari.conf", error);
+    }
+    return findings;
+}
+
+GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
+{
+    return collect(path, NULL, replicated_disks);
+}
+
+GPtrArray *kmr_ctl_check_collect_text(const char *xml, bool replicated_disks)
+{
+    return collect("the domain XML", xml, replicated_disks);
+}
+
+void kmr_ctl_check_print_finding(const char *path,
+                                 const struct kmr_finding *finding)
+{
+    const char *severity = finding->error ? "error" : "warning";
+    g_autofree char *text = kmr_finding_text(finding);
+
+    if (g_str_has_prefix(text, path)) {
+        /* An error of the XML parser already names the file and the line. */
+        printf("%s: %s\n", severity, text);
+    } else if (finding->line > 0) {
+        printf("%s: %s:%d: %s: %s\n", severity, path, finding->line,
+               finding->label, text);
+    } else {
+        printf("%s: %s: %s: %s\n", severity, path, finding->label, text);
+    }
+}
+
+/*
+ * Returns a new array of advice on the devices that reveal a guest's own
+ * faults. It is no finding, because protection works without them.
+ */
+static json_t *collect_hints(const char *path)
+{
+    static const struct {
+        const char *xpath, *text;
+    } devices[] = {
+        /* libvirt adds itco to each q35 machine, but few guests use it. */
+        { "devices/watchdog[not(@model='itco' or @action='none')]",
+          "a hung guest or service is not noticed; use "
+          "<watchdog model='i6300esb'/> in <devices>, and see \"Hung guests\" "
+          "in the manual" },
+        { "devices/panic", "a panic of the guest's kernel is not noticed; add "
+                           "<panic model='isa'/> to <devices>" },
+    };
+    struct kmr_domxml_error error = { 0 };
+    json_t *hints = json_array();
+    struct kmr_domxml *dom;
+
+    if (kmr_domxml_read_file(path, &dom, &error) != 0) {
+        return hints; /* A finding has the reason. */
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(devices); i++) {
+        if (!kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(dom)),
+                          devices[i].xpath)) {
+            json_array_append_new(hints, json_string(devices[i].text));
+        }
+    }
+    kmr_domxml_free(dom);
+    return hints;
+}
+
+static void print_text(const char *path, const GPtrArray *findings,
+                       const json_t *hints)
+{
+    unsigned errors = kmr_finding_count_errors(findings);
+
+    for (unsigned i = 0; i < findings->len; i++) {
+        kmr_ctl_check_print_finding(path, findings->pdata[i]);
+    }
+    for (size_t i = 0; i < json_array_size(hints); i++) {
+        printf("hint: %s: %s\n", path,
+               json_string_value(json_array_get(hints, i)));
+    }
+    if (errors > 0) {
+        printf("%s: cannot be protected: %u error%s\n", path, errors,
+               errors == 1 ? "" : "s");
+    } else if (findings->len > 0) {
+        printf("%s: can be protected, but review the warning%s\n", path,
+               findings->len == 1 ? "" : "s");
+    } else {
+        printf("%s: can be protected\n", path);
+    }
+}
+
+int kmr_ctl_check_run(const struct kmr_ctl_args *args)
+{
+    const char *path = args->operands[0];
+    g_autoptr(GPtrArray) findings =
+        kmr_ctl_check_collect(path, kmr_ctl_check_is_replicated(args));
+    json_auto_t *hints = collect_hints(path);
+    bool ok = kmr_finding_count_errors(findings) == 0;
+
+    if (args->format == KMR_CTL_TEXT) {
+        print_text(path, findings, hints);
+    } else {
+        g_autofree char *name = g_utf8_make_valid(path, -1);
+        json_t *list = json_array();
+        json_auto_t *root = NULL;
+
+        for (unsigned i = 0; i < findings->len; i++) {
+            json_array_append_new(list,
+                                  kmr_finding_to_json(findings->pdata[i]));
+        }
+        root = json_pack("{s:s,s:b,s:o,s:O}", "file", name, "ok", ok,
+                         "findings", list, "hints", hints);
+        kmr_ctl_output_print(root, args->format);
+    }
+    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
+}
+
+static void print_file_error(const xmlNode *node, const char *text, void *user)
+{
+    (void)node;
+    (void)user;
+    fprintf(stderr, "%s\n", text);
+}
+
+int kmr_ctl_check_files(const struct kmr_ctl_args *args)
+{
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
+    xmlDoc *doc;
+    bool ok;
+
+    if (kmr_domxml_read_file(args->operands[0], &dom, &error) != 0) {
+        fprintf(stderr, "%s\n", error.text);
+        return KMR_CTL_FAILED;
+    }
+    doc = kmr_domxml_doc(dom);
+    kmr_domxml_backends_fit_displays(xmlDocGetRootElement(doc));
+    ok = kmr_domfile_guard_prepare(xmlDocGetRootElement(doc), print_file_error,
+                                   NULL) == 0 &&
+         xmlDocDump(stdout, doc) > 0;
+    kmr_domxml_free(dom);
+    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
+}

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DEFINE_CHECK_H
+#define KMR_KEMARICTL_DEFINE_CHECK_H
+
+/* `kemarictl check` and `check-files`, which validate a domain XML. */
+
+#include <glib.h>
+
+#include "kemarictl/check/finding.h"
+#include "kemarictl/util/command.h"
+
+/* Runs `check`. Returns 1 if there is an error, or else 0. */
+int kmr_ctl_check_run(const struct kmr_ctl_args *args);
+
+/*
+ * Runs `check-files`, which kemarid calls before it starts a domain. Prints the
+ * XML that is safe to pass to libvirt (hypervisor/domfile_guard.h) and returns
+ * 0, or prints the errors and returns 1. The displays are fitted to this host.
+ */
+int kmr_ctl_check_files(const struct kmr_ctl_args *args);
+
+/* Returns true if --disks=replicated or its alias was given. */
+bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
+
+/*
+ * Checks the domain XML at `path` with the settings of kemari.conf. Returns a
+ * new list of findings (check/finding.h).
+ */
+GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks);
+
+/* Does the same for a domain XML in memory. */
+GPtrArray *kmr_ctl_check_collect_text(const char *xml, bool replicated_disks);
+
+/* Prints a finding about the file `path` on one line. */
+void kmr_ctl_check_print_finding(const char *path,
+                                 const struct kmr_finding *finding);
+
+#endif

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DEFINE_CONVERT_H
+#define KMR_KEMARICTL_DEFINE_CONVERT_H
+
+/*
+ * Converts a libvirt domain to one that can be protected, for `kemarictl
+ * import` and `adopt`, by applying the fixes that `kemarictl check` suggests.
+ */
+
+#include <stdbool.h>
+
+#include <glib.h>
+#include <libxml/tree.h>
+
+struct kmr_ctl_conversion {
+    char *xml;         /* the result, or NULL if the domain is refused */
+    GString *report;   /* a line for each change, error and warning */
+    GString *hardware; /* the devices that change for the guest; may be "" */
+};
+
+/*
+ * Converts `doc`, which loses its blank text. Changes that the guest can see
+ * are errors, unless they are allowed. The call blocks.
+ */
+struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
+                                          bool allow_guest_changes);
+
+/* Frees the members of `conversion`. */
+void kmr_ctl_convert_clear(struct kmr_ctl_conversion *conversion);
+
+#endif

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DEFINE_DEFINITION_CONFLICT_H
+#define KMR_KEMARICTL_DEFINE_DEFINITION_CONFLICT_H
+
+/*
+ * Keeps two VMs from having the same UUID or the same writable image, as after
+ * the copy of an XML. libvirt and QEMU notice that only within one node.
+ */
+
+#include <libxml/tree.h>
+
+#include "hypervisor/domxml.h"
+#include "kemarictl/vm/definition.h"
+
+/*
+ * Returns the domain of a definition for kmr_domxml_free(), or NULL if it is
+ * invalid. Its <uuid> is the one that libvirt gets, even if the XML has none.
+ */
+struct kmr_domxml *kmr_ctl_definition_conflict_parse(
+    const struct kmr_ctl_definition *definition);
+
+/*
+ * Returns what two <domain> elements have in common, such as "the image PATH",
+ * to g_free(). Returns NULL if they can run side by side.
+ */
+char *kmr_ctl_definition_conflict_find(const xmlNode *one,
+                                       const xmlNode *other);
+
+/*
+ * Compares a valid `definition` with those of all other VMs in the CIB. Images
+ * are compared by name. The call blocks. Returns 0, or -errno and a message to
+ * g_free().
+ */
+int kmr_ctl_definition_conflict_check(
+    const struct kmr_ctl_definition *definition, char **ret_error);
+
+#endif

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Pins what libvirt or kemarid would otherwise choose at each boot. */
+#include "kemarictl/define/definition_pin.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/check/edit.h"
+#include "kemarictl/check/emulator.h"
+#include "kemarictl/check/libvirt.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/settings.h"
+
+#define DEFAULT_MACHINE "pc" /* libvirt's choice on x86 */
+
+static xmlNode *root_of(const struct kmr_domxml *dom)
+{
+    return dom ? xmlDocGetRootElement(kmr_domxml_doc(dom)) : NULL;
+}
+
+static void pin_uuid(xmlNode *root, const char *uuid)
+{
+    if (!kmr_xml_child(root, "uuid")) {
+        xmlAddNextSibling(kmr_xml_child(root, "name"),
+                          xmlNewDocNode(root->doc, NULL, BAD_CAST "uuid",
+                                        BAD_CAST uuid));
+    }
+}
+
+/* Returns the <interface> at `position`, which counts from 1, or NULL. */
+static xmlNode *nic_at(const xmlNode *root, unsigned position)
+{
+    g_autofree char *path = g_strdup_printf("devices/interface[%u]", position);
+
+    return kmr_xml_find(root, path);
+}
+
+/* A NIC inherits the address at its position, unless another NIC has it. */
+static void pin_macs(xmlNode *root, const xmlNode *previous, const char *xml)
+{
+    xmlNode *nic;
+
+    for (unsigned i = 1; (nic = nic_at(root, i)); i++) {
+        xmlNode *mac = kmr_xml_child(nic, "mac");
+        uint32_t bits = g_random_int();
+        char address[sizeof("52:54:00:00:00:00")];
+
+        if (kmr_xml_find(mac, "@address")) {
+            continue;
+        }
+        if (!kmr_xml_prop(kmr_xml_child(nic_at(previous, i), "mac"), "address",
+                          address, sizeof(address)) ||
+            strcasestr(xml, address)) {
+            snprintf(address, sizeof(address), "52:54:00:%02x:%02x:%02x",
+                     bits >> 16 & 0xff, bits >> 8 & 0xff, bits & 0xff);
+        }
+        xmlSetProp(mac ? mac : xmlNewChild(nic, NULL, BAD_CAST "mac", NULL),
+                   BAD_CAST "address", BAD_CAST address);
+    }
+}
+
+/* `kemarictl check` reports a broken emulator and an unknown machine type. */
+static void on_probed(enum kmr_emulator_kind kind, const char *detail,
+                      const struct kmr_emulator *caps, void *user)
+{
+    xmlNode *type = user;
+    const char *versioned = NULL;
+    char machine[64];
+
+    (void)kind;
+    (void)detail;
+    kmr_xml_prop(type, "machine", machine, sizeof(machine));
+    if (caps) {
+        versioned =
+            kmr_emulator_resolve_machine(caps, machine[0] ? machine
+                                                          : DEFAULT_MACHINE);
+    }
+    if (versioned) {
+        xmlSetProp(type, BAD_CAST "machine", BAD_CAST versioned);
+    }
+}
+
+/*
+ * Another node might select a firmware without Secure Boot, or one that cannot
+ * read the VM's variables. libvirt finds the NVRAM template by the loader.
+ */
+static void pin_firmware(const struct kmr_domxml *dom, const char *emulator)
+{
+    xmlNode *root = root_of(dom), *loader;
+    xmlNode *os = kmr_xml_find(root, "os[@firmware='efi'][not(loader/text())]");
+    bool secure = false;
+    g_autofree char *path =
+        os ? kmr_check_libvirt_loader(dom, emulator,
+                                      kmr_ctl_program_libvirt_uri(), &secure)
+           : NULL;
+
+    if (!path) {
+        return;
+    }
+    kmr_xml_drop_all(os, "@firmware | firmware");
+    loader = kmr_xml_ensure_child(os, "loader");
+    xmlNodeAddContent(loader, BAD_CAST path);
+    xmlSetProp(loader, BAD_CAST "readonly", BAD_CAST "yes");
+    xmlSetProp(loader, BAD_CAST "type", BAD_CAST "pflash");
+    if (secure) {
+        xmlNode *features = kmr_xml_ensure_child(root, "features");
+
+        xmlSetProp(loader, BAD_CAST "secure", BAD_CAST "yes");
+        xmlSetProp(kmr_xml_ensure_child(features, "smm"), BAD_CAST "state",
+                   BAD_CAST "on");
+    }
+}
+
+static void pin_machine(const struct kmr_domxml *dom)
+{
+    xmlNode *type = kmr_xml_find(root_of(dom), "os/type");
+    const char *emulator, *own = kmr_domxml_emulator(dom);
+
+    emulator = kmr_config_emulator(kmr_ctl_settings());
+    if (!emulator[0] && own && kmr_emulator_is_trusted(own)) {
+        emulator = own;
+    }
+    if (type && emulator[0]) {
+        kmr_emulator_probe(emulator, on_probed, type);
+        pin_firmware(dom, emulator);
+    }
+}
+
+int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
+                           const struct kmr_ctl_definition *previous,
+                           char **ret_error)
+{
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom, *old = NULL;
+    char *xml = definition->xml;
+    int err =
+        kmr_domxml_read_text(xml, strlen(xml), definition->vm, &dom, &error);
+
+    if (err) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+    }
+    if (previous) {
+        kmr_domxml_read_text(previous->xml, strlen(previous->xml), previous->vm,
+                             &old, NULL);
+    }
+    pin_uuid(root_of(dom), kmr_domxml_uuid(old ? old : dom));
+    pin_macs(root_of(dom), root_of(old), xml);
+    pin_machine(dom);
+    /* The old image's place may not suit another storage mode. */
+    kmr_domxml_tpm_add_image(root_of(dom),
+                             old && previous->storage == definition->storage
+                                 ? root_of(old)
+                                 : NULL,
+                             definition->storage == KMR_CTL_STORAGE_REPLICATED);
+    xml = kmr_edit_serialize(kmr_domxml_doc(dom));
+    kmr_domxml_free(dom);
+    kmr_domxml_free(old);
+    if (!xml) {
+        return kmr_ctl_error_set(ret_error, -ENOMEM, "%s", strerror(ENOMEM));
+    }
+    g_free(definition->xml);
+    definition->xml = xml;
+    return 0;
+}

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds the VM of the cluster that a libvirt domain would collide with. */
+#include "kemarictl/define/guard.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/vm/transfer.h"
+#include "kemarictl/vm/vm_resource.h"
+
+/* libvirt autostarts its domains before Pacemaker answers. */
+#define CIB_FILE "/var/lib/pacemaker/cib/cib.xml"
+#define POOL_FILE "/run/libvirt/storage/%s.xml"
+
+static void free_domain(void *dom)
+{
+    kmr_domxml_free(dom);
+}
+
+GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared)
+{
+    GPtrArray *vms = g_ptr_array_new_with_free_func(free_domain);
+    xmlDoc *cib = kmr_xml_read_file(CIB_FILE);
+
+    for (const xmlNode *n =
+             kmr_xml_find(xmlDocGetRootElement(cib), "//" KMR_CTL_CIB_VM);
+         n; n = kmr_xml_find(n, "following::" KMR_CTL_CIB_VM "[1]")) {
+        KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
+            kmr_ctl_definition_of_primitive(n);
+        struct kmr_domxml *dom =
+            definition ? kmr_ctl_definition_conflict_parse(definition) : NULL;
+
+        if (dom) {
+            g_ptr_array_add(vms, dom);
+            if (ret_shared &&
+                definition->storage != KMR_CTL_STORAGE_REPLICATED) {
+                *ret_shared = true;
+            }
+        }
+    }
+    xmlFreeDoc(cib);
+    return vms;
+}
+
+/* Adds the path to a <source> that names a volume of a storage pool. */
+static void resolve_volume(xmlNode *source)
+{
+    g_autofree char *name = kmr_xml_text(kmr_xml_find(source, "@pool"));
+    g_autofree char *volume = kmr_xml_text(kmr_xml_find(source, "@volume"));
+    g_autofree char *file = g_strdup_printf(POOL_FILE, name ? name : "");
+    xmlDoc *pool = kmr_xml_read_file(file);
+    g_autofree char *directory = kmr_xml_text(
+        kmr_xml_find(xmlDocGetRootElement(pool), "pool/target/path"));
+
+    if (directory) {
+        g_autofree char *path = g_build_filename(directory, volume, NULL);
+
+        xmlSetProp(source, BAD_CAST "file", BAD_CAST path);
+    }
+    xmlFreeDoc(pool);
+}
+
+/* Only the VM can declare that another domain may share its disk. */
+static char *find_conflict(const xmlNode *root, const struct kmr_domxml *vm)
+{
+    xmlDoc *copy = xmlCopyDoc(kmr_domxml_doc(vm), 1);
+    char *what;
+
+    kmr_xml_drop_all(xmlDocGetRootElement(copy), "devices/disk[shareable]");
+    what = kmr_ctl_definition_conflict_find(root, xmlDocGetRootElement(copy));
+    xmlFreeDoc(copy);
+    return what;
+}
+
+const char *kmr_ctl_guard_find_owner(const GPtrArray *vms, xmlNode *root,
+                                     char **ret_what)
+{
+    for (xmlNode *n = kmr_xml_find(root, "//source[@volume]"); n;
+         n = kmr_xml_find(n, "following::source[@volume][1]")) {
+        resolve_volume(n);
+    }
+    for (unsigned i = 0; i < vms->len; i++) {
+        g_autofree char *what = find_conflict(root, vms->pdata[i]);
+
+        if (what) {
+            if (ret_what) {
+                *ret_what = g_steal_pointer(&what);
+            }
+            return kmr_domxml_name(vms->pdata[i]);
+        }
+    }
+    return NULL;
+}
+
+int kmr_ctl_guard_run(const struct kmr_ctl_args *args)
+{
+    g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(NULL);
+    g_autofree char *what = NULL;
+    struct kmr_ctl_vm_resource resource;
+    xmlDoc *doc = kmr_xml_read_file("/dev/stdin");
+    g_autofree char *name =
+        kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "name"));
+    const char *vm =
+        kmr_ctl_guard_find_owner(vms, xmlDocGetRootElement(doc), &what);
+
+    (void)args;
+    xmlFreeDoc(doc);
+    /*
+     * A release starts the domain before it deletes the resource. And CIB_FILE
+     * lags behind a deletion.
+     */
+    if (!vm || (name && kmr_ctl_transfer_is_active(name)) ||
+        kmr_ctl_vm_resource_find(vm, &resource, NULL) == -ENOENT) {
+        return KMR_CTL_SUCCESS;
+    }
+    fprintf(stderr,
+            "%s belongs to the VM %s, which only Pacemaker may start; to give "
+            "it back to libvirt, run: kemarictl release %s\n",
+            what, vm, vm);
+    return KMR_CTL_FAILED;
+}

@@ -1,0 +1,413 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Checks that this node can host a VM, and creates the empty images of its
+ * replica. `kemarictl check` only warns of a missing file or bridge, because it
+ * may run on a node that only votes. On a host, these are errors.
+ */
+#include "kemarictl/define/provision_node.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <net/if.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/safepath.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/define/check.h"
+#include "kemarictl/check/finding.h"
+#include "kemarictl/doctor/doctor_quorum.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/disk/replica_images.h"
+
+#define PROGRAM_TIMEOUT_MS 20000u
+#define SCAN_TIMEOUT_MS 5000u
+
+struct task {
+    const json_t *request;
+    bool is_source; /* This node has the VM's data. */
+    json_t *errors, *actions;
+    json_t *claimed; /* the bytes that the disks so far need, by file system */
+};
+
+/* An image is this node's file or block device for one replicated disk. */
+struct image {
+    char target[64], path[PATH_MAX], format[16];
+    const xmlNode *base;   /* its <backingStore>, or NULL */
+    long long bytes, room; /* see provision_node.h */
+};
+
+G_GNUC_PRINTF(2, 3) static void add(json_t *list, const char *format, ...)
+{
+    g_autofree char *text = NULL, *valid = NULL;
+    va_list args;
+
+    va_start(args, format);
+    text = g_strdup_vprintf(format, args);
+    va_end(args);
+    valid = g_utf8_make_valid(text, -1);
+    json_array_append_new(list, json_string(valid));
+}
+
+static bool has_flag(const struct task *task, const char *name)
+{
+    return json_is_true(json_object_get(task->request, name));
+}
+
+/* ---- The domain ---- */
+
+/* Returns true if `virsh ARGS` prints `name` on a line of its own. */
+static bool libvirt_lists(struct task *task, const char *const *args,
+                          const char *name)
+{
+    g_autofree char *error = NULL;
+    int found = kmr_ctl_program_virsh_lists(args, name, &error);
+
+    if (found < 0) {
+        add(task->errors, "%s", error);
+    }
+    return found > 0;
+}
+
+static void require_file(struct task *task, const char *path)
+{
+    if (path && access(path, F_OK) != 0) {
+        add(task->errors, "cannot access %s: %s; provide it on this node", path,
+            strerror(errno));
+    }
+}
+
+static void check_nic(struct task *task, const xmlNode *nic)
+{
+    const xmlNode *source = kmr_xml_child(nic, "source");
+    char name[NAME_MAX];
+
+    if (kmr_xml_prop(source, "network", name, sizeof(name))) {
+        if (!libvirt_lists(task, KMR_ARGV("net-list", "--name"), name)) {
+            add(task->errors, "libvirt's network %s is not active; start it",
+                name);
+        }
+    } else if (kmr_xml_prop(source, "bridge", name, sizeof(name)) &&
+               if_nametoindex(name) == 0) {
+        add(task->errors, "there is no bridge %s; create it", name);
+    }
+}
+
+/* `secret` is the <secret> with a disk's Ceph key, or NULL. */
+static void require_secret(struct task *task, const xmlNode *secret)
+{
+    g_autofree char *error = NULL;
+    char name[NAME_MAX];
+
+    if (!kmr_xml_prop(secret, "uuid", name, sizeof(name))) {
+        return;
+    }
+    if (kmr_ctl_local_domain_run(KMR_ARGV("secret-dumpxml", name), NULL,
+                                 &error) != 0) {
+        add(task->errors, "%s; define the secret with `virsh secret-define`",
+            error);
+    }
+}
+
+/* Requires each image of the disk that Kemari does not replicate. */
+static void check_disk(struct task *task, const xmlNode *disk)
+{
+    bool replicated =
+        has_flag(task, "replicated") && kmr_domxml_is_writable(disk);
+    char path[PATH_MAX];
+
+    /* kemarid creates this file at the first boot. */
+    if (kmr_domxml_tpm_is_image(disk) && kmr_xml_find(disk, "source/@file")) {
+        return;
+    }
+    for (const xmlNode *n = replicated ? kmr_xml_child(disk, "backingStore")
+                                       : disk;
+         kmr_ctl_replica_images_source_path(n, path);
+         n = kmr_xml_child(n, "backingStore")) {
+        require_file(task, path);
+    }
+    require_secret(task, kmr_xml_find(disk, ".//auth/secret"));
+}
+
+static void check_domain(struct task *task, const struct kmr_domxml *dom)
+{
+    static const char *const boot_files[] = { "kernel", "initrd", "loader" };
+    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
+    const xmlNode *devices = kmr_xml_child(root, "devices");
+    const char *vm = kmr_domxml_name(dom);
+    g_autoptr(GPtrArray) findings =
+        kmr_ctl_check_collect_text(kmr_ctl_json_str(task->request, "xml"),
+                                   has_flag(task, "replicated"));
+
+    for (unsigned i = 0; i < findings->len; i++) {
+        const struct kmr_finding *finding = findings->pdata[i];
+        g_autofree char *text = kmr_finding_text(finding);
+
+        if (finding->error) {
+            add(task->errors, "%s: %s", finding->label, text);
+        }
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(boot_files); i++) {
+        g_autofree char *path = kmr_xml_text(
+            kmr_xml_child(kmr_xml_child(root, "os"), boot_files[i]));
+
+        require_file(task, path);
+    }
+    for (const xmlNode *n = devices ? devices->children : NULL; n;
+         n = n->next) {
+        if (kmr_xml_is(n, "interface")) {
+            check_nic(task, n);
+        } else if (kmr_xml_is(n, "disk")) {
+            check_disk(task, n);
+        }
+    }
+    /* Autostart or a managed save would run that domain on the VM's disks. */
+    if (has_flag(task, "new") && !task->is_source &&
+        libvirt_lists(task, KMR_ARGV("list", "--all", "--name"), vm)) {
+        add(task->errors,
+            "libvirt also has a domain %s here; undefine or rename it", vm);
+    }
+}
+
+/* kemarid would refuse the boot only after the guest has left libvirt. */
+static void check_fencing(struct task *task)
+{
+    g_autofree char *fault =
+        has_flag(task, "new") ? kmr_ctl_doctor_quorum_watchdog_fault() : NULL;
+
+    if (fault) {
+        add(task->errors, "%s", fault);
+    }
+}
+
+/* ---- The replica ---- */
+
+/* Claims the image's room on the file system of `path`. */
+static void check_room(struct task *task, const struct image *image,
+                       const char *path)
+{
+    g_autofree char *key = NULL;
+    long long needed, available;
+    struct stat status;
+    struct statvfs fs;
+
+    if (stat(path, &status) != 0 || statvfs(path, &fs) != 0) {
+        add(task->errors, "disk %s: cannot access %s: %s", image->target, path,
+            strerror(errno));
+        return;
+    }
+    key = g_strdup_printf("%ju", (uintmax_t)status.st_dev);
+    needed = kmr_ctl_json_int(task->claimed, key) + image->room;
+    /* A preallocated image already has its room. */
+    if (S_ISREG(status.st_mode) && !has_flag(task, "grow")) {
+        needed -= MIN(image->room, (long long)status.st_blocks * 512);
+    }
+    available = (long long)(fs.f_bavail * fs.f_frsize);
+    json_object_set_new(task->claimed, key, json_integer(needed));
+    if (needed > available) {
+        add(task->errors,
+            "disk %s: not enough space for %s: it needs %lld MiB, and %lld MiB "
+            "are free",
+            image->target, image->path, (needed >> 20) + 1, available >> 20);
+    }
+}
+
+/* Returns the command that formats `file` as the image, for g_strfreev(). */
+static GStrv create_command(const struct image *image, const char *file)
+{
+    g_autoptr(GStrvBuilder) argv = g_strv_builder_new();
+    g_autofree char *size = g_strdup_printf("%lld", image->bytes);
+    char base[PATH_MAX], format[16];
+
+    g_strv_builder_add_many(argv, "qemu-img", "create", "-f", image->format,
+                            NULL);
+    if (kmr_ctl_replica_images_source_path(image->base, base)) {
+        kmr_xml_prop(kmr_xml_child(image->base, "format"), "type", format,
+                     sizeof(format));
+        /* With -u, qemu-img does not open the base, which it must not trust. */
+        g_strv_builder_add_many(argv, "-u", "-b", base, "-F", format, NULL);
+    }
+    g_strv_builder_add_many(argv, file, size, NULL);
+    return g_strv_builder_end(argv);
+}
+
+/*
+ * Creates the image in the open `directory`. It gets its name only when it is
+ * complete, and never replaces a file. Returns an error to g_free(), or NULL.
+ */
+static char *create_in(int directory, const struct image *image)
+{
+    g_autofree char *name = g_path_get_basename(image->path);
+    g_autofree char *draft = g_strdup_printf(".%s.kemari-new", name);
+    g_autofree char *file = NULL;
+    g_auto(GStrv) argv = NULL;
+    char *error = NULL;
+    int fd;
+
+    unlinkat(directory, draft, 0);
+    fd = openat(directory, draft, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return g_strdup(strerror(errno));
+    }
+    /* QEMU's user may be able to replace the draft with a symbolic link. */
+    file = g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), fd);
+    argv = create_command(image, file);
+    if (kmr_ctl_program_run((const char *const *)argv, NULL, PROGRAM_TIMEOUT_MS,
+                            NULL, &error) == 0 &&
+        (fsync(fd) != 0 || linkat(directory, draft, directory, name, 0) != 0)) {
+        error = g_strdup(strerror(errno));
+    }
+    close(fd);
+    unlinkat(directory, draft, 0);
+    return error || fsync(directory) == 0 ? error : g_strdup(strerror(errno));
+}
+
+static void provide_file(struct task *task, const struct image *image)
+{
+    g_autofree char *parent = g_path_get_dirname(image->path), *error = NULL;
+    g_autofree char *size =
+        g_format_size_full((guint64)image->bytes, G_FORMAT_SIZE_IEC_UNITS);
+    int directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+    bool apply = has_flag(task, "apply");
+
+    if (directory < 0 || access(parent, W_OK) != 0) {
+        error = g_strdup(strerror(directory < 0 ? -directory : errno));
+    } else {
+        check_room(task, image, parent);
+        if (apply && json_array_size(task->errors) == 0) {
+            error = create_in(directory, image);
+        }
+    }
+    if (directory >= 0) {
+        close(directory);
+    }
+    if (error) {
+        g_auto(GStrv) argv = create_command(image, image->path);
+        g_autofree char *command = g_strjoinv(" ", argv);
+
+        add(task->errors,
+            "disk %s: kemarid cannot create an image in %s: %s; run on that "
+            "node: %s",
+            image->target, parent, error, command);
+    } else if (json_array_size(task->errors) == 0) {
+        add(task->actions, "%s the empty image %s (%s)",
+            apply ? "created" : "will get", image->path, size);
+    }
+}
+
+/* Checks an existing image, which must be empty unless its disk grows. */
+static void check_image(struct task *task, const struct image *image,
+                        bool is_device)
+{
+    bool grow = has_flag(task, "grow");
+    /* A disk grows to the end of a raw device, so its replicas must agree. */
+    bool resizable = grow && (!is_device || strcmp(image->format, "raw") != 0 ||
+                              !has_flag(task, "replicated"));
+    char error[KMR_IMAGE_WHY_MAX];
+    struct kmr_image found;
+
+    if (kmr_image_inspect(image->path, image->format,
+                          grow ? 0 : SCAN_TIMEOUT_MS, &found, error) != 0) {
+        add(task->errors, "disk %s: %s; it must be a %s image of %lld bytes",
+            image->target, error, image->format, image->bytes);
+    } else if (!grow && (found.in_use || found.data == KMR_IMAGE_DATA)) {
+        add(task->errors,
+            "disk %s: %s %s, and is not overwritten; unless the nodes share "
+            "it, replace it with an empty image",
+            image->target, image->path,
+            found.in_use ? "is in use" : "has data");
+    } else if (!resizable && found.virtual_bytes != (uint64_t)image->bytes) {
+        add(task->errors, "disk %s: %s has %ju bytes; resize it to %lld",
+            image->target, image->path, (uintmax_t)found.virtual_bytes,
+            image->bytes);
+    } else if (grow && !is_device && access(image->path, W_OK) != 0) {
+        add(task->errors, "disk %s: kemarid cannot grow %s: %s", image->target,
+            image->path, strerror(errno));
+    } else if (!is_device) {
+        check_room(task, image, image->path);
+    } else if (found.allocated_bytes < (uint64_t)image->bytes) {
+        add(task->errors,
+            "disk %s: the device %s has less than %lld bytes; extend or "
+            "rescan it",
+            image->target, image->path, image->bytes);
+    } else if (!grow && found.data == KMR_IMAGE_UNKNOWN) {
+        add(task->actions,
+            "%s is too large to be proved empty; this node gets a standby "
+            "only after `kemarictl discard` there",
+            image->path);
+    }
+}
+
+static void provide_disk(struct task *task, const xmlNode *disk)
+{
+    struct image image = { .base = kmr_xml_child(disk, "backingStore") };
+    bool is_device = kmr_xml_prop_is(disk, "type", "block");
+    bool grow = has_flag(task, "grow");
+    const json_t *sizes;
+
+    kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image.target,
+                 sizeof(image.target));
+    sizes =
+        json_object_get(json_object_get(task->request, "sizes"), image.target);
+    /* A shared file has one size, but a node may see a device's old one. */
+    if (!sizes || (task->is_source && !grow) ||
+        (!is_device && !has_flag(task, "replicated")) ||
+        !kmr_ctl_replica_images_source_path(disk, image.path)) {
+        return;
+    }
+    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", image.format,
+                      sizeof(image.format))) {
+        strcpy(image.format, "raw");
+    }
+    image.bytes = kmr_ctl_json_int(sizes, "bytes");
+    image.room = kmr_ctl_json_int(sizes, "room");
+    if (is_device || grow || access(image.path, F_OK) == 0) {
+        check_image(task, &image, is_device);
+    } else {
+        provide_file(task, &image);
+    }
+}
+
+json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
+{
+    const char *xml = kmr_ctl_json_str(request, "xml");
+    json_auto_t *claimed = json_object();
+    struct task task = {
+        .request = request,
+        .is_source = kmr_ctl_json_is(request, "source", node),
+        .errors = json_array(),
+        .actions = json_array(),
+        .claimed = claimed,
+    };
+    json_t *result =
+        json_pack("{s:o, s:o}", "errors", task.errors, "actions", task.actions);
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
+
+    if (!json_object_get(json_object_get(request, "hosts"), node)) {
+        return result;
+    }
+    if (kmr_domxml_read_text(xml, strlen(xml), "the domain XML", &dom,
+                             &error) != 0) {
+        add(task.errors, "%s", error.text);
+        return result;
+    }
+    if (!has_flag(&task, "apply")) {
+        check_domain(&task, dom);
+        check_fencing(&task);
+    }
+    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
+         disk = kmr_domxml_next_writable(dom, disk)) {
+        provide_disk(&task, disk);
+    }
+    kmr_domxml_free(dom);
+    return result;
+}

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DISK_BACKUP_STORE_H
+#define KMR_KEMARICTL_DISK_BACKUP_STORE_H
+
+/*
+ * A store is the directory DIRECTORY/VM with the backups of one VM. Each backup
+ * is a subdirectory named TIME-full or TIME-inc, with an image TARGET.qcow2 for
+ * each disk. The images of an increment are overlays on those of the previous
+ * backup, its parent. A full backup and its increments form a chain.
+ *
+ * A backup gets its name only when it is complete and durable. Its file
+ * SHA256SUMS covers its other files, and the parent's SHA256SUMS.
+ *
+ * The functions block. Strings that they return, and the message in
+ * `ret_error` after a result of -errno, are freed with g_free().
+ */
+
+#include <stdbool.h>
+#include <time.h>
+
+#include <glib.h>
+
+#include "hypervisor/domxml.h"
+
+/* These are the files of a backup. */
+#define KMR_CTL_BACKUP_IMAGE_SUFFIX ".qcow2"
+#define KMR_CTL_BACKUP_DOMAIN "domain.xml"
+#define KMR_CTL_BACKUP_CHECKPOINT "checkpoint.xml" /* only with qcow2 disks */
+#define KMR_CTL_BACKUP_NVRAM "nvram.fd"            /* only with UEFI */
+
+/* Returns the absolute path of the VM's store. */
+char *kmr_ctl_backup_store_path(const char *directory, const char *vm);
+
+/* Returns the path of the image of the disk `target` in the backup `path`. */
+char *kmr_ctl_backup_store_image(const char *path, const char *target);
+
+/* Lists the complete backups, oldest first. Free the list with g_strfreev(). */
+GStrv kmr_ctl_backup_store_list(const char *store);
+
+/* Returns the name of the newest complete backup, or NULL. */
+char *kmr_ctl_backup_store_newest(const char *store);
+
+/* Returns a time up to which the backup has all writes, or 0 if unknown. */
+time_t kmr_ctl_backup_store_time(const char *store, const char *name);
+
+/* Returns true if `name` is that of a full backup. */
+bool kmr_ctl_backup_store_is_full(const char *name);
+
+/* Returns true if the newest backup is of a VM with another UUID than `dom`. */
+bool kmr_ctl_backup_store_is_foreign(const char *store,
+                                     const struct kmr_domxml *dom);
+
+/* Checks each file that the backup `name` needs, and prints the progress. */
+int kmr_ctl_backup_store_verify(const char *store, const char *name,
+                                char **ret_error);
+
+/* Creates the directory for a new backup, and removes any incomplete ones. */
+int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
+                               char **ret_error);
+
+/* Writes the file `name` of the incomplete backup in `path`. */
+int kmr_ctl_backup_store_write(const char *path, const char *name,
+                               const char *text, char **ret_error);
+
+/*
+ * Completes the backup in `path`, and gets its final path. `parent` is a name,
+ * or NULL for a full backup.
+ */
+int kmr_ctl_backup_store_commit(const char *path, const char *parent,
+                                char **ret_path, char **ret_error);
+
+/* Removes the incomplete backups. */
+void kmr_ctl_backup_store_clean(const char *store);
+
+/*
+ * Removes all but the newest `keep` chains, and prints each backup's name. A
+ * chain whose full backup is damaged does not count.
+ */
+int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
+                               char **ret_error);
+
+#endif

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DISK_DISK_COPY_H
+#define KMR_KEMARICTL_DISK_DISK_COPY_H
+
+/*
+ * Makes one disk equal to another, and writes only the blocks that differ. If
+ * the target is a qcow2 overlay, it therefore ends up as an increment of its
+ * backing image.
+ *
+ * The functions block, and return 0, or else a message to g_free() in
+ * `ret_error` and a value that is not 0.
+ */
+
+#include <stdint.h>
+
+/* A disk is either an image, or an export of a running NBD server. */
+struct kmr_ctl_disk {
+    const char *path;   /* the image's absolute path or URI, or a Unix socket */
+    const char *format; /* the image's format, or NULL for a socket */
+    const char *export; /* with a socket, the export's name */
+    /*
+     * This optional dirty bitmap of the source's export covers all differences.
+     * If the server lacks it, the whole disk is compared.
+     */
+    const char *bitmap;
+};
+
+/* Gets the size of `disk` as a guest sees it. */
+int kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk, uint64_t *ret_bytes,
+                           char **ret_error);
+
+/* Reads the first `bytes` of `disk`. */
+int kmr_ctl_disk_copy_read(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                           void *ret_data, char **ret_error);
+
+/* Zeroes the first `bytes` of `disk`, and flushes it. */
+int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
+                           char **ret_error);
+
+/*
+ * Creates an empty image, in place of any data at its path. `backing` is NULL,
+ * or the name and format of a backing image.
+ */
+int kmr_ctl_disk_copy_create(const struct kmr_ctl_disk *image, uint64_t bytes,
+                             const struct kmr_ctl_disk *backing,
+                             char **ret_error);
+
+/*
+ * Copies `source` to the start of `target`, and flushes that. Each line of
+ * progress begins with `label`. Returns -ECONNRESET if an export has failed,
+ * and -ENOSPC before the file system of `target` is full (free_space.h).
+ */
+int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
+                      const struct kmr_ctl_disk *target, const char *label,
+                      char **ret_error);
+
+/*
+ * Copies a file of UEFI variables. QEMU's user can write to their directory, so
+ * its symbolic links are not followed.
+ */
+int kmr_ctl_disk_copy_nvram(const char *source, const char *target,
+                            char **ret_error);
+
+#endif

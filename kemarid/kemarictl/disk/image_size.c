@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Measures and grows the image files of a replica. See image_size.h. */
+#include "kemarictl/disk/image_size.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/safepath.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "state/replicajson.h"
+#include "storage/imagewatch.h"
+
+#define KEY ",%s:size="
+#define RESIZE_TIMEOUT_MS 20000u
+
+/* Returns true if `path` leads to the regular file that `image` records. */
+static bool is_recorded_file(const json_t *image, const char *path)
+{
+    struct kmr_imagestat status = kmr_imagewatch_stat(path);
+
+    return !status.device && status.id == kmr_json_u64(image, "id");
+}
+
+/* Returns the virtual size of a disk's image file, and 0 for anything else. */
+static uint64_t virtual_bytes(const json_t *image)
+{
+    const char *path = kmr_ctl_json_str(image, "path");
+    struct kmr_image content = { 0 };
+    char error[KMR_IMAGE_WHY_MAX];
+
+    if (kmr_ctl_json_is(image, "kind", "disk") &&
+        is_recorded_file(image, path)) {
+        kmr_image_inspect(path, kmr_ctl_json_str(image, "format"), 0, &content,
+                          error);
+    }
+    return content.virtual_bytes;
+}
+
+char *kmr_ctl_image_size_measure(json_t *images)
+{
+    GString *sizes = g_string_new("");
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(images, name, image) {
+        uint64_t bytes = virtual_bytes(image);
+
+        if (bytes != 0) {
+            g_string_append_printf(sizes, KEY "%" PRIu64, name, bytes);
+        }
+    }
+    return g_string_free(sizes, false);
+}
+
+/*
+ * Returns NULL, or an error to g_free(). QEMU's user may control the image's
+ * name and header. So qemu-img gets the open file, and follows no backing file.
+ * virtual_bytes() has ruled out an external data file.
+ */
+static char *resize(const json_t *image, uint64_t bytes)
+{
+    int fd =
+        kmr_safepath_open(kmr_ctl_json_str(image, "path"), O_RDWR | O_NONBLOCK);
+    g_autofree char *file =
+        g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), fd);
+    g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
+    g_autofree char *options = g_strdup_printf(
+        "json:{%s,\"file\":{\"driver\":\"file\",\"filename\":\"%s\"}}",
+        kmr_ctl_json_is(image, "format", "qcow2")
+            ? "\"driver\":\"qcow2\",\"backing\":null"
+            : "\"driver\":\"raw\"",
+        file);
+    char *error = NULL;
+
+    if (fd < 0) {
+        return g_strdup(strerror(-fd));
+    }
+    if (is_recorded_file(image, file)) {
+        kmr_ctl_program_run(KMR_ARGV("qemu-img", "resize", options, size), NULL,
+                            RESIZE_TIMEOUT_MS, NULL, &error);
+    } else {
+        error = g_strdup("the file was replaced");
+    }
+    close(fd);
+    return error;
+}
+
+int kmr_ctl_image_size_grow(json_t *images, const char *sizes,
+                            char ret_error[KMR_IMAGE_WHY_MAX])
+{
+    const char *name;
+    json_t *image;
+    int count = 0;
+
+    json_object_foreach(images, name, image) {
+        g_autofree char *key = g_strdup_printf(KEY, name), *error = NULL;
+        const char *entry = strstr(sizes, key);
+        uint64_t wanted =
+            entry ? g_ascii_strtoull(entry + strlen(key), NULL, 10) : 0;
+        uint64_t bytes = wanted ? virtual_bytes(image) : 0;
+
+        if (bytes == 0 || bytes >= wanted) {
+            continue;
+        }
+        error = resize(image, wanted);
+        if (error) {
+            snprintf(ret_error, KMR_IMAGE_WHY_MAX,
+                     "disk %s: cannot grow %s: %s", name,
+                     kmr_ctl_json_str(image, "path"), error);
+            return -1;
+        }
+        count++;
+    }
+    return count;
+}

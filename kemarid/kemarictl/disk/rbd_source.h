@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DISK_RBD_SOURCE_H
+#define KMR_KEMARICTL_DISK_RBD_SOURCE_H
+
+#include <libxml/tree.h>
+
+/*
+ * Gets a name with which QEMU's tools open the RBD <disk>, for as long as this
+ * process runs. Its libvirt secret must not be private. Returns 0, or -errno
+ * and a message. Free both texts with g_free().
+ */
+int kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, char **ret_error);
+
+#endif

@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Accesses the state that swtpm keeps for libvirt. See swtpm.h. */
+#include "kemarictl/disk/swtpm.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/file.h"
+#include "common/safepath.h"
+#include "kemarictl/util/error.h"
+
+#define STATE_FILE KMR_CTL_SWTPM_DIR "/%s/tpm2/tpm2-00.permall"
+#define SPARE_FILE KMR_CTL_SWTPM_DIR "/%s.kemari-spare"
+#define CACHE_MARK KMR_CTL_SWTPM_DIR "/%s/kemari-cache"
+#define IN_USE "in use by "
+#define KEPT_FILE KMR_CTL_SWTPM_DIR "/%s.before-kemari-%.12s"
+#define STATE_MAX_BYTES (512 << 10)
+
+/* swtpm's user owns the directory, so its symbolic links are not followed. */
+static int read_file(const char *path, GBytes **ret_state, char **ret_error)
+{
+    g_autofree char *data = g_malloc(STATE_MAX_BYTES);
+    int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
+    ssize_t len = fd < 0 ? 0 : read(fd, data, STATE_MAX_BYTES);
+    int err = len < 0 ? -errno : MIN(fd, 0);
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    if (err && err != -ENOENT) {
+        return kmr_ctl_error_set(ret_error, err, "cannot read %s: %s", path,
+                                 strerror(-err));
+    }
+    *ret_state = err ? NULL : g_bytes_new(data, (size_t)len);
+    return 0;
+}
+
+/* libvirt gives the file and its directory to swtpm's user at each start. */
+static int write_file(const char *path, GBytes *state, char **ret_error)
+{
+    g_autofree char *directory = g_path_get_dirname(path);
+    g_autofree char *name = g_strdup(path);
+    g_autoptr(GError) error = NULL;
+    /* swtpm's user has to pass through the directories. */
+    mode_t mask = umask(0022);
+    int err = 0;
+
+    g_mkdir_with_parents(directory, 0711);
+    umask(mask);
+    if (!g_file_set_contents_full(path, g_bytes_get_data(state, NULL),
+                                  (gssize)g_bytes_get_size(state),
+                                  G_FILE_SET_CONTENTS_CONSISTENT |
+                                      G_FILE_SET_CONTENTS_DURABLE,
+                                  0600, &error)) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+    }
+    /* Each of the directories may be new. */
+    while (!err && g_str_has_prefix(name, KMR_CTL_SWTPM_DIR)) {
+        *strrchr(name, '/') = '\0';
+        err = kmr_file_sync(name);
+    }
+    return err ? kmr_ctl_error_set(ret_error, err, "cannot flush %s: %s", name,
+                                   strerror(-err))
+               : 0;
+}
+
+int kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(STATE_FILE, uuid);
+    g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
+    int err = read_file(path, ret_state, ret_error);
+
+    return err || *ret_state ? err : read_file(spare, ret_state, ret_error);
+}
+
+int kmr_ctl_swtpm_write(const char *uuid, GBytes *state, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(STATE_FILE, uuid);
+
+    return write_file(path, state, ret_error);
+}
+
+int kmr_ctl_swtpm_make_spare(const char *uuid, char **ret_error)
+{
+    g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
+    g_autoptr(GBytes) state = NULL;
+    int err = kmr_ctl_swtpm_read(uuid, &state, ret_error);
+
+    return state ? write_file(spare, state, ret_error) : err;
+}
+
+int kmr_ctl_swtpm_recover(const char *uuid, char **ret_error)
+{
+    g_autoptr(GBytes) state = NULL;
+    int err = kmr_ctl_swtpm_read(uuid, &state, ret_error);
+
+    return state ? kmr_ctl_swtpm_write(uuid, state, ret_error) : err;
+}
+
+void kmr_ctl_swtpm_remove_spare(const char *uuid)
+{
+    g_autofree char *spare = g_strdup_printf(SPARE_FILE, uuid);
+
+    unlink(spare);
+}
+
+/* A mark is IN_USE and the VM's name, or the digest of the file at a stop. */
+static char *read_mark(const char *uuid)
+{
+    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
+    char *mark;
+
+    return g_file_get_contents(path, &mark, NULL, NULL) ? mark : g_strdup("");
+}
+
+static int write_mark(const char *uuid, const char *mark, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
+    g_autoptr(GBytes) bytes = g_bytes_new(mark, strlen(mark));
+
+    return write_file(path, bytes, ret_error);
+}
+
+int kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm,
+                              char **ret_error)
+{
+    g_autofree char *in_use = g_strconcat(IN_USE, vm, NULL);
+
+    return write_mark(uuid, in_use, ret_error);
+}
+
+void kmr_ctl_swtpm_end_cache(const char *vm)
+{
+    g_autofree char *in_use = g_strconcat(IN_USE, vm, NULL);
+    g_autoptr(GDir) dir = g_dir_open(KMR_CTL_SWTPM_DIR, 0, NULL);
+    const char *uuid;
+
+    while (dir && (uuid = g_dir_read_name(dir))) {
+        g_autofree char *mark = read_mark(uuid), *digest = NULL;
+        g_autoptr(GBytes) state = NULL;
+
+        if (strcmp(mark, in_use) == 0 &&
+            kmr_ctl_swtpm_read(uuid, &state, NULL) == 0 && state) {
+            digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+            write_mark(uuid, digest, NULL);
+        }
+    }
+}
+
+int kmr_ctl_swtpm_remove_mark(const char *uuid, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(CACHE_MARK, uuid);
+
+    return unlink(path) == 0 || errno == ENOENT
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EIO, "cannot delete %s: %s",
+                                   path, strerror(errno));
+}
+
+int kmr_ctl_swtpm_keep_original(const char *uuid, char **ret_error)
+{
+    g_autofree char *mark = read_mark(uuid), *digest = NULL, *kept = NULL;
+    g_autoptr(GBytes) state = NULL;
+    int err = g_str_has_prefix(mark, IN_USE)
+                  ? 0
+                  : kmr_ctl_swtpm_read(uuid, &state, ret_error);
+
+    if (!state) {
+        return err;
+    }
+    digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+    if (strcmp(mark, digest) == 0) {
+        return 0;
+    }
+    kept = g_strdup_printf(KEPT_FILE, uuid, digest);
+    err = write_file(kept, state, ret_error);
+    if (!err) {
+        printf("the TPM state image replaces the state that libvirt "
+               "had on this node, which is kept in %s\n",
+               kept);
+    }
+    return err;
+}
+
+/*
+ * Both formats begin with two versions, the header's size, flags and the total
+ * size, in big-endian order. The file continues with a record of plain data. A
+ * blob wraps that in a second record, whose tag and size take six bytes.
+ */
+GBytes *kmr_ctl_swtpm_from_blob(const guint8 *blob, size_t len)
+{
+    static const guint8 start[] = { 2, 1, 0, 10 }, no_flags[] = { 0, 0 };
+    static const guint8 migration_tag[] = { 0, 4 }, plain_tag[] = { 0, 1 };
+    const size_t header = 10, wrapper = 6, record = header + wrapper;
+    guint32 total = GUINT32_TO_BE((guint32)(len - wrapper));
+    GByteArray *file;
+
+    if (len < record + sizeof(plain_tag) ||
+        memcmp(blob, start, sizeof(start)) != 0 ||
+        memcmp(blob + header, migration_tag, sizeof(migration_tag)) != 0 ||
+        memcmp(blob + record, plain_tag, sizeof(plain_tag)) != 0) {
+        return NULL;
+    }
+    file = g_byte_array_new();
+    g_byte_array_append(file, start, sizeof(start));
+    g_byte_array_append(file, no_flags, sizeof(no_flags));
+    g_byte_array_append(file, (const guint8 *)&total, sizeof(total));
+    g_byte_array_append(file, blob + record, (guint)(len - record));
+    return g_byte_array_free_to_bytes(file);
+}

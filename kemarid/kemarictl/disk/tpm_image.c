@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Parses the image that QEMU's device tpm-store writes. See tpm_image.h. */
+#include "kemarictl/disk/tpm_image.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <gnutls/crypto.h>
+
+#include "common/file.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/backup/backup_stopped.h"
+#include "kemarictl/disk/disk_copy.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/disk/rbd_source.h"
+#include "kemarictl/disk/swtpm.h"
+
+#define MAGIC "QEMUTPM1"
+#define SLOTS 2
+#define HEADER_BYTES 56
+
+/* The numbers are big-endian. The digest covers the rest, to the blob's end. */
+struct slot {
+    char magic[8];
+    guint8 sha256[32];
+    guint64 sequence;
+    guint32 flags, length;
+    guint8 blob[KMR_DOMXML_TPM_BYTES / SLOTS - HEADER_BYTES];
+};
+G_STATIC_ASSERT(offsetof(struct slot, blob) == HEADER_BYTES);
+
+/* Returns the slot's sequence number, or 0 if the slot is not valid. */
+static guint64 sequence_of(const struct slot *slot)
+{
+    const size_t start = offsetof(struct slot, sequence);
+    size_t length = GUINT32_FROM_BE(slot->length);
+    guint8 digest[sizeof(slot->sha256)];
+
+    if (memcmp(slot->magic, MAGIC, sizeof(slot->magic)) != 0 ||
+        length > sizeof(slot->blob) ||
+        gnutls_hash_fast(GNUTLS_DIG_SHA256, (const char *)slot + start,
+                         HEADER_BYTES - start + length, digest) != 0 ||
+        memcmp(digest, slot->sha256, sizeof(digest)) != 0) {
+        return 0;
+    }
+    return GUINT64_FROM_BE(slot->sequence);
+}
+
+static bool is_zero(const char *data, size_t len)
+{
+    return data[0] == 0 && memcmp(data, data + 1, len - 1) == 0;
+}
+
+/* Returns the path to g_free(), or NULL if the image is not a file. */
+static char *file_of(const xmlNode *disk)
+{
+    return kmr_xml_text(
+        kmr_xml_find(disk, "source/@file[not(starts-with(., '/dev/'))]"));
+}
+
+/* Gets the name with which qemu-nbd opens the image. */
+static int find_source(const xmlNode *disk, char **ret_source, char **ret_error)
+{
+    g_autofree char *error = NULL;
+
+    if (kmr_xml_find(disk, "source[@protocol='rbd']")) {
+        kmr_ctl_rbd_source(disk, ret_source, &error);
+    } else if (!(*ret_source = kmr_ctl_backup_stopped_source(disk))) {
+        error = g_strdup("use a file, a block device, NBD or RBD");
+    }
+    return error ? kmr_ctl_error_set(ret_error, -EIO,
+                                     "cannot open disk " KMR_DOMXML_TPM_TARGET
+                                     ": %s",
+                                     error)
+                 : 0;
+}
+
+int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
+                           char **ret_error)
+{
+    g_autofree char *file = file_of(disk);
+    g_autofree char *source = NULL;
+    g_autofree struct slot *slots = g_new0(struct slot, SLOTS);
+    struct kmr_ctl_disk image = { .format = "raw" };
+    const struct slot *newest;
+    GBytes *state = NULL;
+    int err = find_source(disk, &source, ret_error);
+
+    image.path = source;
+    if (!err && (!file || access(file, F_OK) == 0 || errno != ENOENT)) {
+        err = kmr_ctl_disk_copy_read(&image, KMR_DOMXML_TPM_BYTES, slots,
+                                     ret_error);
+    }
+    if (err) {
+        return err;
+    }
+    newest = &slots[sequence_of(&slots[1]) > sequence_of(&slots[0])];
+    if (sequence_of(newest) != 0) {
+        state = kmr_ctl_swtpm_from_blob(newest->blob,
+                                        GUINT32_FROM_BE(newest->length));
+    }
+    if (!state && !is_zero((const char *)slots, KMR_DOMXML_TPM_BYTES)) {
+        return kmr_ctl_error_set(
+            ret_error, -EUCLEAN,
+            "disk " KMR_DOMXML_TPM_TARGET
+            " has data, but no valid TPM state; restore it "
+            "from a backup, or zero it if it is new");
+    }
+    *ret_state = state;
+    return 0;
+}
+
+int kmr_ctl_tpm_image_erase(const xmlNode *disk, char **ret_error)
+{
+    g_autofree char *file = file_of(disk), *directory = NULL;
+    g_autofree char *source = NULL;
+    struct kmr_ctl_disk image = { .format = "raw" };
+    int err;
+
+    if (!file) {
+        err = find_source(disk, &source, ret_error);
+        image.path = source;
+        return err ? err
+                   : kmr_ctl_disk_copy_zero(&image, KMR_DOMXML_TPM_BYTES,
+                                            ret_error);
+    }
+    directory = g_path_get_dirname(file);
+    err = unlink(file) == 0 ? kmr_file_sync(directory) : -errno;
+    return err ? kmr_ctl_error_set(ret_error, err, "cannot delete %s: %s", file,
+                                   strerror(-err))
+               : 0;
+}

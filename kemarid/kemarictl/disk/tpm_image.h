@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DISK_TPM_IMAGE_H
+#define KMR_KEMARICTL_DISK_TPM_IMAGE_H
+
+/*
+ * Reads and erases a TPM state image (hypervisor/domxml_tpm.h), given as its
+ * <disk>. Only QEMU writes a state to it, and no QEMU may be using it.
+ *
+ * The functions return 0, or -errno and a message to g_free().
+ */
+
+#include <glib.h>
+#include <libxml/tree.h>
+
+/*
+ * Gets the newest state, in the format of swtpm's file (swtpm.h). An image
+ * that is all zero, or a missing file, gives NULL.
+ */
+int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
+                           char **ret_error);
+
+/* Deletes a file, or zeroes a volume. */
+int kmr_ctl_tpm_image_erase(const xmlNode *disk, char **ret_error);
+
+#endif

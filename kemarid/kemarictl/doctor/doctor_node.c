@@ -1,0 +1,473 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Checks the local node for `kemarictl doctor`: the daemons, fencing, corosync,
+ * QEMU, the clock, automatic updates and the replication link. It also gathers
+ * the properties that doctor.c compares between the nodes.
+ */
+#include "kemarictl/doctor/doctor_node.h"
+
+#include <errno.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/timex.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "config.h"
+#include "common/clock.h"
+#include "common/config.h"
+#include "common/file.h"
+#include "common/proc.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/doctor/diagnosis.h"
+#include "kemarictl/doctor/doctor_network.h"
+#include "kemarictl/doctor/doctor_quorum.h"
+#include "kemarictl/doctor/doctor_resources.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/pacemaker.h"
+
+#define LINK_MIN_MBIT_S 1000 /* A slower replication link gets a warning. */
+#define XML_OUTPUT_MAX (256u << 10)
+#define SAFE_IN_SHELL                                                \
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789" \
+    "+-./:=@_~"
+
+/*
+ * Runs a shell command, and stores its output without trailing newlines.
+ * Returns true if it exits with 0.
+ */
+static bool run_command(const char *command, char *ret_text, size_t size)
+{
+    FILE *pipe = popen(command, "re");
+    size_t len = pipe ? fread(ret_text, 1, size - 1, pipe) : 0;
+
+    ret_text[len] = '\0';
+    while (len > 0 && ret_text[len - 1] == '\n') {
+        ret_text[--len] = '\0';
+    }
+    return pipe && pclose(pipe) == 0;
+}
+
+static bool file_contains(const char *path, const char *text)
+{
+    g_autofree char *all = NULL;
+
+    return g_file_get_contents(path, &all, NULL, NULL) && strstr(all, text);
+}
+
+/* `health` is kemarid's reply, or NULL. `problems` has one problem per line. */
+static void check_kemarid(json_t *findings, const json_t *health,
+                          const char *problems)
+{
+    if (!health) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "kemarid",
+            "kemarid does not respond; run: systemctl start kemarid");
+        return;
+    }
+    if (!*problems) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "kemarid",
+                              "running, with no problems");
+    }
+    while (*problems) {
+        size_t len = strcspn(problems, "\n");
+
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "kemarid", "%.*s",
+                              (int)len, problems);
+        problems += len + (problems[len] == '\n');
+    }
+}
+
+static bool runs_kemarid(const json_t *nodes, const char *name)
+{
+    const json_t *node;
+    size_t i;
+
+    json_array_foreach(nodes, i, node) {
+        if (kmr_ctl_json_is(node, "node", name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/*
+ * Checks that every online node runs kemarid and kemari-mced.
+ *
+ * `nodes` is from kemarid's reply to `health`, so it lacks the nodes without a
+ * kemarid. "watched" tells whether kemari-mced monitors a node.
+ */
+static void check_nodes(json_t *findings, const json_t *nodes)
+{
+    const xmlNode *known = kmr_ctl_pacemaker_section("nodes");
+    const json_t *node;
+    bool ok = true;
+    size_t i;
+
+    for (const xmlNode *n = known ? known->children : NULL; n; n = n->next) {
+        char name[256];
+
+        if (kmr_xml_is(n, "node") && kmr_xml_prop_is(n, "online", "true") &&
+            kmr_xml_prop(n, "name", name, sizeof(name)) &&
+            !runs_kemarid(nodes, name)) {
+            ok = false;
+            kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "nodes",
+                                  "%s has no kemarid; on that node, run: "
+                                  "systemctl enable --now kemarid",
+                                  name);
+        }
+    }
+    json_array_foreach(nodes, i, node) {
+        const char *watched = kmr_ctl_json_str(node, "watched");
+
+        if (strcmp(watched, "watched") != 0) {
+            ok = false;
+            kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "hardware",
+                                  "the hardware of %s is not monitored (%s); "
+                                  "on that node, run: systemctl enable --now "
+                                  "kemari-mced",
+                                  kmr_ctl_json_str(node, "node"), watched);
+        }
+    }
+    if (ok) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "nodes",
+                              "%zu online, all with hardware monitoring",
+                              json_array_size(nodes));
+    }
+}
+
+/* Checks that fencing is enabled, has an active device, and has worked once. */
+static void check_fencing(json_t *findings)
+{
+    const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
+    const xmlNode *options =
+        kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
+    unsigned active;
+    char output[256];
+
+    /* A new cluster with watchdog fencing has no resources at all. */
+    if (!options && !resources) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "pacemaker",
+            "Pacemaker does not respond; run: pcs cluster start");
+        return;
+    }
+    active = resources ? kmr_ctl_pacemaker_fence_devices(resources) : 0;
+    active += kmr_ctl_doctor_quorum_watchdog(findings);
+    if (kmr_xml_prop_is(options, "stonith-enabled", "false")) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
+                              "fencing is disabled, so a VM on shared storage "
+                              "cannot fail over from an unresponsive node; "
+                              "run: pcs property set stonith-enabled=true");
+    } else if (active == 0) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "fencing",
+            "no fence device is active; check `pcs stonith status`, or create "
+            "one as in cluster-configs/pcs-setup");
+    } else if (!run_command(
+                   "timeout 5 stonith_admin --history '*' 2>/dev/null | "
+                   "grep -q ' successful: '",
+                   output, sizeof(output))) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "fencing",
+            "fencing has not been tested since the cluster started; for a node "
+            "without VMs, run: pcs stonith fence NODE");
+    } else {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "fencing", "%u device%s",
+                              active, active == 1 ? "" : "s");
+    }
+}
+
+static void check_corosync(json_t *findings)
+{
+    char text[256];
+
+    if (geteuid() != 0) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "encryption",
+                              "only root can check corosync's encryption; run: "
+                              "sudo kemarictl doctor");
+    } else if (!run_command("timeout 5 corosync-cmapctl -g totem.crypto_cipher "
+                            "2>/dev/null",
+                            text, sizeof(text)) ||
+               strstr(text, "= none")) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "encryption",
+            "corosync is not encrypted, so anyone on the cluster network can "
+            "become root on all nodes; run: pcs cluster config update totem "
+            "crypto_cipher=aes256 crypto_hash=sha256");
+    } else {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "encryption", "%s",
+                              strstr(text, "= ") ? strstr(text, "= ") + 2
+                                                 : text);
+    }
+}
+
+/*
+ * Checks that libvirtd may run the configured QEMU, and stores its path. The
+ * AppArmor profile of libvirtd allows only /usr/bin and the paths that it
+ * lists.
+ */
+static void check_emulator(json_t *findings, char ret_path[KMR_CONFIG_TEXT_MAX])
+{
+    struct kmr_config config;
+    char dir[KMR_CONFIG_TEXT_MAX], error[512];
+    const char *path;
+    int err;
+
+    kmr_config_init(&config);
+    err = kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error, sizeof(error));
+    if (err < 0 && err != -ENOENT) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "kemari.conf", "%s",
+                              error);
+        return;
+    }
+    path = kmr_config_emulator(&config);
+    /* The path is empty if each domain has to name its own emulator. */
+    if (!strchr(path, '/')) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "emulator",
+            "no kemari-qemu package is installed, and kemari.conf sets no "
+            "emulator; every domain must name a patched QEMU in <emulator>");
+        return;
+    }
+    snprintf(ret_path, KMR_CONFIG_TEXT_MAX, "%s", path);
+    snprintf(dir, sizeof(dir), "%.*s/", (int)(strrchr(path, '/') - path), path);
+    if (file_contains("/sys/kernel/security/apparmor/profiles",
+                      "libvirtd (enforce)") &&
+        strcmp(dir, "/usr/bin/") != 0 &&
+        !file_contains("/etc/apparmor.d/usr.sbin.libvirtd", dir) &&
+        !file_contains("/etc/apparmor.d/local/usr.sbin.libvirtd", dir)) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "emulator",
+            "AppArmor prevents libvirtd from running %s; add '%s PUx,' to "
+            "/etc/apparmor.d/local/usr.sbin.libvirtd, '%s rmix,' to "
+            "/etc/apparmor.d/local/abstractions/libvirt-qemu, and run: "
+            "systemctl reload apparmor",
+            path, path, path);
+    } else {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "emulator", "%s", path);
+    }
+}
+
+static void check_clock(json_t *findings)
+{
+    struct timex timex = { 0 };
+
+    if (adjtimex(&timex) == TIME_ERROR) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "clock",
+                              "the clock is not synchronized, so events may be "
+                              "listed out of order; install chrony");
+    } else {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "clock", "synchronized");
+    }
+}
+
+/* Automatic updates run on all nodes in the same night. */
+static void check_updates(json_t *findings)
+{
+    char text[16384];
+
+    if (!run_command("timeout 5 apt-config dump 2>/dev/null", text,
+                     sizeof(text)) ||
+        !strstr(text, "APT::Periodic::Unattended-Upgrade \"1\"")) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "updates",
+                              "no automatic restarts");
+    } else if (!strstr(text,
+                       "Unattended-Upgrade::Package-Blacklist:: \"corosync")) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "updates",
+            "unattended-upgrades may restart corosync on all nodes at once; "
+            "add \"corosync\"; \"pacemaker\"; \"libvirt\"; to "
+            "Unattended-Upgrade::Package-Blacklist");
+    } else if (strstr(text, "Unattended-Upgrade::Automatic-Reboot \"true\"")) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "updates",
+            "unattended-upgrades may reboot all nodes at once; set "
+            "Unattended-Upgrade::Automatic-Reboot \"false\", or a different "
+            "Automatic-Reboot-Time on each node");
+    } else {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "updates",
+                              "no automatic restarts");
+    }
+}
+
+/* ---- The replication link ---- */
+
+/* Finds the interface that has `address`. Returns false if there is none. */
+static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
+{
+    struct addrinfo hints = { .ai_socktype = SOCK_STREAM }, *wanted = NULL;
+    struct ifaddrs *all = NULL;
+    bool found = false;
+
+    if (getaddrinfo(address, NULL, &hints, &wanted) == 0 &&
+        getifaddrs(&all) == 0) {
+        for (const struct ifaddrs *ifa = all; ifa && !found;
+             ifa = ifa->ifa_next) {
+            char text[2][NI_MAXHOST];
+
+            /* The addresses are compared as numeric text, for IPv4 and IPv6. */
+            found = ifa->ifa_addr &&
+                    ifa->ifa_addr->sa_family == wanted->ai_family &&
+                    getnameinfo(ifa->ifa_addr, wanted->ai_addrlen, text[0],
+                                NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
+                    getnameinfo(wanted->ai_addr, wanted->ai_addrlen, text[1],
+                                NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
+                    strcmp(text[0], text[1]) == 0;
+            if (found) {
+                snprintf(ret_name, IF_NAMESIZE, "%s", ifa->ifa_name);
+            }
+        }
+    }
+    freeifaddrs(all);
+    if (wanted) {
+        freeaddrinfo(wanted);
+    }
+    return found;
+}
+
+/*
+ * Returns the link speed in Mbit/s, or 0 if it is unknown, as for a virtual
+ * NIC. The speed of a bridge is ignored, because its TAP ports report 10
+ * Mbit/s.
+ */
+static long link_speed_mbit_s(const char *interface)
+{
+    char path[128], text[32];
+
+    snprintf(path, sizeof(path), "/sys/class/net/%s/bridge", interface);
+    if (access(path, F_OK) == 0) {
+        return 0;
+    }
+    kmr_file_line(text, sizeof(text), "/sys/class/net/%s/speed", interface);
+    return MAX(atol(text), 0);
+}
+
+static void check_link(json_t *findings, const char *address)
+{
+    char name[IF_NAMESIZE];
+    long mbit_s;
+
+    if (!find_interface(address, name)) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "replication",
+            "no NIC has the address %s; set replication_address in "
+            "[node] of kemari.conf",
+            address);
+        return;
+    }
+    mbit_s = link_speed_mbit_s(name);
+    if (mbit_s == 0) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "replication", "%s", name);
+    } else if (mbit_s < LINK_MIN_MBIT_S) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "replication",
+                              "%s runs at only %ld Mbit/s, so busy guests will "
+                              "be throttled; set replication_address in [node] "
+                              "of kemari.conf to the address of a faster NIC",
+                              name, mbit_s);
+    } else {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "replication",
+                              "%s, %ld Mbit/s", name, mbit_s);
+    }
+}
+
+/* ---- Properties to compare between the nodes ---- */
+
+/* Returns the host's <cpu> element from libvirt's capabilities, or null. */
+static json_t *host_cpu_xml(void)
+{
+    static char text[XML_OUTPUT_MAX];
+    const char *start, *end;
+
+    if (!run_command("timeout 10 virsh --quiet capabilities 2>/dev/null", text,
+                     sizeof(text))) {
+        return json_null();
+    }
+    start = strstr(text, "<cpu>");
+    end = start ? strstr(start, "</cpu>") : NULL;
+    return end ? json_stringn(start, (size_t)(end - start) + 6) : json_null();
+}
+
+/* Returns the first line of `PATH --version`, or null. */
+static json_t *emulator_version(const char *path)
+{
+    char command[KMR_CONFIG_TEXT_MAX + 32], text[512];
+
+    if (!*path || strspn(path, SAFE_IN_SHELL) != strlen(path)) {
+        return json_null();
+    }
+    snprintf(command, sizeof(command), "timeout 5 %s --version", path);
+    if (!run_command(command, text, sizeof(text))) {
+        return json_null();
+    }
+    text[strcspn(text, "\n")] = '\0';
+    return json_string(text);
+}
+
+static bool is_vote_only(void)
+{
+    struct kmr_config config;
+    char error[512];
+
+    /* After an error, check_emulator() runs and reports it. */
+    kmr_config_init(&config);
+    return kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error,
+                           sizeof(error)) == 0 &&
+           config.vote_only;
+}
+
+json_t *kmr_ctl_doctor_node_report(void)
+{
+    g_autofree char *problems = NULL;
+    json_t *health =
+        kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, &problems);
+    json_t *findings = json_array(), *report;
+    char emulator[KMR_CONFIG_TEXT_MAX] = "";
+    uint64_t start_ms = kmr_now_ms();
+    bool is_host = !is_vote_only();
+
+    check_kemarid(findings, health, problems ? problems : "");
+    if (health) {
+        check_nodes(findings, json_object_get(health, "nodes"));
+        if (!is_host) {
+            kmr_ctl_doctor_quorum_vote_only(findings,
+                                            kmr_ctl_json_str(health, "node"));
+        } else if (json_object_get(health, "replication_address")) {
+            check_link(findings,
+                       kmr_ctl_json_str(health, "replication_address"));
+        }
+    }
+    kmr_ctl_doctor_quorum_two_nodes(findings);
+    check_fencing(findings);
+    kmr_ctl_doctor_resources_check(findings);
+    check_corosync(findings);
+    if (is_host) {
+        check_emulator(findings, emulator);
+    }
+    check_clock(findings);
+    check_updates(findings);
+    report =
+        json_pack("{s:s,s:o,s:o,s:I,s:I,s:o}", "kemari", PACKAGE_VERSION,
+                  "emulator", emulator_version(emulator), "cpu",
+                  is_host ? host_cpu_xml() : json_null(), "memory_kib",
+                  (json_int_t)(is_host ? kmr_proc_meminfo_kib("MemTotal:") : 0),
+                  "free_kib",
+                  (json_int_t)(is_host ? kmr_proc_meminfo_kib("MemAvailable:")
+                                       : 0),
+                  "findings", findings);
+    /*
+     * This gives kemarid's network probes some time, counted from `start_ms`.
+     */
+    kmr_ctl_doctor_network_check(json_object_get(report, "findings"), health,
+                                 start_ms);
+    /* The time is read last, because the receiver compares it to its own. */
+    json_object_set_new(report, "time_s", json_integer(time(NULL)));
+    json_decref(health);
+    return report;
+}

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Copies the domain XML of a defined VM from the CIB to a local file. */
+#include "kemarictl/helper/definition_cache.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "core/ocf.h"
+#include "hypervisor/domxml.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/definition_file.h"
+#include "kemarictl/util/error.h"
+
+#define CACHE_FILE KMR_DOMXML_CACHE_DIR "%s.xml"
+
+/* kmr_file_replace() would not do, because two processes may write at once. */
+static int store(const struct kmr_ctl_definition *definition, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(CACHE_FILE, definition->vm);
+    g_autofree char *cached = NULL;
+    g_autoptr(GError) error = NULL;
+
+    if (g_file_get_contents(path, &cached, NULL, NULL) &&
+        strcmp(cached, definition->xml) == 0) {
+        return 0;
+    }
+    g_mkdir_with_parents(KMR_DOMXML_CACHE_DIR, 0700);
+    if (!g_file_set_contents_full(path, definition->xml, -1,
+                                  G_FILE_SET_CONTENTS_CONSISTENT |
+                                      G_FILE_SET_CONTENTS_DURABLE,
+                                  0600, &error)) {
+        return kmr_ctl_error_set(ret_error, -EIO,
+                                 "the definition cannot be cached: %s",
+                                 error->message);
+    }
+    return 0;
+}
+
+void kmr_ctl_definition_cache_refresh(const char *vm, const char *config)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+
+    if (g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR) &&
+        kmr_ctl_definition_load(vm, &definition, NULL) == 0) {
+        store(definition, NULL);
+    }
+}
+
+static int print_from_file(const char *path)
+{
+    g_autofree char *xml = NULL, *error = NULL;
+
+    if (kmr_ctl_definition_file_read(path, &xml, NULL, &error) != 0) {
+        fprintf(stderr, "%s\n", error);
+        return KMR_OCF_ERR_INSTALLED;
+    }
+    fputs(xml, stdout);
+    return KMR_OCF_SUCCESS;
+}
+
+static int print_from_cib(const struct kmr_ctl_args *args)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    g_autofree char *error = NULL;
+    int err = kmr_ctl_definition_load(args->operands[0], &definition, &error);
+
+    if (err || (err = store(definition, &error))) {
+        fprintf(stderr, "%s\n", error);
+        /*
+         * OCF_ERR_CONFIGURED would make Pacemaker stop the VM on all nodes,
+         * although a running guest needs no definition.
+         */
+        return err == -ENOENT || err == -EUCLEAN ? KMR_OCF_ERR_INSTALLED
+                                                 : KMR_OCF_ERR_GENERIC;
+    }
+    if (kmr_ctl_command_flag(args, "--parameters")) {
+        printf(CACHE_FILE " %s %s\n", definition->vm,
+               kmr_ctl_definition_storage_name(definition->storage),
+               definition->origin ? definition->origin : "");
+    } else {
+        fputs(definition->xml, stdout);
+    }
+    return KMR_OCF_SUCCESS;
+}
+
+int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args)
+{
+    const char *config = kmr_ctl_command_value(args, "--config");
+
+    return config && !g_str_has_prefix(config, KMR_DOMXML_CACHE_DIR)
+               ? print_from_file(config)
+               : print_from_cib(args);
+}

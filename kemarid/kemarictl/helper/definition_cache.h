@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_HELPER_DEFINITION_CACHE_H
+#define KMR_KEMARICTL_HELPER_DEFINITION_CACHE_H
+
+/*
+ * Each node caches the domain XML of a defined VM (definition.h) in a file,
+ * which the resource agent passes to kemarid as `config`. With that file, a
+ * node can find its replica while Pacemaker is down. A boot always needs the
+ * CIB, and a takeover needs neither.
+ */
+
+#include "kemarictl/util/command.h"
+
+/*
+ * Runs `definition`: updates the cache from the CIB, and prints the XML or the
+ * line "CONFIG DISKS ORIGIN". A `--config` file that is not the cache is
+ * printed instead. Returns an OCF exit code.
+ */
+int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args);
+
+/*
+ * Updates the file `config` if it is the cache of `vm`. After any failure, the
+ * file stays as it is.
+ */
+void kmr_ctl_definition_cache_refresh(const char *vm, const char *config);
+
+#endif

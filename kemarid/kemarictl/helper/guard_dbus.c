@@ -1,0 +1,201 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Denies the destructive methods of a VM's objects in libvirt-dbus. */
+#include "kemarictl/helper/guard_dbus.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/file.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/define/guard.h"
+#include "kemarictl/util/program.h"
+
+/* The bus is unprivileged, and cannot read kemarid's own directory. */
+#define POLICY_DIR KMR_LOCALSTATEDIR "/lib/kemari-dbus"
+#define POLICY_NAME "vms.conf"
+#define DEFINITION_DIR "/etc/libvirt/qemu"
+#define SNAPSHOT_DIR "/var/lib/libvirt/qemu/snapshot"
+#define TIMEOUT_MS 20000u
+
+/*
+ * Adds a rule for each of `methods`. The object's path is `prefix`, followed by
+ * `name` in the encoding of libvirt-dbus.
+ */
+static void deny(GString *rules, const char *prefix, const char *name,
+                 const char *const *methods)
+{
+    g_autoptr(GString) path = g_string_new(prefix);
+
+    for (const char *c = name; *c; c++) {
+        g_string_append_printf(path, g_ascii_isalnum(*c) ? "%c" : "_%02x",
+                               (unsigned char)*c);
+    }
+    for (; *methods; methods++) {
+        g_string_append_printf(rules,
+                               "<deny send_destination='org.libvirt' "
+                               "send_path='/org/libvirt/QEMU/%s' "
+                               "send_member='%s'/>\n",
+                               path->str, *methods);
+    }
+}
+
+static void deny_domain(GString *rules, const xmlNode *root)
+{
+    g_autofree char *name = kmr_xml_text(kmr_xml_child(root, "name"));
+    g_autofree char *uuid = kmr_xml_text(kmr_xml_child(root, "uuid"));
+    g_autofree char *domain = NULL, *snapshot = NULL;
+    g_auto(GStrv) files = NULL;
+
+    if (!name || !uuid) {
+        return;
+    }
+    g_strcanon(uuid, "0123456789abcdef", '_');
+    domain = g_strdup_printf("domain/_%s", uuid);
+    deny(rules, domain, "",
+         KMR_ARGV("AttachDevice", "Destroy", "DetachDevice", "Rename",
+                  "SnapshotCreateXML", "Undefine", "UpdateDevice"));
+    snapshot = g_strdup_printf("domainsnapshot/_%s_", uuid);
+    files = kmr_file_list(SNAPSHOT_DIR "/%s", name);
+    for (char **file = files; *file; file++) {
+        if (g_str_has_suffix(*file, ".xml")) {
+            *strrchr(*file, '.') = '\0';
+            deny(rules, snapshot, *file, KMR_ARGV("Delete", "Revert"));
+        }
+    }
+}
+
+/* A definition in libvirt may have a VM's disks under another UUID. */
+static void deny_definitions(GString *rules, const GPtrArray *vms)
+{
+    g_auto(GStrv) files = kmr_file_list(DEFINITION_DIR);
+
+    for (char **file = files; *file; file++) {
+        g_autofree char *path = g_build_filename(DEFINITION_DIR, *file, NULL);
+        xmlDoc *doc = kmr_xml_read_file(path);
+
+        if (kmr_ctl_guard_find_owner(vms, xmlDocGetRootElement(doc), NULL)) {
+            deny_domain(rules, xmlDocGetRootElement(doc));
+        }
+        xmlFreeDoc(doc);
+    }
+}
+
+static void deny_volume(GString *rules, const char *key)
+{
+    if (key && *key) {
+        deny(rules, "storagevol/", key, KMR_ARGV("Delete", "Resize", "Wipe"));
+    }
+}
+
+/*
+ * A volume's key is the path of a file, or the name of an RBD image. For that
+ * of a block device, a virsh command is appended to `lookups`.
+ */
+static void deny_volumes(GString *rules, GString *lookups, const xmlNode *root)
+{
+    g_autofree char *nvram = kmr_xml_text(kmr_xml_find(root, "os/nvram"));
+
+    deny_volume(rules, nvram);
+    for (const xmlNode *n = kmr_xml_find(root, "devices/disk//source"); n;
+         n = kmr_xml_find(n, "following::source[ancestor::disk][1]")) {
+        g_autofree char *key =
+            kmr_xml_text(kmr_xml_find(n, "@file | @dev | @name"));
+
+        deny_volume(rules, key);
+        if (key && kmr_xml_find(n, "@dev")) {
+            g_autofree char *quoted = g_shell_quote(key);
+
+            g_string_append_printf(lookups, "vol-key --vol %s; ", quoted);
+        }
+    }
+}
+
+static bool deny_devices(GString *rules, const char *lookups, char **ret_error)
+{
+    /* A device may be in no pool. Only the last command sets the status. */
+    g_autofree char *script = g_strconcat(lookups, "echo", NULL), *out = NULL;
+    g_auto(GStrv) keys = NULL;
+
+    if (!*lookups) {
+        return true;
+    }
+    if (kmr_ctl_program_virsh(KMR_ARGV(script), NULL, TIMEOUT_MS, &out,
+                              ret_error) != 0) {
+        return false;
+    }
+    keys = g_strsplit(out, "\n", -1);
+    for (char **key = keys; *key; key++) {
+        deny_volume(rules, *key);
+    }
+    return true;
+}
+
+static int install(const char *policy, char **ret_error)
+{
+    static const char path[] = POLICY_DIR "/" POLICY_NAME;
+    g_autofree char *old = NULL;
+    int err;
+
+    if (g_file_get_contents(path, &old, NULL, NULL) &&
+        strcmp(old, policy) == 0) {
+        return 0;
+    }
+    err = g_mkdir_with_parents(POLICY_DIR, 0755) == 0
+              ? kmr_file_replace(POLICY_DIR, POLICY_NAME, policy)
+              : -errno;
+    if (err) {
+        return kmr_ctl_error_set(ret_error, err, "cannot write %s: %s", path,
+                                 strerror(-err));
+    }
+    if (kmr_ctl_program_run(KMR_ARGV("dbus-send", "--system", "--print-reply",
+                                     "--dest=org.freedesktop.DBus",
+                                     "/org/freedesktop/DBus",
+                                     "org.freedesktop.DBus.ReloadConfig"),
+                            NULL, TIMEOUT_MS, NULL, ret_error) != 0) {
+        /* The file must differ, so that the next run repeats the reload. */
+        g_autofree char *marked = g_strconcat(policy, "\n", NULL);
+
+        kmr_file_replace(POLICY_DIR, POLICY_NAME, marked);
+        return -EIO;
+    }
+    return 0;
+}
+
+int kmr_ctl_guard_dbus_run(const struct kmr_ctl_args *args)
+{
+    bool shared = false;
+    g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(&shared);
+    g_autoptr(GString) lookups = g_string_new(NULL);
+    g_autoptr(GString) rules =
+        g_string_new("<!-- kemarid maintains this file. -->\n"
+                     "<busconfig><policy context='mandatory'>\n");
+    g_autofree char *error = NULL;
+
+    (void)args;
+    for (unsigned i = 0; i < vms->len; i++) {
+        const xmlNode *root =
+            xmlDocGetRootElement(kmr_domxml_doc(vms->pdata[i]));
+
+        deny_domain(rules, root);
+        deny_volumes(rules, lookups, root);
+    }
+    if (!deny_devices(rules, lookups->str, &error)) {
+        fprintf(stderr, "keeping the previous rules: %s\n", error);
+        return KMR_CTL_FAILED;
+    }
+    deny_definitions(rules, vms);
+    /* The bus cannot see whether the device is the only copy of a VM's disk. */
+    if (shared) {
+        g_string_append(rules, "<deny send_destination='org.libvirt' "
+                               "send_interface='org.libvirt.Domain' "
+                               "send_member='AttachDevice'/>\n");
+    }
+    g_string_append(rules, "</policy></busconfig>\n");
+    if (install(rules->str, &error) != 0) {
+        fprintf(stderr, "%s\n", error);
+        return KMR_CTL_FAILED;
+    }
+    return KMR_CTL_SUCCESS;
+}

@@ -1,0 +1,348 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Forwards the actions of the resource agent to kemarid.
+ *
+ * QEMU outlives kemarid, so `stop` and `monitor` have a fallback that finds
+ * QEMU through the VM's pid file. The fallback reports a VM as stopped only if
+ * that is certain.
+ *
+ * A VM is normally a promotable clone: the promoted node's QEMU runs the guest,
+ * and an unpromoted node may have a standby QEMU that receives its checkpoints.
+ * A non-promotable VM has no standby. `instance` is the UUID of a QEMU process,
+ * which names its QMP socket.
+ */
+#include "kemarictl/helper/ocf_action.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/loop.h"
+#include "common/proc.h"
+#include "core/ocf.h"
+#include "core/text.h"
+#include "hypervisor/qmp.h"
+#include "hypervisor/qmp_client.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/disk/swtpm.h"
+#include "state/statefile.h"
+
+#define ACTION_TIMEOUT_MAX_MS 3600000
+#define RECONNECT_INTERVAL_MS 100
+#define KEMARID_RESTART_MS 2000 /* upper bound for a restart of kemarid */
+#define QUERY_TIMEOUT_MS 5000
+#define POWERDOWN_INTERVAL_MS 5000
+
+/* ---- The fallback without kemarid ---- */
+
+/* The content of the pid file that kemarid writes for a VM. */
+struct qemu_info {
+    struct kmr_proc proc;
+    char instance[KMR_UUID_MAX];
+    char role[16]; /* role that Pacemaker last requested, or "" */
+    bool nonpromotable;
+};
+
+/*
+ * Returns 1 if the VM's QEMU is running, 0 if it certainly is not, or -errno if
+ * that is unknown. Fills in `ret_info` in the first two cases.
+ */
+static int find_qemu(const char *vm, struct qemu_info *ret_info)
+{
+    char name[KMR_VM_MAX + 8], value[64], path[KMR_QMP_CLIENT_PATH_MAX], *text;
+    struct qemu_info info = { 0 };
+    int err;
+
+    if (!kmr_text_is_name(vm) || strlen(vm) >= KMR_VM_MAX) {
+        return -EINVAL;
+    }
+    snprintf(name, sizeof(name), "%s.pid", vm);
+    err = kmr_statefile_read(KMR_CTL_RUN_DIR, name, &text);
+    if (err == 0) {
+        /*
+         * "want" and "alone" are the stored names of `role` and
+         * `nonpromotable`. The start time guards against a reused pid.
+         */
+        kmr_statefile_get(text, "want", info.role, sizeof(info.role));
+        kmr_statefile_get(text, "instance", info.instance,
+                          sizeof(info.instance));
+        info.nonpromotable =
+            kmr_statefile_get(text, "alone", value, sizeof(value)) &&
+            strcmp(value, "1") == 0;
+        if (kmr_statefile_get(text, "pid", value, sizeof(value))) {
+            info.proc.pid = (pid_t)strtol(value, NULL, 10);
+        }
+        if (kmr_statefile_get(text, "start", value, sizeof(value))) {
+            info.proc.start = strtoull(value, NULL, 10);
+        }
+        free(text);
+    } else if (err != -ENOENT) {
+        return err;
+    }
+    if (info.proc.pid <= 1 || kmr_proc_alive(&info.proc) != 1) {
+        /*
+         * kemarid may have exited before it could record the pid. The QMP
+         * socket identifies our QEMU, as opposed to an unmanaged domain of the
+         * same name, or one that `virsh migrate` has brought here.
+         */
+        kmr_qmp_client_path(info.instance, path, sizeof(path));
+        /* NULL selects libvirt's default directory for pid files. */
+        err = info.instance[0] != '\0'
+                  ? kmr_proc_of_domain(NULL, vm, path, &info.proc)
+                  : -ENOENT;
+        if (err < 0 && err != -ENOENT && err != -ESRCH) {
+            return err;
+        }
+    }
+    *ret_info = info;
+    return err >= 0;
+}
+
+/* The state of a shutdown in progress. */
+struct shutdown {
+    struct kmr_qmp_client *qmp;
+    const struct kmr_proc *proc;
+    struct kmr_timer query_timer, powerdown_timer, kill_timer, timeout_timer;
+    bool powerdown_sent, killed, dead;
+};
+
+static void kill_qemu(void *data)
+{
+    struct shutdown *shutdown = data;
+
+    shutdown->killed = true;
+    kmr_proc_kill(shutdown->proc);
+}
+
+static void on_dead(const struct kmr_proc *proc, void *user)
+{
+    struct shutdown *shutdown = user;
+
+    (void)proc;
+    shutdown->dead = true;
+    kmr_loop_stop();
+}
+
+static void on_timeout(void *data)
+{
+    (void)data;
+    kmr_loop_stop();
+}
+
+/* Presses the ACPI power button repeatedly, as a booting guest ignores it. */
+static void send_powerdown(void *data)
+{
+    struct shutdown *shutdown = data;
+
+    kmr_qmp_client_send(shutdown->qmp, KMR_QMP("system_powerdown"),
+                        POWERDOWN_INTERVAL_MS, NULL, NULL);
+    kmr_timer_start(&shutdown->powerdown_timer, POWERDOWN_INTERVAL_MS,
+                    send_powerdown, shutdown);
+}
+
+static void send_query(void *data);
+
+/*
+ * Handles QEMU's replication state, KMR_ENGINE_*. Only a guest without a
+ * synchronized standby is shut down. Any other QEMU is killed, because the
+ * guest then continues on the peer without loss, whereas a shutdown would be
+ * replicated.
+ */
+static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
+{
+    struct shutdown *shutdown = user;
+    struct kmr_qmp_status status;
+    bool known =
+        reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0;
+
+    if (known && status.state == KMR_ENGINE_HANDED_OVER &&
+        kmr_postcopy_is_incomplete(status.postcopy)) {
+        /* The guest runs elsewhere, and still needs this QEMU's pages. */
+        kmr_timer_start(&shutdown->query_timer, RECONNECT_INTERVAL_MS,
+                        send_query, shutdown);
+    } else if (known && status.role != KMR_ENGINE_ROLE_STANDBY &&
+               (status.state == KMR_ENGINE_NONE ||
+                status.state == KMR_ENGINE_PREPARING ||
+                status.state == KMR_ENGINE_SYNCING)) {
+        shutdown->powerdown_sent = true;
+        send_powerdown(shutdown);
+    } else {
+        kill_qemu(shutdown);
+    }
+}
+
+static void send_query(void *data)
+{
+    struct shutdown *shutdown = data;
+
+    kmr_qmp_client_send(shutdown->qmp, KMR_QMP("query-kemari"),
+                        QUERY_TIMEOUT_MS, on_status, shutdown);
+}
+
+/*
+ * Stops QEMU within `timeout_ms`, and sets `dead` on success. The guest gets
+ * three quarters of that time to shut down before QEMU is killed.
+ */
+static void stop_qemu(struct shutdown *shutdown, const char *instance,
+                      int timeout_ms)
+{
+    struct kmr_proc_watch *watch;
+
+    if (kmr_proc_watch_start(shutdown->proc, on_dead, shutdown, &watch) != 0) {
+        return;
+    }
+    shutdown->qmp =
+        kmr_qmp_client_new(instance, shutdown->proc->pid, NULL, NULL);
+    send_query(shutdown);
+    kmr_timer_start(&shutdown->kill_timer, (uint64_t)timeout_ms / 4 * 3,
+                    kill_qemu, shutdown);
+    kmr_timer_start(&shutdown->timeout_timer, (uint64_t)timeout_ms, on_timeout,
+                    NULL);
+    kmr_loop_run();
+    kmr_qmp_client_free(shutdown->qmp);
+}
+
+/* Without the pid file, the next `monitor` reports "not running". */
+static void remove_pid_file(const char *vm)
+{
+    char path[sizeof(KMR_CTL_RUN_DIR) + KMR_VM_MAX + 8];
+
+    snprintf(path, sizeof(path), KMR_CTL_RUN_DIR "/%s.pid", vm);
+    unlink(path);
+}
+
+static int fallback_stop(const char *vm, int timeout_ms, const char *ipc_error)
+{
+    struct shutdown shutdown = { 0 };
+    struct qemu_info info;
+    int running = find_qemu(vm, &info);
+
+    if (running == 0) {
+        remove_pid_file(vm);
+        return KMR_OCF_SUCCESS;
+    }
+    if (running < 0) {
+        fprintf(stderr, "%s; cannot determine whether %s is running: %s\n",
+                ipc_error, vm, strerror(-running));
+        return KMR_OCF_ERR_GENERIC;
+    }
+    shutdown.proc = &info.proc;
+    stop_qemu(&shutdown, info.instance, timeout_ms);
+    if (!shutdown.dead) {
+        fprintf(stderr, "%s; cannot kill the QEMU of %s (pid %d)\n", ipc_error,
+                vm, (int)info.proc.pid);
+        return KMR_OCF_ERR_GENERIC;
+    }
+    fprintf(stderr, "%s: %s (pid %d) %s\n", ipc_error, vm, (int)info.proc.pid,
+            !shutdown.killed          ? "has powered off"
+            : shutdown.powerdown_sent ? "did not power off and was killed"
+                                      : "was killed");
+    remove_pid_file(vm);
+    return KMR_OCF_SUCCESS;
+}
+
+/*
+ * Returns the OCF code for `monitor` while kemarid is down. A running QEMU is
+ * reported in the role that Pacemaker last requested.
+ */
+static int fallback_monitor(const char *vm, const char *ipc_error)
+{
+    struct qemu_info info;
+    int running = find_qemu(vm, &info);
+
+    if (running < 0) {
+        fprintf(stderr, "%s\n", ipc_error);
+        return KMR_OCF_ERR_GENERIC;
+    }
+    if (!running && !info.nonpromotable &&
+        strcmp(info.role, "unpromoted") == 0) {
+        /*
+         * kemarid will start another standby. A failure would stay in
+         * Pacemaker's history, and could cause the guest to be stopped later.
+         */
+        fprintf(stderr, "%s; %s has no standby here now\n", ipc_error, vm);
+        return KMR_OCF_SUCCESS;
+    }
+    if (!running) {
+        fprintf(stderr, "%s; %s is not running\n", ipc_error, vm);
+        return KMR_OCF_NOT_RUNNING;
+    }
+    fprintf(stderr, "%s; the QEMU of %s (pid %d) is running\n", ipc_error, vm,
+            (int)info.proc.pid);
+    /* Replication continues without kemarid; a failure would stop it. */
+    if (strcmp(info.role, "promoted") == 0) {
+        return info.nonpromotable ? KMR_OCF_SUCCESS : KMR_OCF_RUNNING_PROMOTED;
+    }
+    return strcmp(info.role, "unpromoted") == 0 ? KMR_OCF_SUCCESS
+                                                : KMR_OCF_ERR_GENERIC;
+}
+
+/* ---- The command ---- */
+
+/*
+ * Sends the action, and retries until its timeout while kemarid is busy or not
+ * running. The actions that can do without kemarid wait for it only as long as
+ * a restart takes. Returns the OCF code or -errno.
+ */
+static int request_with_retry(const struct kmr_ctl_args *args, int timeout_ms)
+{
+    const char *action = args->operands[0];
+    bool optional = strcmp(action, "monitor") == 0 ||
+                    strcmp(action, "stop") == 0 ||
+                    strcmp(action, "notify") == 0;
+    int connect_ms = optional && timeout_ms > KEMARID_RESTART_MS
+                         ? KEMARID_RESTART_MS
+                         : timeout_ms;
+
+    for (int waited_ms = 0;; waited_ms += RECONNECT_INTERVAL_MS) {
+        int result = kmr_ctl_client_request(args, timeout_ms, NULL);
+        bool retry = (result == -ENOTCONN && waited_ms < connect_ms) ||
+                     (result == -EBUSY && waited_ms < timeout_ms);
+
+        if (!retry) {
+            return result;
+        }
+        poll(NULL, 0, RECONNECT_INTERVAL_MS);
+    }
+}
+
+static int run_action(const struct kmr_ctl_args *args)
+{
+    const char *action = args->operands[0], *vm = args->operands[1], *ipc_error;
+    int timeout_ms = kmr_ctl_command_timeout_ms(args, "--timeout-ms",
+                                                KMR_CTL_CLIENT_TIMEOUT_MS,
+                                                ACTION_TIMEOUT_MAX_MS);
+    int result;
+
+    if (timeout_ms < 0) {
+        return KMR_CTL_USAGE;
+    }
+    result = request_with_retry(args, timeout_ms);
+    if (result >= 0) {
+        return result;
+    }
+    ipc_error = kmr_ctl_client_strerror(result);
+    /* A slow kemarid knows more than the pid file, so it is not bypassed. */
+    if (result == -ENOTCONN && strcmp(action, "stop") == 0) {
+        return fallback_stop(vm, timeout_ms, ipc_error);
+    }
+    if (result == -ENOTCONN && strcmp(action, "monitor") == 0) {
+        return fallback_monitor(vm, ipc_error);
+    }
+    fprintf(stderr, "%s\n", ipc_error);
+    return KMR_OCF_ERR_GENERIC;
+}
+
+int kmr_ctl_ocf_action_run(const struct kmr_ctl_args *args)
+{
+    int result = run_action(args);
+
+    if (result == KMR_OCF_SUCCESS && strcmp(args->operands[0], "stop") == 0) {
+        kmr_ctl_swtpm_end_cache(args->operands[1]);
+    }
+    return result;
+}

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Refuses a boot that could damage the VM's disks. */
+#include "kemarictl/helper/prepare_boot.h"
+
+#include <glib.h>
+
+#include "hypervisor/saved_state.h"
+#include "kemarictl/doctor/doctor_quorum.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/vm/site_record.h"
+#include "kemarictl/adopt/transfer_save.h"
+
+int kmr_ctl_prepare_boot_run(const struct kmr_ctl_args *args)
+{
+    const char *vm = args->operands[0], *node = args->operands[1];
+    /* The guest could still be running on a node that counts as fenced. */
+    g_autofree char *error = kmr_ctl_doctor_quorum_watchdog_fault();
+
+    if (!error) {
+        kmr_ctl_site_record_check_boot(vm, &error);
+    }
+    if (!error && kmr_saved_state_exists(vm)) {
+        kmr_ctl_transfer_save_prepare(vm, node, &error);
+    }
+    return kmr_ctl_error_exit_status(error);
+}

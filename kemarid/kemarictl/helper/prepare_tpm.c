@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Keeps a boot from replacing a guest's TPM by a new or an outdated one.
+ *
+ * QEMU fills an empty TPM state image from the local swtpm. But the guest may
+ * have run under libvirt on another host, or its image may have been lost. So
+ * all hosts are asked, and the boot needs them to know at most one state.
+ */
+#include "kemarictl/helper/prepare_tpm.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "cluster/cmap.h"
+#include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/disk/swtpm.h"
+#include "kemarictl/disk/tpm_image.h"
+#include "kemarictl/vm/transfer.h"
+#include "kemarictl/adopt/transfer_xml.h"
+#include "storage/image.h"
+
+#define EMPTY "the TPM state image is empty or missing, and "
+
+json_t *kmr_ctl_prepare_tpm_node(const char *node, const json_t *request)
+{
+    const char *uuid = kmr_ctl_json_str(request, "uuid");
+    g_autofree char *digest = NULL, *text = NULL, *error = NULL;
+    g_autoptr(GBytes) state = NULL;
+
+    (void)node;
+    if (!g_uuid_string_is_valid(uuid)) {
+        error = g_strdup("the request has no valid UUID");
+    } else if (kmr_ctl_swtpm_read(uuid, &state, &error) == 0 && state) {
+        digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
+    }
+    if (state && kmr_cmap_is_encrypted()) {
+        text = g_base64_encode(g_bytes_get_data(state, NULL),
+                               g_bytes_get_size(state));
+    }
+    return json_pack("{s:s*, s:s*, s:s*}", "digest", digest, "state", text,
+                     "error", error);
+}
+
+/* Installs the state in the `result` of the node `holder`. */
+static int install(const char *uuid, const char *holder, const json_t *result,
+                   char **ret_error)
+{
+    gsize len;
+    guchar *data = g_base64_decode(kmr_ctl_json_str(result, "state"), &len);
+    g_autoptr(GBytes) state = g_bytes_new_take(data, len);
+
+    if (!json_object_get(result, "state")) {
+        return kmr_ctl_error_set(
+            ret_error, -EPERM,
+            "corosync is not encrypted, so it must not carry the "
+            "TPM's keys; copy " KMR_CTL_SWTPM_DIR "/%s from %s",
+            uuid, holder);
+    }
+    return kmr_ctl_swtpm_write(uuid, state, ret_error);
+}
+
+/* Gives the local swtpm the state that the hosts have, if any. */
+static int fetch_state(const struct kmr_domxml *dom, const char *local,
+                       char **ret_error)
+{
+    const char *uuid = kmr_domxml_uuid(dom), *node, *holder = NULL,
+               *found = NULL;
+    json_auto_t *request = json_pack("{s:s}", "uuid", uuid);
+    json_auto_t *hosts = kmr_ctl_nodes_hosts(kmr_domxml_name(dom));
+    json_auto_t *results =
+        hosts ? kmr_ctl_nodes_run("read-tpm", request) : NULL;
+    json_t *unused;
+
+    if (!results) {
+        return kmr_ctl_error_set(ret_error, -EIO, EMPTY "not all hosts answer");
+    }
+    json_object_foreach(hosts, node, unused) {
+        const json_t *result = json_object_get(results, node);
+        const char *digest =
+            json_string_value(json_object_get(result, "digest"));
+        const char *error = result ? kmr_ctl_json_str(result, "error")
+                                   : "it is offline; start it";
+
+        if (error[0]) {
+            return kmr_ctl_error_set(ret_error, -EIO,
+                                     EMPTY "%s may have the state: %s", node,
+                                     error);
+        }
+        if (digest && found && strcmp(digest, found) != 0) {
+            return kmr_ctl_error_set(
+                ret_error, -ESTALE,
+                EMPTY "%s and %s have different states; restore the image, "
+                      "or keep " KMR_CTL_SWTPM_DIR
+                      "/%s only where the guest ran last",
+                holder, node, uuid);
+        }
+        if (digest) {
+            found = digest;
+            holder = node;
+        }
+    }
+    if (!found || json_object_get(json_object_get(results, local), "digest")) {
+        return 0;
+    }
+    return install(uuid, holder, json_object_get(results, holder), ret_error);
+}
+
+static int prepare_first_boot(const struct kmr_domxml *dom, const xmlNode *disk,
+                              const char *node, char **ret_error)
+{
+    struct kmr_ctl_transfer transfer = { .vm = kmr_domxml_name(dom) };
+    g_autofree char *file = kmr_xml_text(kmr_xml_find(disk, "source/@file"));
+    int err = kmr_ctl_transfer_open(&transfer, node, ret_error);
+
+    /* A guest that is being adopted ran last on this node. */
+    if (!err) {
+        err = transfer.pinned
+                  ? kmr_ctl_swtpm_recover(kmr_domxml_uuid(dom), ret_error)
+                  : fetch_state(dom, node, ret_error);
+    }
+    kmr_ctl_transfer_clear(&transfer);
+    if (!err && file &&
+        (err = kmr_image_ensure_raw(file, KMR_DOMXML_TPM_BYTES))) {
+        kmr_ctl_error_set(ret_error, err,
+                          "cannot create %s: %s; create it with 1 MiB of zeros",
+                          file, strerror(-err));
+    }
+    return err;
+}
+
+static int prepare(const struct kmr_domxml *dom, const char *node,
+                   char **ret_error)
+{
+    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
+    const xmlNode *disk = kmr_domxml_tpm_image(root);
+    const char *objection = kmr_domxml_tpm_objection(kmr_domxml_tpm(root));
+    const char *vm = kmr_domxml_name(dom), *uuid = kmr_domxml_uuid(dom);
+    g_autoptr(GBytes) state = NULL;
+    int err;
+
+    /* A standby gets the state from its primary. */
+    if (kmr_xml_find(root, "metadata/*[namespace-uri()='" KMR_DOMXML_NS
+                           "'][@role='standby']")) {
+        return kmr_ctl_swtpm_keep_original(uuid, ret_error);
+    }
+    if (objection || !disk) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "%s; see `kemarictl check`",
+                                 objection
+                                     ? objection
+                                     : "the TPM needs a volume for its state");
+    }
+    if ((err = kmr_ctl_tpm_image_read(disk, &state, ret_error))) {
+        return err;
+    }
+    if (!state) {
+        err = prepare_first_boot(dom, disk, node, ret_error);
+    } else if (!(err = kmr_ctl_swtpm_keep_original(uuid, ret_error))) {
+        /* swtpm_setup fails on a file that a power cut has damaged. */
+        err = kmr_ctl_swtpm_write(uuid, state, ret_error);
+    }
+    if (!err && kmr_saved_state_exists(vm)) {
+        err = kmr_ctl_transfer_xml_set_tpm_image(vm, root, ret_error);
+    }
+    return err;
+}
+
+int kmr_ctl_prepare_tpm_run(const struct kmr_ctl_args *args)
+{
+    struct kmr_domxml_error xml_error = { 0 };
+    g_autofree char *error = NULL;
+    struct kmr_domxml *dom;
+
+    if (kmr_domxml_read_file("/dev/stdin", &dom, &xml_error) != 0) {
+        return kmr_ctl_error_exit_status(xml_error.text);
+    }
+    if (prepare(dom, args->operands[0], &error) == 0) {
+        kmr_ctl_swtpm_begin_cache(kmr_domxml_uuid(dom), kmr_domxml_name(dom),
+                                  &error);
+    }
+    kmr_domxml_free(dom);
+    return kmr_ctl_error_exit_status(error);
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_HELPER_PREPARE_TPM_H
+#define KMR_KEMARICTL_HELPER_PREPARE_TPM_H
+
+#include <jansson.h>
+
+#include "kemarictl/util/command.h"
+
+/*
+ * Implements `kemarictl prepare-tpm NODE`. kemarid runs it before it starts a
+ * QEMU that has a TPM, with the final domain XML on stdin, and logs its output.
+ */
+int kmr_ctl_prepare_tpm_run(const struct kmr_ctl_args *args);
+
+/*
+ * This node task (nodes.h) reads swtpm's file for the request's "uuid". The
+ * result has its "digest", or an "error", or neither. If corosync is encrypted,
+ * it also has the "state" in base64.
+ */
+json_t *kmr_ctl_prepare_tpm_node(const char *node, const json_t *request);
+
+#endif

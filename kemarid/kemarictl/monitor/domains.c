@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Lists the domains of this node's libvirt that Kemari does not manage. */
+#include "kemarictl/monitor/domains.h"
+
+#include <stdio.h>
+
+#include <glib.h>
+
+#include "common/proc.h"
+#include "hypervisor/qmp_client.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/output.h"
+#include "kemarictl/util/program.h"
+
+#define LIST_TIMEOUT_MS 30000u
+
+static bool is_candidate(const char *name)
+{
+    struct kmr_proc proc;
+
+    /* A caller would pass a name with a leading dash on as an option. */
+    return name[0] != '\0' && name[0] != '-' &&
+           kmr_proc_of_domain(NULL, name, KMR_QMP_CLIENT_DIR, &proc) != 0;
+}
+
+/* Adds the active or the inactive domains. Returns false after a message. */
+static bool add_domains(json_t *domains, bool running)
+{
+    g_autofree char *out = NULL, *error = NULL;
+    g_auto(GStrv) names = NULL;
+
+    if (kmr_ctl_program_virsh(KMR_ARGV("list", "--name",
+                                       running ? NULL : "--inactive"),
+                              NULL, LIST_TIMEOUT_MS, &out, &error) != 0) {
+        fprintf(stderr, "kemarictl: cannot list the domains: %s\n", error);
+        return false;
+    }
+    names = g_strsplit(out, "\n", -1);
+    for (char **name = names; *name; name++) {
+        if (is_candidate(*name)) {
+            json_auto_t *domain =
+                json_pack("{s:s, s:b}", "name", *name, "running", running);
+
+            kmr_ctl_json_insert_by_name(domains, domain);
+        }
+    }
+    return true;
+}
+
+int kmr_ctl_domains_run(const struct kmr_ctl_args *args)
+{
+    json_t *domains = json_array(), *domain;
+    json_auto_t *root = json_pack("{s:o}", "domains", domains);
+    size_t i;
+
+    if (!add_domains(domains, true) || !add_domains(domains, false)) {
+        return KMR_CTL_FAILED;
+    }
+    if (args->format != KMR_CTL_TEXT) {
+        kmr_ctl_output_print(root, args->format);
+        return KMR_CTL_SUCCESS;
+    }
+    json_array_foreach(domains, i, domain) {
+        puts(kmr_ctl_json_str(domain, "name"));
+    }
+    return KMR_CTL_SUCCESS;
+}

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Prints kemarid's event log, which holds the recent state transitions of all
+ * nodes. Without --verbose, incident.c summarizes them.
+ */
+#include "kemarictl/monitor/events.h"
+
+#include <stdio.h>
+
+#include "kemarictl/vm/client.h"
+#include "kemarictl/monitor/incident.h"
+#include "kemarictl/util/json.h"
+
+static int print_events(const json_t *reply, const struct kmr_ctl_args *args)
+{
+    const json_t *event;
+    size_t i;
+
+    if (!kmr_ctl_command_flag(args, "--verbose")) {
+        kmr_ctl_incident_print_all(reply);
+        return KMR_CTL_SUCCESS;
+    }
+    json_array_foreach(reply, i, event) {
+        const char *vm = kmr_ctl_json_str(event, "vm");
+
+        /* An event without a VM is about the node's health. */
+        printf("%s %s %s: %s -> %s (%s)\n", kmr_ctl_json_str(event, "time"),
+               kmr_ctl_json_str(event, "node"), *vm ? vm : "health",
+               kmr_ctl_json_str(event, "from"), kmr_ctl_json_str(event, "to"),
+               kmr_ctl_json_str(event, "reason"));
+    }
+    return KMR_CTL_SUCCESS;
+}
+
+int kmr_ctl_events_run(const struct kmr_ctl_args *args)
+{
+    return kmr_ctl_client_exit_status(
+        kmr_ctl_client_request(args, KMR_CTL_CLIENT_TIMEOUT_MS, print_events));
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_MONITOR_HOST_LOSS_H
+#define KMR_KEMARICTL_MONITOR_HOST_LOSS_H
+
+/* Predicts what would happen to the VMs if one node lost its power now. */
+
+#include <jansson.h>
+
+enum kmr_ctl_quorum {
+    KMR_CTL_QUORUM_UNKNOWN,
+    KMR_CTL_QUORUM_KEPT,
+    KMR_CTL_QUORUM_LOST,
+};
+
+struct kmr_ctl_host_loss {
+    const char *node;
+    enum kmr_ctl_quorum quorum; /* without that node */
+    const json_t *status;       /* kemarid's reply */
+    const json_t *hosts;        /* those of the overview */
+};
+
+/* Returns the `loss` of a host in the overview, as a new object. */
+json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss);
+
+#endif

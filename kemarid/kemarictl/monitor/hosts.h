@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_MONITOR_HOSTS_H
+#define KMR_KEMARICTL_MONITOR_HOSTS_H
+
+/* Merges what kemarid, Pacemaker and Corosync know about each node. */
+
+#include <jansson.h>
+
+/* Returns Corosync's list of votes, to g_free(), or NULL. Blocks up to 2 s. */
+char *kmr_ctl_hosts_query_votes(void);
+
+/*
+ * Returns the `hosts` of the overview as a new array. `status` and `health` are
+ * kemarid's replies. `health` and `votes` may be NULL.
+ */
+json_t *kmr_ctl_hosts_list(const json_t *status, const json_t *health,
+                           const char *votes);
+
+#endif

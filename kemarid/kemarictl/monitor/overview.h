@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_MONITOR_OVERVIEW_H
+#define KMR_KEMARICTL_MONITOR_OVERVIEW_H
+
+/* `kemarictl overview`: the whole cluster in one document, for a dashboard. */
+
+#include <jansson.h>
+
+#include "kemarictl/util/command.h"
+
+/*
+ * Returns a new overview (docs/reference/json.md). A failure is reported in its
+ * member `problem`. This needs root, and can block for several seconds.
+ */
+json_t *kmr_ctl_overview_collect(void);
+
+/* Runs `overview`, and returns the exit status. */
+int kmr_ctl_overview_run(const struct kmr_ctl_args *args);
+
+#endif

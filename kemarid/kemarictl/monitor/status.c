@@ -1,0 +1,416 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Prints the status of the VMs: a summary line and a table, or the details of
+ * one VM. The summary and the exit status suit a monitoring plugin.
+ *
+ * A `pair` is one VM's entry in kemarid's reply (pair_status.h): its primary
+ * QEMU runs the guest, and it is protected if its standby QEMU can take over. A
+ * replica is one node's copy of the VM's disks.
+ */
+#include "kemarictl/monitor/status.h"
+
+#include <poll.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "kemarictl/vm/client.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/last_backup.h"
+#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/site_record.h"
+#include "kemarictl/monitor/summary.h"
+#include "kemarictl/util/timestamp.h"
+
+#define WATCH_INTERVAL_MS 1000
+#define CLEAR_SCREEN "\033[H\033[2J"
+
+/* Formats the time of the last state change, or "" if it is unknown. */
+static void format_since(const json_t *pair, char *ret_text, size_t size)
+{
+    const char *stamp = kmr_ctl_json_str(pair, "since");
+
+    ret_text[0] = '\0';
+    if (*stamp) {
+        kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(stamp), ret_text,
+                                 size);
+    }
+}
+
+/* Prints a line for `vm`, or else for each VM, that has a second site. */
+static void print_sites(const char *vm)
+{
+    const json_t *records = kmr_ctl_site_record_cached(), *record;
+    size_t i;
+
+    json_array_foreach(records, i, record) {
+        time_t copied = (time_t)kmr_ctl_json_int(record, "copied");
+        char age[32];
+
+        kmr_ctl_timestamp_age(copied, age, sizeof(age));
+        if (!vm || kmr_ctl_json_is(record, "vm", vm)) {
+            printf("%s: this site is %s; last copy between the sites: %s\n",
+                   kmr_ctl_json_str(record, "vm"),
+                   kmr_ctl_json_str(record, "role"), copied ? age : "NONE");
+        }
+    }
+}
+
+/* ---- The details of one VM ---- */
+
+static void print_instance(const json_t *pair, const char *role)
+{
+    const json_t *qemu = json_object_get(pair, role);
+
+    if (!json_is_object(qemu)) {
+        return;
+    }
+    printf("  %-9s %s (instance %s)", role, kmr_ctl_json_str(qemu, "node"),
+           kmr_ctl_json_str(qemu, "instance"));
+    if (*kmr_ctl_json_str(qemu, "qemu")) {
+        printf(", QEMU %s", kmr_ctl_json_str(qemu, "qemu"));
+    }
+    puts(json_is_true(json_object_get(qemu, "outdated")) ? " (old)" : "");
+}
+
+static void print_quantiles(const char *title, const json_t *quantiles)
+{
+    if (json_is_object(quantiles) && kmr_ctl_json_int(quantiles, "max") > 0) {
+        printf("  %-9s p50 %lld  p95 %lld  p99 %lld  max %lld us\n", title,
+               kmr_ctl_json_int(quantiles, "p50"),
+               kmr_ctl_json_int(quantiles, "p95"),
+               kmr_ctl_json_int(quantiles, "p99"),
+               kmr_ctl_json_int(quantiles, "max"));
+    }
+}
+
+static void print_verify(const json_t *pair)
+{
+    const json_t *verify = json_object_get(pair, "verify");
+    time_t verified = (time_t)kmr_ctl_json_int(verify, "verified");
+    char when[32];
+    struct tm tm;
+
+    if (kmr_ctl_json_is(verify, "state", "running")) {
+        printf("  %-9s %d %% done\n", "verify",
+               kmr_ctl_pair_status_verify_percent(pair));
+    } else if (verified && localtime_r(&verified, &tm) &&
+               strftime(when, sizeof(when), "%F %R", &tm)) {
+        printf("  %-9s %s\n", "verified", when);
+    }
+    if (*kmr_ctl_pair_status_mismatch(pair)) {
+        printf("  %-9s %s\n", "MISMATCH", kmr_ctl_pair_status_mismatch(pair));
+    }
+}
+
+static void print_disks(const json_t *disks)
+{
+    const json_t *item;
+    size_t i;
+
+    if (!json_is_object(disks)) {
+        return;
+    }
+    printf("  %-9s replicated", "disks");
+    json_array_foreach(json_object_get(disks, "current"), i, item) {
+        printf("%s %s", i ? " and" : "; up to date on",
+               json_string_value(item));
+    }
+    putchar('\n');
+    json_array_foreach(json_object_get(disks, "disks"), i, item) {
+        printf("  %-9s %s\n", "", kmr_ctl_json_str(item, "text"));
+    }
+    json_array_foreach(json_object_get(disks, "replicas"), i, item) {
+        const json_t *choice;
+        size_t k;
+
+        printf("  %-9s %s\n", "", kmr_ctl_json_str(item, "text"));
+        /* Each choice suggests a command for this replica. */
+        json_array_foreach(json_object_get(item, "choices"), k, choice) {
+            printf("  %-11s %s\n", "", json_string_value(choice));
+        }
+    }
+}
+
+/* Prints the network state. A fault from the first line is not repeated. */
+static void print_network(const json_t *pair)
+{
+    const char *state =
+        kmr_ctl_json_str(json_object_get(pair, "network"), "state");
+    const char *fault = kmr_ctl_pair_status_network_fault(pair);
+
+    if (*fault && strcmp(fault, kmr_ctl_json_str(pair, "reason")) != 0) {
+        printf("  %-9s %s: %s\n", "network", state, fault);
+    } else if (*state && kmr_ctl_pair_status_is(pair, "protected")) {
+        printf("  %-9s %s\n", "network", state);
+    }
+}
+
+static bool has_progress(const json_t *pair)
+{
+    return kmr_ctl_pair_status_is(pair, "syncing") ||
+           kmr_ctl_pair_status_is(pair, "migrating");
+}
+
+static void print_transport(const json_t *pair)
+{
+    const char *used =
+        kmr_ctl_json_str(json_object_get(pair, "transport"), "used");
+
+    if (*kmr_ctl_pair_status_fallback(pair)) {
+        printf("  %-9s tcp instead of smc-r: %s\n", "transport",
+               kmr_ctl_pair_status_fallback(pair));
+    } else if (*used) {
+        printf("  %-9s %s%s\n", "transport", used,
+               strcmp(used, "smc-r") == 0 ? " (RDMA, experimental)" : "");
+    }
+}
+
+/* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
+static void print_details(const json_t *pair)
+{
+    const char *primary = kmr_ctl_pair_status_node(pair, "primary");
+    const char *standby = kmr_ctl_pair_status_node(pair, "standby");
+    const char *reason = kmr_ctl_summary_reason(pair);
+    char when[32];
+
+    printf("%s: %s", kmr_ctl_json_str(pair, "name"),
+           kmr_ctl_summary_state(pair));
+    if (has_progress(pair)) {
+        long long left_s = kmr_ctl_json_int(pair, "left_s");
+
+        printf(" %lld%%", kmr_ctl_json_int(pair, "progress"));
+        if (left_s > 120) {
+            printf(" (about %lld min left)", (left_s + 30) / 60);
+        } else if (left_s > 0) {
+            printf(" (about %lld s left)", left_s);
+        }
+    }
+    format_since(pair, when, sizeof(when));
+    if (*when) {
+        printf(" since %s", when);
+    }
+    if (*primary) {
+        printf(" (%s%s%s)", primary, *standby ? " -> " : "", standby);
+    }
+    printf("%s%s\n", *reason ? ": " : "", reason);
+    print_instance(pair, "primary");
+    print_instance(pair, "standby");
+    if (kmr_ctl_pair_status_is_outdated(pair)) {
+        printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
+               "emulator", kmr_ctl_json_str(pair, "name"));
+    }
+    print_transport(pair);
+    print_network(pair);
+    print_disks(kmr_ctl_pair_status_disks(pair));
+    if (json_is_true(json_object_get(pair, "reserved"))) {
+        printf("  %-9s reserved: only the primary can write\n", "disks");
+    }
+    print_verify(pair);
+    if (kmr_ctl_last_backup_age(kmr_ctl_json_str(pair, "name"), when,
+                                sizeof(when))) {
+        printf("  %-9s %s\n", "backup", when);
+    }
+    if (kmr_ctl_json_int(pair, "checkpoints") > 0) {
+        printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
+               kmr_ctl_json_int(pair, "checkpoints"),
+               kmr_ctl_json_int(pair, "lag_ms"));
+    }
+    if (kmr_ctl_json_int(pair, "throttle") > 0) {
+        printf("  %-9s throttled %lld %% of the time: the guest dirties memory "
+               "faster than it can be replicated\n",
+               "overload", kmr_ctl_json_int(pair, "throttle"));
+    }
+    /* Each checkpoint freezes the guest, and then awaits the standby's ack. */
+    print_quantiles("freeze", json_object_get(pair, "freeze_us"));
+    print_quantiles("ack", json_object_get(pair, "ack_us"));
+    print_quantiles("hold", json_object_get(json_object_get(pair, "stream"),
+                                            "hold_us"));
+}
+
+/* ---- The table of all VMs ---- */
+
+enum column { VM, STATE, RUNS_ON, STANDBY, LAG, SINCE, NOTE, COLUMNS };
+
+static const char *const titles[COLUMNS] = { "VM",      "STATE", "RUNS ON",
+                                             "STANDBY", "LAG",   "SINCE",
+                                             "NOTE" };
+
+#define CELL_MAX 512
+
+G_GNUC_PRINTF(2, 3)
+static void set_cell(char *ret_text, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(ret_text, CELL_MAX, format, args);
+    va_end(args);
+}
+
+static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
+{
+    g_autofree char *note = kmr_ctl_summary_note(pair);
+
+    set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
+    if (has_progress(pair)) {
+        set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_summary_state(pair),
+                 kmr_ctl_json_int(pair, "progress"));
+    } else {
+        set_cell(ret_cells[STATE], "%s", kmr_ctl_summary_state(pair));
+    }
+    set_cell(ret_cells[RUNS_ON], "%s",
+             kmr_ctl_pair_status_node(pair, "primary"));
+    set_cell(ret_cells[STANDBY], "%s",
+             kmr_ctl_pair_status_node(pair, "standby"));
+    ret_cells[LAG][0] = '\0';
+    if (kmr_ctl_pair_status_is(pair, "protected")) {
+        set_cell(ret_cells[LAG], "%lld ms", kmr_ctl_json_int(pair, "lag_ms"));
+    }
+    format_since(pair, ret_cells[SINCE], CELL_MAX);
+    set_cell(ret_cells[NOTE], "%s", note);
+}
+
+static void widen_columns(int *widths, const json_t *pair)
+{
+    char cells[COLUMNS][CELL_MAX];
+
+    fill_row(pair, cells);
+    for (int i = 0; i < NOTE; i++) {
+        int width = (int)strlen(cells[i]);
+
+        widths[i] = width > widths[i] ? width : widths[i];
+    }
+}
+
+/* Prints the row of `pair`, or the column titles if `pair` is NULL. */
+static void print_row(const int *widths, const json_t *pair)
+{
+    char cells[COLUMNS][CELL_MAX], line[COLUMNS * (CELL_MAX + 2)];
+    size_t used = 0;
+
+    if (pair) {
+        fill_row(pair, cells);
+    }
+    for (int i = 0; i < COLUMNS; i++) {
+        used += (size_t)sprintf(line + used, "%-*s  ", i < NOTE ? widths[i] : 0,
+                                pair ? cells[i] : titles[i]);
+    }
+    while (used > 0 && line[used - 1] == ' ') {
+        used--;
+    }
+    printf("%.*s\n", (int)used, line);
+}
+
+static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
+{
+    json_auto_t *pairs = kmr_ctl_summary_pairs(root, all);
+    size_t shown = json_array_size(pairs), i;
+    size_t deleted = json_array_size(json_object_get(root, "pairs")) - shown;
+    struct kmr_ctl_summary summary = kmr_ctl_summary_get(root, pairs);
+    int widths[COLUMNS] = { 0 };
+
+    kmr_ctl_summary_print(kmr_ctl_summary_verdict_text(summary.verdict),
+                          summary.text);
+    for (i = 0; i < shown; i++) {
+        widen_columns(widths, json_array_get(pairs, i));
+    }
+    for (i = 0; i < COLUMNS; i++) {
+        int width = (int)strlen(titles[i]);
+
+        widths[i] = width > widths[i] ? width : widths[i];
+    }
+    if (shown > 0) {
+        print_row(widths, NULL);
+    }
+    for (i = 0; i < shown; i++) {
+        print_row(widths, json_array_get(pairs, i));
+    }
+    if (deleted > 0) {
+        printf("(%zu without a resource not shown; use --all)\n", deleted);
+    }
+    print_sites(NULL);
+    return summary.verdict;
+}
+
+/* ---- The commands ---- */
+
+static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
+{
+    const char *vm = args->operands[0];
+    const json_t *pair = vm ? kmr_ctl_pair_status_find(reply, vm) : NULL;
+
+    if (!pair) {
+        return print_table(reply, kmr_ctl_command_flag(args, "--all"));
+    }
+    print_details(pair);
+    print_sites(vm);
+    return kmr_ctl_summary_verdict(pair);
+}
+
+/* This is optional, because JSON and XML otherwise never wait for Pacemaker. */
+static void add_backup_times(json_t *reply)
+{
+    json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(reply, "pairs"), i, pair) {
+        time_t began = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
+
+        json_object_set_new(pair, "last_backup", json_integer(began));
+    }
+    json_object_set(reply, "sites", kmr_ctl_site_record_cached());
+}
+
+static int request_status(const struct kmr_ctl_args *args,
+                          kmr_ctl_client_printer print_text)
+{
+    return kmr_ctl_client_request_amended(
+        args, KMR_CTL_CLIENT_TIMEOUT_MS,
+        kmr_ctl_command_flag(args, "--backups") ? add_backup_times : NULL,
+        print_text);
+}
+
+int kmr_ctl_status_run(const struct kmr_ctl_args *args)
+{
+    int result = request_status(args, print_status);
+
+    if (result < 0) {
+        fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
+        return KMR_CTL_UNKNOWN;
+    }
+    return result;
+}
+
+/* `watch` continues whatever the verdict is. */
+static int print_watched(const json_t *reply, const struct kmr_ctl_args *args)
+{
+    print_status(reply, args);
+    return KMR_CTL_SUCCESS;
+}
+
+int kmr_ctl_status_watch(const struct kmr_ctl_args *args)
+{
+    struct kmr_ctl_args status_args = *args;
+    int result;
+
+    /* Send kemarid the same request, with `status` as the command. */
+    status_args.request[0] = "status";
+    while (true) {
+        if (isatty(STDOUT_FILENO)) {
+            fputs(CLEAR_SCREEN, stdout);
+        }
+        result = request_status(&status_args, print_watched);
+        if (result != 0) {
+            return kmr_ctl_client_exit_status(result);
+        }
+        if (fflush(stdout) != 0) {
+            return KMR_CTL_FAILED;
+        }
+        poll(NULL, 0, WATCH_INTERVAL_MS);
+    }
+}

@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Collects the statistics that only the node of each primary has. */
+#include "kemarictl/monitor/streams.h"
+
+#include <stdio.h>
+
+#include <glib.h>
+
+#include "kemarictl/vm/client.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/util/output.h"
+
+json_t *kmr_ctl_streams_node(const char *node, const json_t *request)
+{
+    json_auto_t *status =
+        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    json_t *list = json_array(), *pair;
+    size_t i;
+
+    (void)request;
+    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        json_t *stream = json_object_get(pair, "stream");
+
+        if (json_is_object(stream)) {
+            json_array_append_new(list,
+                                  json_pack("{s:s, s:s, s:O}", "name",
+                                            kmr_ctl_json_str(pair, "name"),
+                                            "node", node, "stream", stream));
+        }
+    }
+    return list;
+}
+
+static void print_text(const json_t *pairs)
+{
+    int width = (int)strlen("VM");
+    const json_t *pair;
+    size_t i;
+
+    json_array_foreach(pairs, i, pair) {
+        width = MAX(width, (int)strlen(kmr_ctl_json_str(pair, "name")));
+    }
+    printf("%-*s  %10s  %10s  %10s  RUNS ON\n", width, "VM", "HOLD P50",
+           "HOLD P99", "SENT");
+    json_array_foreach(pairs, i, pair) {
+        const json_t *stream = json_object_get(pair, "stream");
+        const json_t *hold_us = json_object_get(stream, "hold_us");
+
+        printf("%-*s  %7.1f ms  %7.1f ms  %6.2f GiB  %s\n", width,
+               kmr_ctl_json_str(pair, "name"),
+               (double)kmr_ctl_json_int(hold_us, "p50") / 1000,
+               (double)kmr_ctl_json_int(hold_us, "p99") / 1000,
+               (double)kmr_ctl_json_int(stream, "bytes") / (1 << 30),
+               kmr_ctl_json_str(pair, "node"));
+    }
+}
+
+int kmr_ctl_streams_run(const struct kmr_ctl_args *args)
+{
+    json_auto_t *results = kmr_ctl_nodes_run("streams", NULL);
+    json_t *pairs = json_array(), *result;
+    json_auto_t *root = json_pack("{s:o}", "pairs", pairs);
+    const char *node;
+
+    if (!results) {
+        return KMR_CTL_FAILED;
+    }
+    json_object_foreach(results, node, result) {
+        for (size_t i = 0; i < json_array_size(result); i++) {
+            kmr_ctl_json_insert_by_name(pairs, json_array_get(result, i));
+        }
+    }
+    if (args->format == KMR_CTL_TEXT) {
+        print_text(pairs);
+    } else {
+        kmr_ctl_output_print(root, args->format);
+    }
+    return KMR_CTL_SUCCESS;
+}

@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Derives verdicts and notes from the status of the VMs. See summary.h. */
+#include "kemarictl/monitor/summary.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/last_backup.h"
+#include "kemarictl/vm/pacemaker.h"
+
+/* ---- One VM ---- */
+
+/*
+ * A kept replica may hold data that the primary lacks, so it is not overwritten
+ * until the administrator has decided.
+ */
+static bool has_kept_replica(const json_t *pair)
+{
+    return kmr_ctl_json_int(kmr_ctl_pair_status_disks(pair), "kept") > 0;
+}
+
+/*
+ * Returns true if `kemarictl verify` has found a mismatch, a replica is kept,
+ * or the last resync could not read some sectors.
+ */
+static bool replicas_differ(const json_t *pair)
+{
+    return *kmr_ctl_pair_status_mismatch(pair) || has_kept_replica(pair) ||
+           kmr_ctl_pair_status_unreadable_bytes(pair) > 0;
+}
+
+enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair)
+{
+    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
+
+    return verdict == KMR_CTL_OK && replicas_differ(pair) ? KMR_CTL_WARNING
+                                                          : verdict;
+}
+
+const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict)
+{
+    static const char *const texts[] = { "ok", "warning", "critical",
+                                         "unknown" };
+
+    return texts[verdict];
+}
+
+const char *kmr_ctl_summary_state(const json_t *pair)
+{
+    return kmr_ctl_json_bool(pair, "stale") ? "unknown"
+                                            : kmr_ctl_json_str(pair, "state");
+}
+
+const char *kmr_ctl_summary_reason(const json_t *pair)
+{
+    const char *reason = kmr_ctl_json_str(pair, "reason");
+
+    if (!*reason && kmr_ctl_json_bool(pair, "stale")) {
+        return "kemarid does not report from one of this VM's nodes";
+    }
+    return reason;
+}
+
+/* Returns the first remark that applies, to g_free(), or NULL. */
+static char *first_remark(const json_t *pair)
+{
+    const char *vm = kmr_ctl_json_str(pair, "name");
+    const char *reason = kmr_ctl_summary_reason(pair);
+    const char *fault = kmr_ctl_pair_status_network_fault(pair);
+    long long throttle = kmr_ctl_json_int(pair, "throttle");
+    bool protected = strcmp(kmr_ctl_summary_state(pair), "protected") == 0;
+
+    if (!protected && kmr_ctl_pair_status_network_is(pair, "primary-down")) {
+        return g_strdup_printf("%s; %s", reason, fault);
+    }
+    if (protected && throttle > 0 && !*fault) {
+        return g_strdup_printf("throttled %lld %% of the time", throttle);
+    }
+    if (*reason) {
+        return g_strdup(reason);
+    }
+    if (has_kept_replica(pair)) {
+        return g_strdup_printf(
+            "a diverged replica is kept; see kemarictl status %s", vm);
+    }
+    if (kmr_ctl_pair_status_is_outdated(pair)) {
+        return g_strdup_printf("old emulator; run: kemarictl upgrade %s", vm);
+    }
+    if (*kmr_ctl_pair_status_fallback(pair)) {
+        return g_strdup_printf("tcp instead of smc-r; see kemarictl status %s",
+                               vm);
+    }
+    return NULL;
+}
+
+char *kmr_ctl_summary_note(const json_t *pair)
+{
+    const char *mismatch = kmr_ctl_pair_status_mismatch(pair);
+    g_autofree char *remark = first_remark(pair);
+    char age[32];
+
+    if (remark) {
+        return g_strconcat(remark, *mismatch ? "; " : "", mismatch, NULL);
+    }
+    if (!*mismatch && kmr_ctl_last_backup_age(kmr_ctl_json_str(pair, "name"),
+                                              age, sizeof(age))) {
+        return g_strdup_printf("backed up %s", age);
+    }
+    return g_strdup(mismatch);
+}
+
+/* ---- All VMs ---- */
+
+json_t *kmr_ctl_summary_pairs(const json_t *status, bool all)
+{
+    json_t *pairs = json_array(), *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        if (all || !kmr_ctl_pair_status_is_deleted(pair)) {
+            kmr_ctl_json_insert_by_name(pairs, pair);
+        }
+    }
+    return pairs;
+}
+
+/*
+ * Adds a VM to the totals. A VM that is OK without being protected, such as a
+ * disabled one, is not expected to be protected.
+ */
+static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
+{
+    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
+    enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
+
+    totals->unprotected += verdict == KMR_CTL_WARNING;
+    totals->mismatched += replicas_differ(pair);
+    totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
+    totals->down += verdict == KMR_CTL_CRITICAL;
+    if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
+        totals->nonpromotable++;
+    } else if (verdict != KMR_CTL_OK ||
+               kmr_ctl_pair_status_is(pair, "protected")) {
+        totals->expected++;
+        totals->protected +=
+            kmr_ctl_pair_status_is(pair, "protected") && verdict == KMR_CTL_OK;
+    }
+}
+
+/*
+ * Counts the resources that no kemarid knows yet. A running VM that matches no
+ * resource may be one of them, because not every node learns the resource's ID.
+ */
+static unsigned count_not_started(const json_t *pairs)
+{
+    unsigned count = kmr_ctl_pacemaker_count_promotable();
+
+    for (size_t i = 0; count > 0 && i < json_array_size(pairs); i++) {
+        const json_t *pair = json_array_get(pairs, i);
+        enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
+
+        count -= target == KMR_CTL_TARGET_PROMOTABLE ||
+                 (target == KMR_CTL_TARGET_NONE &&
+                  !kmr_ctl_pair_status_is_deleted(pair));
+    }
+    return count;
+}
+
+static void append_count(GString *text, unsigned count, const char *what)
+{
+    if (count > 0) {
+        g_string_append_printf(text, ", %u %s", count, what);
+    }
+}
+
+struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
+                                           const json_t *pairs)
+{
+    size_t nodes = json_array_size(json_object_get(status, "nodes"));
+    bool quorate = kmr_ctl_json_bool(status, "quorate");
+    g_autoptr(GString) text = g_string_new(NULL);
+    unsigned not_started = count_not_started(pairs);
+    struct kmr_ctl_summary totals = { .expected = not_started,
+                                      .unprotected = not_started };
+
+    for (size_t i = 0; i < json_array_size(pairs); i++) {
+        count_pair(&totals, json_array_get(pairs, i));
+    }
+    if (!quorate) {
+        totals.protected = 0; /* No standby can take over. */
+    }
+    totals.verdict = !quorate || totals.down ? KMR_CTL_CRITICAL
+                     : totals.unprotected || totals.mismatched ? KMR_CTL_WARNING
+                                                               : KMR_CTL_OK;
+    g_string_printf(text, "%u of %u VMs protected", totals.protected,
+                    totals.expected);
+    append_count(text, totals.down, "down");
+    append_count(text, not_started, "not started");
+    append_count(text, totals.mismatched, "with replicas that differ");
+    append_count(text, totals.outdated, "on an old emulator");
+    append_count(text, totals.nonpromotable, "non-promotable");
+    g_string_append(text, "; ");
+    if (nodes > 0) {
+        g_string_append_printf(text, "%zu node%s, ", nodes,
+                               nodes == 1 ? "" : "s");
+    }
+    g_string_append(text, quorate ? "quorate" : "NO QUORUM on this node");
+    g_strlcpy(totals.text, text->str, sizeof(totals.text));
+    return totals;
+}
+
+void kmr_ctl_summary_print(const char *verdict, const char *text)
+{
+    g_autofree char *word = g_ascii_strup(verdict, -1);
+
+    printf("%s: %s\n", word, text);
+}

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_MONITOR_SUMMARY_H
+#define KMR_KEMARICTL_MONITOR_SUMMARY_H
+
+/*
+ * Judges kemarid's reply to `status`, for the commands `status` and `overview`.
+ * The functions may wait for Pacemaker; see pacemaker.h.
+ */
+
+#include "kemarictl/vm/pair_status.h"
+
+struct kmr_ctl_summary {
+    enum kmr_ctl_verdict verdict;
+    char text[256];    /* such as "2 of 2 VMs protected; 3 nodes, quorate" */
+    unsigned expected; /* VMs that should be protected */
+    unsigned protected, unprotected, down, nonpromotable, mismatched, outdated;
+};
+
+/* Returns a new, sorted array of the pairs. Only `all` includes deleted VMs. */
+json_t *kmr_ctl_summary_pairs(const json_t *status, bool all);
+
+/* Sums up `pairs`, which are from `status`. */
+struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
+                                           const json_t *pairs);
+
+/* Prints the first line of a monitoring plugin, such as "OK: TEXT". */
+void kmr_ctl_summary_print(const char *verdict, const char *text);
+
+/* Returns the verdict on one VM, including the state of its replicas. */
+enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair);
+
+/* Returns "ok", "warning", "critical" or "unknown". */
+const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict);
+
+/* These return the state to show, which is "unknown" if stale, and why. */
+const char *kmr_ctl_summary_state(const json_t *pair);
+const char *kmr_ctl_summary_reason(const json_t *pair);
+
+/* Returns the most important remark on a VM, or "", to g_free(). */
+char *kmr_ctl_summary_note(const json_t *pair);
+
+#endif

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_OPERATE_UPGRADE_NODE_H
+#define KMR_KEMARICTL_OPERATE_UPGRADE_NODE_H
+
+/*
+ * Each node's part of `kemarictl upgrade`. These tasks (node_task.h) return a
+ * new object, which has the member "error" after a failure.
+ */
+
+#include <jansson.h>
+
+/*
+ * Runs the node's emulator of the request's "release", or its newest one for
+ * "". The result has its "version", such as "10.2.1", or is empty if the node
+ * has no emulator. kemarid also broadcasts a fresh status.
+ */
+json_t *kmr_ctl_upgrade_node_probe(const char *node, const json_t *request);
+
+/* Tells kemarid that the next standby of "vm" is to run "release". */
+json_t *kmr_ctl_upgrade_node_select(const char *node, const json_t *request);
+
+#endif

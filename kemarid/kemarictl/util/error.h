@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_UTIL_ERROR_H
+#define KMR_KEMARICTL_UTIL_ERROR_H
+
+/* Error messages that a function returns to its caller in `ret_error`. */
+
+#include <glib.h>
+
+/*
+ * Stores a message to g_free() in `ret_error`, unless that is NULL. Returns
+ * `err`.
+ */
+int kmr_ctl_error_set(char **ret_error, int err, const char *format, ...)
+    G_GNUC_PRINTF(3, 4);
+
+/* Prints `error` and returns KMR_CTL_FAILED, or returns 0 if it is NULL. */
+int kmr_ctl_error_exit_status(const char *error);
+
+#endif

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Runs external programs for kemarictl's commands. See program.h. */
+#include "kemarictl/util/program.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
+
+#include <glib.h>
+
+#include "common/child.h"
+#include "hypervisor/virt.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/settings.h"
+
+#define LIST_TIMEOUT_MS 30000u
+
+/* posix_spawn() cannot set the signal for the parent's death. */
+#define DIE_WITH_PARENT KMR_ARGV("setpriv", "--pdeathsig", "KILL", "--")
+
+struct run {
+    const char *name;
+    char **ret_out, **ret_error;
+    int result;
+};
+
+/* Returns the concatenation of two lists. Free it with g_strfreev(). */
+static GStrv join(const char *const *first, const char *const *second)
+{
+    g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
+
+    for (; *first; first++) {
+        g_strv_builder_add(builder, *first);
+    }
+    for (; *second; second++) {
+        g_strv_builder_add(builder, *second);
+    }
+    return g_strv_builder_end(builder);
+}
+
+char **kmr_ctl_program_child_argv(const char *const *argv)
+{
+    return join(DIE_WITH_PARENT, argv);
+}
+
+static int require_program(const char *name, char **ret_error)
+{
+    g_autofree char *path = g_find_program_in_path(name);
+
+    return path
+               ? 0
+               : kmr_ctl_error_set(ret_error, -ENOENT,
+                                   "%s is not installed, or not in PATH", name);
+}
+
+static int evaluate(const char *name, const struct kmr_child_result *result,
+                    char **ret_error)
+{
+    if (result->end == KMR_CHILD_TIMEOUT) {
+        return kmr_ctl_error_set(ret_error, -ETIMEDOUT,
+                                 "%s did not finish in %u s", name,
+                                 (result->took_ms + 500) / 1000);
+    }
+    if (result->end == KMR_CHILD_SIGNALED) {
+        return kmr_ctl_error_set(ret_error, -EINTR,
+                                 "%s was killed by signal %d", name,
+                                 result->code);
+    }
+    if (result->code != 0 && result->err[0]) {
+        return kmr_ctl_error_set(ret_error, result->code, "%s: %s", name,
+                                 result->err);
+    }
+    if (result->code != 0) {
+        return kmr_ctl_error_set(ret_error, result->code,
+                                 "%s exited with status %d", name,
+                                 result->code);
+    }
+    if (result->truncated) {
+        return kmr_ctl_error_set(ret_error, -E2BIG,
+                                 "the output of %s is too long", name);
+    }
+    return 0;
+}
+
+static void on_done(const struct kmr_child_result *result, void *user)
+{
+    struct run *run = user;
+
+    run->result = evaluate(run->name, result, run->ret_error);
+    if (run->result == 0 && run->ret_out) {
+        *run->ret_out = g_strdup(result->out);
+    }
+}
+
+int kmr_ctl_program_run(const char *const *argv, const char *input,
+                        uint32_t timeout_ms, char **ret_out, char **ret_error)
+{
+    g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
+    struct kmr_child_spec spec = { .argv = (const char *const *)words,
+                                   .input = input,
+                                   .timeout_ms = timeout_ms,
+                                   .out_max = KMR_CHILD_OUTPUT_MAX };
+    struct run run = { .name = argv[0],
+                       .ret_out = ret_out,
+                       .ret_error = ret_error };
+    int err = require_program(argv[0], ret_error);
+
+    if (err) {
+        return err;
+    }
+    err = kmr_child_run(&spec, on_done, &run);
+    return err ? kmr_ctl_error_set(ret_error, err, "cannot run %s: %s", argv[0],
+                                   strerror(-err))
+               : run.result;
+}
+
+int kmr_ctl_program_virsh(const char *const *args, const char *input,
+                          uint32_t timeout_ms, char **ret_out, char **ret_error)
+{
+    g_auto(GStrv) argv = join(KMR_ARGV("virsh", "--quiet", "--connect",
+                                       kmr_ctl_program_libvirt_uri()),
+                              args);
+
+    return kmr_ctl_program_run((const char *const *)argv, input, timeout_ms,
+                               ret_out, ret_error);
+}
+
+int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
+                                char **ret_error)
+{
+    g_autofree char *out = NULL;
+    g_auto(GStrv) lines = NULL;
+
+    if (kmr_ctl_program_virsh(args, NULL, LIST_TIMEOUT_MS, &out, ret_error) !=
+        0) {
+        return -EIO;
+    }
+    lines = g_strsplit(out, "\n", -1);
+    return g_strv_contains((const char *const *)lines, name);
+}
+
+int kmr_ctl_program_foreground(const char *const *argv, char **ret_error)
+{
+    g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
+    g_autoptr(GError) error = NULL;
+    struct kmr_child_result result = { .err = "" };
+    int status, err = require_program(argv[0], ret_error);
+
+    if (err) {
+        return err;
+    }
+    fflush(stdout);
+    if (!g_spawn_sync(NULL, words, NULL,
+                      G_SPAWN_SEARCH_PATH | G_SPAWN_CHILD_INHERITS_STDIN, NULL,
+                      NULL, NULL, NULL, &status, &error)) {
+        return kmr_ctl_error_set(ret_error, -EIO, "cannot run %s: %s", argv[0],
+                                 error->message);
+    }
+    result.end = WIFEXITED(status) ? KMR_CHILD_EXITED : KMR_CHILD_SIGNALED;
+    result.code = WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status);
+    return evaluate(argv[0], &result, ret_error);
+}
+
+const char *kmr_ctl_program_libvirt_uri(void)
+{
+    const char *uri = kmr_ctl_settings()->libvirt_uri;
+
+    return uri[0] ? uri : KMR_VIRT_URI_DEFAULT;
+}

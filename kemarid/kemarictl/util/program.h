@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_UTIL_PROGRAM_H
+#define KMR_KEMARICTL_UTIL_PROGRAM_H
+
+/*
+ * Runs external programs, such as virsh and cibadmin, and waits for them. No
+ * shell is involved, and the program is looked up in PATH. If kemarictl is
+ * killed, so is the program, which would otherwise act without the VM's lock.
+ *
+ * Each function returns the program's exit status, -ETIMEDOUT, -EINTR if a
+ * signal has killed the program, -E2BIG if it has printed more than 1 MiB,
+ * -ENOENT if it is not installed, or another -errno. With the result 0,
+ * `ret_out` receives the standard output. With any other, `ret_error` receives
+ * a message that names the program. Both are optional, and are freed with
+ * g_free().
+ */
+
+#include <stdint.h>
+
+/* Builds a NULL-terminated list of arguments. */
+#define KMR_ARGV(...) ((const char *const[]){ __VA_ARGS__, NULL })
+
+/*
+ * Runs `argv` with the optional standard input `input`, for at most
+ * `timeout_ms` (1 to 600000).
+ */
+int kmr_ctl_program_run(const char *const *argv, const char *input,
+                        uint32_t timeout_ms, char **ret_out, char **ret_error);
+
+/* Likewise runs `virsh --quiet` with `args`, on the URI in kemari.conf. */
+int kmr_ctl_program_virsh(const char *const *args, const char *input,
+                          uint32_t timeout_ms, char **ret_out,
+                          char **ret_error);
+
+/* Runs `argv` without a timeout, on kemarictl's standard input and outputs. */
+int kmr_ctl_program_foreground(const char *const *argv, char **ret_error);
+
+/*
+ * Runs a virsh command that prints one name per line. Returns 1 if `name` is
+ * among them, 0 if it is not, or -EIO and a message.
+ */
+int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
+                                char **ret_error);
+
+/*
+ * Returns a command line that runs `argv` and dies with kemarictl, for a
+ * library that starts the program. Free it with g_strfreev().
+ */
+char **kmr_ctl_program_child_argv(const char *const *argv);
+
+/* Returns the libvirt URI in kemari.conf, or the default, as a static text. */
+const char *kmr_ctl_program_libvirt_uri(void);
+
+#endif

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_UTIL_TIMESTAMP_H
+#define KMR_KEMARICTL_UTIL_TIMESTAMP_H
+
+/* Conversion of the timestamps in kemarid's replies. */
+
+#include <stddef.h>
+#include <time.h>
+
+/* Converts an RFC 3339 time in UTC to seconds since 1970; 0 if invalid. */
+double kmr_ctl_timestamp_parse(const char *text);
+
+/* Does the reverse, in whole seconds. Returns a text to g_free(). */
+char *kmr_ctl_timestamp_rfc3339(double seconds);
+
+/*
+ * Formats `seconds` since 1970 as local time, with the date unless it is today.
+ * A `size` of 32 bytes is enough.
+ */
+void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size);
+
+/* Formats the time since `when`, as in "5 min ago". */
+void kmr_ctl_timestamp_age(time_t when, char *ret_text, size_t size);
+
+#endif

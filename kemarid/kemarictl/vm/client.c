@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sends requests to the local kemarid, and prints its replies. */
+#include "kemarictl/vm/client.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "common/ipc.h"
+#include "kemarictl/util/output.h"
+
+/* Prints `text` with a final newline, unless it is NULL or empty. */
+static void print_lines(FILE *file, const char *text)
+{
+    if (text && *text) {
+        fprintf(file, "%s%s", text, g_str_has_suffix(text, "\n") ? "" : "\n");
+    }
+}
+
+int kmr_ctl_client_request(const struct kmr_ctl_args *args, int timeout_ms,
+                           kmr_ctl_client_printer print_text)
+{
+    return kmr_ctl_client_request_amended(args, timeout_ms, NULL, print_text);
+}
+
+int kmr_ctl_client_request_amended(const struct kmr_ctl_args *args,
+                                   int timeout_ms, void (*amend)(json_t *reply),
+                                   kmr_ctl_client_printer print_text)
+{
+    g_autofree char *out = NULL, *err = NULL;
+    json_auto_t *reply = NULL;
+    int print_status = KMR_CTL_SUCCESS;
+    int status = kmr_ipc_call(args->request_count, args->request,
+                              timeout_ms + KMR_CTL_CLIENT_GRACE_MS, &out, &err);
+
+    if (status < 0) {
+        return status;
+    }
+    reply = out ? json_loads(out, 0, NULL) : NULL;
+    if (reply && amend) {
+        amend(reply);
+    }
+    if (!reply) {
+        print_lines(stdout, out);
+    } else if (args->format == KMR_CTL_TEXT && print_text) {
+        print_status = print_text(reply, args);
+    } else {
+        kmr_ctl_output_print(reply, args->format);
+    }
+    print_lines(stderr, err);
+    return status != 0 ? status : print_status;
+}
+
+json_t *kmr_ctl_client_query(const char *command, int wait_ms, char **ret_error)
+{
+    g_autofree char *out = NULL, *err = NULL;
+
+    kmr_ipc_call(1, &command, wait_ms, &out, &err);
+    if (ret_error) {
+        *ret_error = g_steal_pointer(&err);
+    }
+    return out ? json_loads(out, 0, NULL) : NULL;
+}
+
+const char *kmr_ctl_client_strerror(int err)
+{
+    switch (err) {
+    case -ENOTCONN:
+        return "no kemarid is running on this node";
+    case -EBUSY:
+        return "kemarid has too many clients; try again";
+    case -ETIMEDOUT:
+        return "kemarid did not answer in time";
+    case -EACCES:
+    case -EPERM:
+        return "only root and the group haclient may connect to kemarid";
+    case -EPROTO:
+        return "kemarid and kemarictl have incompatible versions";
+    default:
+        return strerror(-err);
+    }
+}
+
+int kmr_ctl_client_exit_status(int result)
+{
+    if (result >= 0) {
+        return result;
+    }
+    fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
+    return result == -ENOTCONN ? KMR_CTL_NO_KEMARID : KMR_CTL_FAILED;
+}

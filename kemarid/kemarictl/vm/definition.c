@@ -1,0 +1,390 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Stores the definitions of VMs in the CIB, each as a resource template:
+ *
+ *   <template id="kemari-definition-vm0" class="ocf" provider="kemari" ...>
+ *     <instance_attributes id="kemari-attributes-vm0">
+ *       <nvpair id="kemari-disks-vm0" name="disks" value="replicated"/>
+ *       <nvpair id="kemari-origin-vm0" name="origin" value="node1"/>
+ *       <nvpair id="kemari-domain-vm0" name="domain" value="..."/>
+ *
+ * No resource refers to the template, so a change restarts nothing.
+ *
+ * A domain XML can run any program as root. So it is kept where only those may
+ * write who may configure resources, which run as root anyway. A meta attribute
+ * or a cluster property would not do. An ACL for an nvpair's name also lets its
+ * user add an nvpair to any set, and rename it. The values are therefore found
+ * by their IDs, which are unique and always present.
+ */
+#include "kemarictl/vm/definition.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "core/text.h"
+#include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition_file.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/vm/vm_resource.h"
+
+#define TEMPLATE KMR_CTL_CIB_RESOURCES "/template[@id='kemari-definition-%s']"
+
+/*
+ * Values are percent-encoded, because Pacemaker 2.1 does not preserve newlines,
+ * tabs or UTF-8 in an attribute. These characters stay readable.
+ */
+#define UNENCODED " <>/='\":,"
+
+static const char *const storage_names[] = {
+    [KMR_CTL_STORAGE_SHARED] = "shared",
+    [KMR_CTL_STORAGE_REPLICATED] = "replicated",
+    [KMR_CTL_STORAGE_RESERVED] = "reserved",
+};
+
+/* These parts of a domain XML hold credentials, or are commonly used to. */
+static const struct {
+    const char *path, *what, *advice;
+} secrets[] = {
+    { "//*[@passwd!='']", "a display password",
+      "set vnc_password or spice_password in /etc/libvirt/qemu.conf instead" },
+    { "//source[cookies or @query]", "the cookies or query of a URL",
+      "use a copy of the image instead" },
+    { "sysinfo/oemStrings | sysinfo[@type='fwcfg']/entry[text()]",
+      "provisioning data",
+      "use <entry file='...'/> in <sysinfo type='fwcfg'> instead" },
+    { "*[local-name()='commandline']/*[contains(@value, 'password=') or "
+      "(contains(@value, 'secret') and "
+      "(contains(@value, 'data=') or contains(@value, '\"data\"')))]",
+      "a secret on QEMU's command line",
+      "let QEMU read it from a file instead" },
+};
+
+const char *kmr_ctl_definition_storage_name(enum kmr_ctl_storage storage)
+{
+    return storage_names[storage];
+}
+
+bool kmr_ctl_definition_parse_storage(const char *name,
+                                      enum kmr_ctl_storage *ret_storage)
+{
+    name = strcmp(name, "own") == 0 ? "replicated" : name;
+    for (size_t i = 0; i < G_N_ELEMENTS(storage_names); i++) {
+        if (strcmp(name, storage_names[i]) == 0) {
+            *ret_storage = (enum kmr_ctl_storage)i;
+            return true;
+        }
+    }
+    return false;
+}
+
+void kmr_ctl_definition_free(struct kmr_ctl_definition *definition)
+{
+    if (definition) {
+        g_free(definition->vm);
+        g_free(definition->xml);
+        g_free(definition->origin);
+        g_free(definition->file);
+        g_free(definition);
+    }
+}
+
+void kmr_ctl_definition_cleanup(struct kmr_ctl_definition **definition)
+{
+    kmr_ctl_definition_free(*definition);
+}
+
+/* A name becomes part of XPaths, IDs and paths. */
+static int check_name(const char *vm, char **ret_error)
+{
+    return kmr_text_is_name(vm)
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EINVAL,
+                                   "%s is not a valid VM name", vm);
+}
+
+/* ---- Reading ---- */
+
+/* Returns a decoded value to g_free(), or NULL if it is empty or invalid. */
+static char *read_value(const xmlNode *template, const char *vm,
+                        const char *name)
+{
+    g_autofree char *path =
+        g_strdup_printf("instance_attributes/nvpair[@id='kemari-%s-%s']", name,
+                        vm);
+    xmlChar *value = xmlGetProp(kmr_xml_find(template, path), BAD_CAST "value");
+    char *decoded =
+        value && *value ? g_uri_unescape_string((char *)value, NULL) : NULL;
+
+    xmlFree(value);
+    return decoded;
+}
+
+static bool has_valid_origin(const struct kmr_ctl_definition *definition)
+{
+    return definition->origin
+               ? kmr_text_is_name(definition->origin)
+               : definition->storage != KMR_CTL_STORAGE_REPLICATED;
+}
+
+/* Returns the definition in `template`, or NULL if it is damaged. */
+static struct kmr_ctl_definition *parse_template(const xmlNode *template,
+                                                 const char *vm)
+{
+    struct kmr_ctl_definition *definition =
+        g_new0(struct kmr_ctl_definition, 1);
+    g_autofree char *disks = read_value(template, vm, "disks");
+    const char *xml = definition->xml = read_value(template, vm, "domain");
+    struct kmr_domxml *dom = NULL;
+
+    definition->vm = g_strdup(vm);
+    definition->origin = read_value(template, vm, "origin");
+    if (!disks ||
+        !kmr_ctl_definition_parse_storage(disks, &definition->storage) ||
+        !has_valid_origin(definition) || !xml ||
+        kmr_domxml_read_text(xml, strlen(xml), vm, &dom, NULL) != 0 ||
+        strcmp(kmr_domxml_name(dom), vm) != 0) {
+        g_clear_pointer(&definition, kmr_ctl_definition_free);
+    }
+    kmr_domxml_free(dom);
+    return definition;
+}
+
+int kmr_ctl_definition_load(const char *vm,
+                            struct kmr_ctl_definition **ret_definition,
+                            char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(TEMPLATE, vm);
+    struct kmr_ctl_definition *definition;
+    const xmlNode *template;
+    xmlDoc *doc;
+    int err;
+
+    if ((err = check_name(vm, ret_error)) ||
+        (err = kmr_ctl_cib_query(path, &doc, ret_error))) {
+        return err;
+    }
+    template = kmr_xml_child(xmlDocGetRootElement(doc), "template");
+    if (!template) {
+        err = kmr_ctl_error_set(ret_error, -ENOENT,
+                                "%s is not defined; run: kemarictl define FILE",
+                                vm);
+    } else if (!(definition = parse_template(template, vm))) {
+        err = kmr_ctl_error_set(ret_error, -EUCLEAN,
+                                "the definition of %s is damaged; run: "
+                                "kemarictl define FILE --disks=MODE",
+                                vm);
+    } else {
+        *ret_definition = definition;
+    }
+    xmlFreeDoc(doc);
+    return err;
+}
+
+int kmr_ctl_definition_list(char ***ret_vms, char **ret_error)
+{
+    static const char prefix[] = "kemari-disks-";
+    g_autoptr(GStrvBuilder) vms = g_strv_builder_new();
+    xmlDoc *doc;
+    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                                "/template/*/nvpair[@name='disks']",
+                                &doc, ret_error);
+
+    if (err) {
+        return err;
+    }
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
+         n = xmlNextElementSibling(n)) {
+        char id[KMR_CTL_RESOURCE_ID_MAX];
+
+        if (kmr_xml_prop(n, "id", id, sizeof(id)) &&
+            g_str_has_prefix(id, prefix)) {
+            g_strv_builder_add(vms, id + strlen(prefix));
+        }
+    }
+    xmlFreeDoc(doc);
+    *ret_vms = g_strv_builder_end(vms);
+    return 0;
+}
+
+/* A file does not have to name the image, which kemarid then adds. */
+static void add_tpm_image(struct kmr_ctl_definition *definition)
+{
+    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
+
+    if (doc && kmr_domxml_tpm_add_image(xmlDocGetRootElement(doc), NULL,
+                                        definition->storage ==
+                                            KMR_CTL_STORAGE_REPLICATED)) {
+        g_free(definition->xml);
+        definition->xml = kmr_xml_dump(doc, "UTF-8");
+    }
+    xmlFreeDoc(doc);
+}
+
+static int read_from_file(const char *vm,
+                          const struct kmr_ctl_vm_resource *resource,
+                          struct kmr_ctl_definition **ret_definition,
+                          char **ret_error)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
+        g_new0(struct kmr_ctl_definition, 1);
+
+    if (resource->disks[0] &&
+        !kmr_ctl_definition_parse_storage(resource->disks,
+                                          &definition->storage)) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "the resource %s has the invalid parameter disks=%s", resource->id,
+            resource->disks);
+    }
+    if (kmr_ctl_definition_file_read(resource->config, &definition->xml, NULL,
+                                     ret_error) != 0) {
+        return -EIO;
+    }
+    add_tpm_image(definition);
+    definition->vm = g_strdup(vm);
+    definition->file = g_strdup(resource->config);
+    definition->origin =
+        resource->origin[0] ? g_strdup(resource->origin) : NULL;
+    *ret_definition = g_steal_pointer(&definition);
+    return 0;
+}
+
+int kmr_ctl_definition_get(const char *vm,
+                           struct kmr_ctl_definition **ret_definition,
+                           char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *error = NULL;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, &error);
+
+    if (err && err != -ENOENT) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error);
+    }
+    return !err && resource.config[0]
+               ? read_from_file(vm, &resource, ret_definition, ret_error)
+               : kmr_ctl_definition_load(vm, ret_definition, ret_error);
+}
+
+struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
+    const xmlNode *primitive)
+{
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+    g_autofree char *path = g_strdup_printf(TEMPLATE, resource.id);
+    struct kmr_ctl_definition *definition = NULL;
+
+    if (!resource.config[0]) {
+        return parse_template(kmr_xml_find(primitive, path), resource.id);
+    }
+    read_from_file(resource.id, &resource, &definition, NULL);
+    return definition;
+}
+
+/* ---- Writing ---- */
+
+static int check_domain(const struct kmr_domxml *dom, const char *vm,
+                        char **ret_error)
+{
+    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
+
+    if (strcmp(kmr_domxml_name(dom), vm) != 0) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "the domain's <name> is %s, but must be %s",
+                                 kmr_domxml_name(dom), vm);
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(secrets); i++) {
+        const xmlNode *node = kmr_xml_find(root, secrets[i].path);
+
+        if (node) {
+            return kmr_ctl_error_set(
+                ret_error, -EINVAL,
+                "<%s> of %s has %s, which all readers of the CIB would see; %s",
+                (const char *)node->name, vm, secrets[i].what,
+                secrets[i].advice);
+        }
+    }
+    return 0;
+}
+
+int kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition,
+                                char **ret_error)
+{
+    const char *vm = definition->vm;
+    size_t len = strlen(definition->xml);
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
+    int err = check_name(vm, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (definition->file) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s boots from a file on each node, which this command cannot "
+            "change; first run: kemarictl define %s",
+            vm, definition->file);
+    }
+    if (!has_valid_origin(definition)) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "the origin of %s is not a node's name", vm);
+    }
+    if (len > KMR_CTL_DEFINITION_XML_MAX) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "the XML of %s has %zu bytes; the limit is %d",
+                                 vm, len, KMR_CTL_DEFINITION_XML_MAX);
+    }
+    if (kmr_domxml_read_text(definition->xml, len, vm, &dom, &error) != 0) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "%s", error.text);
+    }
+    err = check_domain(dom, vm, ret_error);
+    kmr_domxml_free(dom);
+    return err;
+}
+
+static void append_value(GString *xml, const char *vm, const char *name,
+                         const char *value)
+{
+    g_autofree char *encoded =
+        g_uri_escape_string(value ? value : "", UNENCODED, FALSE);
+    g_autofree char *nvpair = g_markup_printf_escaped(
+        "<nvpair id='kemari-%s-%s' name='%s' value='%s'/>", name, vm, name,
+        encoded);
+
+    g_string_append(xml, nvpair);
+}
+
+int kmr_ctl_definition_set(const struct kmr_ctl_definition *definition,
+                           char **ret_error)
+{
+    const char *vm = definition->vm;
+    g_autoptr(GString) xml = g_string_new(NULL);
+    int err = kmr_ctl_definition_validate(definition, ret_error);
+
+    if (err) {
+        return err;
+    }
+    g_string_printf(xml,
+                    "<template id='kemari-definition-%s' class='ocf' "
+                    "provider='kemari' type='vm' "
+                    "description='Maintained by kemarictl; do not refer to it'>"
+                    "<instance_attributes id='kemari-attributes-%s'>",
+                    vm, vm);
+    append_value(xml, vm, "disks", storage_names[definition->storage]);
+    append_value(xml, vm, "origin", definition->origin);
+    append_value(xml, vm, "domain", definition->xml);
+    g_string_append(xml, "</instance_attributes></template>");
+    return kmr_ctl_cib_merge(xml->str, ret_error);
+}
+
+int kmr_ctl_definition_remove(const char *vm, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(TEMPLATE, vm);
+    int err = check_name(vm, ret_error);
+
+    return err ? err : kmr_ctl_cib_delete(path, ret_error);
+}

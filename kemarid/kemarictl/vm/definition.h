@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_DEFINITION_H
+#define KMR_KEMARICTL_VM_DEFINITION_H
+
+/*
+ * A VM's definition consists of its domain XML and its storage mode. It is
+ * stored in Pacemaker's CIB, so that every node has it. Changing it does not
+ * affect a running QEMU: each node reads it again before a boot, and before it
+ * opens its replica for a standby.
+ *
+ * The functions block, and return 0 or -errno. On failure, `ret_error` receives
+ * a message to g_free().
+ */
+
+#include <stdbool.h>
+
+#include <libxml/tree.h>
+
+#define KMR_CTL_DEFINITION_XML_MAX 65536 /* bytes */
+
+enum kmr_ctl_storage {
+    KMR_CTL_STORAGE_SHARED,
+    KMR_CTL_STORAGE_REPLICATED,
+    KMR_CTL_STORAGE_RESERVED,
+};
+
+/* The structure and its strings are allocated with GLib. */
+struct kmr_ctl_definition {
+    char *vm;
+    char *xml;
+    enum kmr_ctl_storage storage;
+    char *origin; /* with replicated disks, the node with the initial data */
+    char *file;   /* the resource's `config` parameter, or NULL */
+};
+
+/* Returns the value of the parameter `disks` for a storage mode. */
+const char *kmr_ctl_definition_storage_name(enum kmr_ctl_storage storage);
+
+/* Parses such a value or its alias. Returns false if it is unknown. */
+bool kmr_ctl_definition_parse_storage(const char *name,
+                                      enum kmr_ctl_storage *ret_storage);
+
+/* Frees a definition. NULL is allowed. */
+void kmr_ctl_definition_free(struct kmr_ctl_definition *definition);
+
+/* Frees a definition when its variable goes out of scope. */
+void kmr_ctl_definition_cleanup(struct kmr_ctl_definition **definition);
+#define KMR_CTL_DEFINITION_AUTO \
+    __attribute__((cleanup(kmr_ctl_definition_cleanup)))
+
+/*
+ * Gets the definition from which `vm` boots. If its resource has the parameter
+ * `config`, the result comes from the parameters and from this node's `file`.
+ * Returns -ENOENT only if the VM is certainly not defined.
+ */
+int kmr_ctl_definition_get(const char *vm,
+                           struct kmr_ctl_definition **ret_definition,
+                           char **ret_error);
+
+/*
+ * Returns the same for a <primitive> in a copy of the whole CIB, or NULL. Its
+ * `vm` is the resource's ID.
+ */
+struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
+    const xmlNode *primitive);
+
+/*
+ * Tests whether a definition can be stored. It is refused with -EINVAL if it
+ * has a `file`, or if its XML is invalid, too large, of another VM, or contains
+ * a secret. This is no substitute for `kemarictl check`.
+ */
+int kmr_ctl_definition_validate(const struct kmr_ctl_definition *definition,
+                                char **ret_error);
+
+/*
+ * Validates a definition, and creates or replaces it in one step. This needs
+ * quorum. The caller holds the VM's lock from before it got the definition.
+ */
+int kmr_ctl_definition_set(const struct kmr_ctl_definition *definition,
+                           char **ret_error);
+
+/*
+ * Gets the definition in the CIB, whatever the parameters of the VM's resource
+ * are. Returns -ENOENT only if there is certainly none.
+ */
+int kmr_ctl_definition_load(const char *vm,
+                            struct kmr_ctl_definition **ret_definition,
+                            char **ret_error);
+
+/* Gets the names of the VMs that are defined in the CIB, for g_strfreev(). */
+int kmr_ctl_definition_list(char ***ret_vms, char **ret_error);
+
+/* Removes the definition of `vm`, if any. Delete its resource first. */
+int kmr_ctl_definition_remove(const char *vm, char **ret_error);
+
+#endif

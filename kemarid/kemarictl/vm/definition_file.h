@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_DEFINITION_FILE_H
+#define KMR_KEMARICTL_VM_DEFINITION_FILE_H
+
+/*
+ * Reads the domain XML that a resource's parameter `config` names. Such a file
+ * can run any program as root, and Pacemaker's ACLs do not reliably protect the
+ * parameter (SECURITY.md). So only a file that root has written is accepted.
+ */
+
+#include "hypervisor/domxml.h"
+
+/*
+ * Gets the text and the parsed domain; either output may be NULL. The call may
+ * block on the file's storage. Returns 0, or -EINVAL and a message to g_free().
+ */
+int kmr_ctl_definition_file_read(const char *path, char **ret_text,
+                                 struct kmr_domxml **ret_dom, char **ret_error);
+
+#endif

@@ -1,0 +1,204 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Queries and controls a domain of this node's libvirt, with virsh. */
+#include "kemarictl/vm/local_domain.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
+#include <libvirt/libvirt.h>
+
+#include "common/clock.h"
+#include "common/proc.h"
+#include "hypervisor/qmp_client.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/program.h"
+
+#define QUERY_TIMEOUT_MS 60000u
+#define JOB_TIMEOUT_MS 600000u
+#define SHUTDOWN_TIMEOUT_MS 300000u
+#define POWER_BUTTON_MS 5000u
+#define POLL_MS 300
+
+/* Returns -EAGAIN, without a message, while libvirt is changing the state. */
+static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
+                       char **ret_error)
+{
+    g_autofree char *heading = g_strdup_printf("'%s'\n", vm), *out = NULL;
+    int state = VIR_DOMAIN_SHUTOFF, reason = 0;
+    const char *entry;
+
+    /* With a domain's name, virsh would fail alike for any cause. */
+    if (kmr_ctl_program_virsh(KMR_ARGV("domstats", "--raw", "--state"), NULL,
+                              QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
+        return -EIO;
+    }
+    entry = strstr(out, heading);
+    if (entry &&
+        sscanf(entry + strlen(heading), " state.state=%d state.reason=%d",
+               &state, &reason) != 2) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG,
+                                 "virsh domstats shows no state for %s", vm);
+    }
+    if (state == VIR_DOMAIN_SHUTDOWN ||
+        (state == VIR_DOMAIN_PAUSED &&
+         (reason == VIR_DOMAIN_PAUSED_SAVE ||
+          reason == VIR_DOMAIN_PAUSED_STARTING_UP))) {
+        return -EAGAIN;
+    }
+    *ret_state =
+        state == VIR_DOMAIN_SHUTOFF   ? KMR_CTL_RUN_OFF
+        : state == VIR_DOMAIN_RUNNING ? KMR_CTL_RUN_RUNNING
+        : state == VIR_DOMAIN_PAUSED && reason == VIR_DOMAIN_PAUSED_MIGRATION
+            ? KMR_CTL_RUN_RESTORED
+            : KMR_CTL_RUN_HALTED;
+    return 0;
+}
+
+static int wait_for_state(const char *vm, enum kmr_ctl_run_state *ret_state,
+                          char **ret_error)
+{
+    uint64_t deadline_ms = kmr_now_ms() + JOB_TIMEOUT_MS;
+    int err;
+
+    while ((err = query_state(vm, ret_state, ret_error)) == -EAGAIN) {
+        if (kmr_now_ms() >= deadline_ms) {
+            return kmr_ctl_error_set(
+                ret_error, -ETIMEDOUT,
+                "libvirt is still busy with %s; see `virsh domjobinfo %s`", vm,
+                vm);
+        }
+        poll(NULL, 0, POLL_MS);
+    }
+    return err;
+}
+
+int kmr_ctl_local_domain_is(const char *vm, const char *filter,
+                            char **ret_error)
+{
+    return kmr_ctl_program_virsh_lists(KMR_ARGV("list", "--all", "--name",
+                                                filter),
+                                       vm, ret_error);
+}
+
+int kmr_ctl_local_domain_get(const char *vm,
+                             struct kmr_ctl_local_domain *ret_domain,
+                             char **ret_error)
+{
+    struct kmr_ctl_local_domain domain = { 0 };
+    int err = wait_for_state(vm, &domain.state, ret_error);
+    int persistent =
+        err ? err : kmr_ctl_local_domain_is(vm, "--persistent", ret_error);
+    struct kmr_proc proc;
+
+    if (persistent < 0) {
+        return persistent;
+    }
+    domain.persistent = persistent;
+    err = kmr_proc_of_domain(NULL, vm, NULL, &proc);
+    /* libvirt is slow to notice that kemarid has killed a QEMU. */
+    if (err == -ENOENT || err == -ESRCH) {
+        domain.state = KMR_CTL_RUN_OFF;
+    }
+    domain.managed =
+        kmr_proc_of_domain(NULL, vm, KMR_QMP_CLIENT_DIR, &proc) == 0;
+    *ret_domain = domain;
+    return 0;
+}
+
+/* `option` may be NULL. */
+static int dump_xml(const char *vm, const char *option, xmlDoc **ret_doc,
+                    char **ret_error)
+{
+    g_autofree char *out = NULL;
+    xmlDoc *doc;
+
+    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--security-info", "--domain",
+                                       vm, option),
+                              NULL, QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
+        return -EIO;
+    }
+    doc = kmr_xml_parse(out, strlen(out));
+    if (!doc) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG,
+                                 "virsh printed invalid XML for %s", vm);
+    }
+    *ret_doc = doc;
+    return 0;
+}
+
+/*
+ * A migratable XML lacks the backing images that libvirt has found in image
+ * headers. Kemari never follows those (hypervisor/domfile_guard.h), so the
+ * chains that QEMU already has open are copied from the `full` XML.
+ */
+static void add_backing_chains(xmlDoc *doc, xmlDoc *full)
+{
+    for (unsigned i = 1;; i++) {
+        g_autofree char *path = g_strdup_printf("devices/disk[%u]", i);
+        xmlNode *disk = kmr_xml_find(xmlDocGetRootElement(doc), path);
+        xmlNode *opened = kmr_xml_find(xmlDocGetRootElement(full), path);
+        xmlNode *chain = kmr_xml_child(opened, "backingStore");
+
+        if (!disk) {
+            return;
+        }
+        if (kmr_xml_child(chain, "source") &&
+            !kmr_xml_child(disk, "backingStore")) {
+            xmlAddChild(disk, xmlDocCopyNode(chain, doc, 1));
+        }
+    }
+}
+
+int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
+                             char **ret_error)
+{
+    xmlDoc *full = NULL;
+    int err;
+
+    if (!live) {
+        return dump_xml(vm, "--inactive", ret_doc, ret_error);
+    }
+    err = dump_xml(vm, NULL, &full, ret_error);
+    if (!err && !(err = dump_xml(vm, "--migratable", ret_doc, ret_error))) {
+        add_backing_chains(*ret_doc, full);
+    }
+    xmlFreeDoc(full);
+    return err;
+}
+
+int kmr_ctl_local_domain_run(const char *const *args, const char *input,
+                             char **ret_error)
+{
+    return kmr_ctl_program_virsh(args, input, JOB_TIMEOUT_MS, NULL,
+                                 ret_error) == 0
+               ? 0
+               : -EIO;
+}
+
+int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error)
+{
+    uint64_t deadline_ms = kmr_now_ms() + SHUTDOWN_TIMEOUT_MS, press_ms = 0;
+    enum kmr_ctl_run_state state = KMR_CTL_RUN_RUNNING;
+    int err;
+
+    while (!(err = wait_for_state(vm, &state, ret_error)) &&
+           state != KMR_CTL_RUN_OFF) {
+        if (kmr_now_ms() >= deadline_ms) {
+            return kmr_ctl_error_set(
+                ret_error, -ETIMEDOUT,
+                "%s has not powered off in %u s; shut it down from inside", vm,
+                SHUTDOWN_TIMEOUT_MS / 1000);
+        }
+        /* A guest that is still booting misses the request. */
+        if (kmr_now_ms() >= press_ms) {
+            kmr_ctl_local_domain_run(KMR_ARGV("shutdown", vm), NULL, NULL);
+            press_ms = kmr_now_ms() + POWER_BUTTON_MS;
+        }
+        poll(NULL, 0, POLL_MS);
+    }
+    return err;
+}

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_LOCAL_DOMAIN_H
+#define KMR_KEMARICTL_VM_LOCAL_DOMAIN_H
+
+/*
+ * Queries and controls a domain of this node's libvirt, with virsh. The
+ * functions block, and return 0 or -errno. On failure, `ret_error` receives a
+ * message to g_free().
+ */
+
+#include <stdbool.h>
+
+#include <libxml/tree.h>
+
+enum kmr_ctl_run_state {
+    KMR_CTL_RUN_OFF, /* The domain is shut off, or does not exist. */
+    KMR_CTL_RUN_RUNNING,
+    KMR_CTL_RUN_RESTORED, /* It has loaded a saved state, and is paused. */
+    KMR_CTL_RUN_HALTED,   /* It is otherwise paused, suspended or crashed. */
+};
+
+struct kmr_ctl_local_domain {
+    enum kmr_ctl_run_state state;
+    bool persistent; /* libvirt has a definition. */
+    bool managed;    /* It has a QEMU that kemarid started. */
+};
+
+/* Gets the domain's state, after any start, save or restore has ended. */
+int kmr_ctl_local_domain_get(const char *vm,
+                             struct kmr_ctl_local_domain *ret_domain,
+                             char **ret_error);
+
+/*
+ * Returns 1 if `virsh list` with a `filter` such as "--autostart" shows the
+ * domain, 0 if it does not, or -errno.
+ */
+int kmr_ctl_local_domain_is(const char *vm, const char *filter,
+                            char **ret_error);
+
+/*
+ * Gets the XML of the `live` domain, or else that of its next boot, including
+ * any passwords. Free the document with xmlFreeDoc().
+ */
+int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
+                             char **ret_error);
+
+/* Runs a virsh command that may take minutes. `input` may be NULL. */
+int kmr_ctl_local_domain_run(const char *const *args, const char *input,
+                             char **ret_error);
+
+/*
+ * Asks the guest to power off, and waits up to five minutes for that. A guest
+ * that does not comply keeps running.
+ */
+int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error);
+
+#endif

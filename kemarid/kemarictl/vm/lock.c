@@ -1,0 +1,255 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Implements a VM's command lock as a corosync process group (CPG).
+ *
+ * Corosync orders all joins, and removes the members that have died. So a
+ * process has the lock if it finds itself alone when it joins the group
+ * "kemari-lock/VM/". It first joins "kemari-lock/VM/COMMAND", from which a
+ * refused process learns what the holder does. No message is ever sent.
+ */
+#include "kemarictl/vm/lock.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <corosync/cpg.h>
+#include <corosync/quorum.h>
+#include <glib.h>
+
+#include "cluster/cmap.h"
+#include "common/clock.h"
+#include "core/ownership_record.h"
+#include "core/text.h"
+
+#define TIMEOUT_MS 30000 /* Corosync stalls while a node is failing. */
+#define RETRY_MS 50
+
+/* This process's membership in one group. */
+struct membership {
+    cpg_handle_t cpg; /* 0 without a connection */
+    struct cpg_name group;
+    bool joined;
+    struct cpg_address earlier; /* a member that was there first, or zeroes */
+};
+
+struct kmr_ctl_lock {
+    struct membership label, mutex;
+};
+
+static bool is_self(cpg_handle_t cpg, const struct cpg_address *address)
+{
+    unsigned nodeid = 0;
+
+    cpg_local_get(cpg, &nodeid);
+    return address->nodeid == nodeid && address->pid == (uint32_t)getpid();
+}
+
+static void on_members(cpg_handle_t cpg, const struct cpg_name *group,
+                       const struct cpg_address *members, size_t count,
+                       const struct cpg_address *left, size_t left_count,
+                       const struct cpg_address *joined, size_t joined_count)
+{
+    struct membership *membership;
+
+    (void)group;
+    (void)left;
+    (void)left_count;
+    (void)joined;
+    (void)joined_count;
+    cpg_context_get(cpg, (void **)&membership);
+    membership->joined = false;
+    membership->earlier = (struct cpg_address){ 0 };
+    for (size_t i = 0; i < count; i++) {
+        if (is_self(cpg, &members[i])) {
+            membership->joined = true;
+        } else {
+            membership->earlier = members[i];
+        }
+    }
+}
+
+/* Joins or leaves the group, and waits until the cluster has ordered that. */
+static cs_error_t set_joined(struct membership *membership, bool joined)
+{
+    uint64_t deadline_ms = kmr_now_ms() + TIMEOUT_MS;
+    struct pollfd fd = { .events = POLLIN };
+    bool requested = false;
+    cs_error_t err = cpg_fd_get(membership->cpg, &fd.fd);
+
+    while (err == CS_OK && membership->joined != joined) {
+        if (requested) {
+            /* A later event could list a process that came after this one. */
+            err = cpg_dispatch(membership->cpg, CS_DISPATCH_ONE_NONBLOCKING);
+        } else {
+            err = joined ? cpg_join(membership->cpg, &membership->group)
+                         : cpg_leave(membership->cpg, &membership->group);
+            requested = err == CS_OK;
+        }
+        if (err == CS_ERR_TRY_AGAIN) {
+            poll(&fd, requested, RETRY_MS);
+            err = kmr_now_ms() < deadline_ms ? CS_OK : CS_ERR_TIMEOUT;
+        }
+    }
+    return err;
+}
+
+static cs_error_t join(struct membership *membership, const char *vm,
+                       const char *suffix)
+{
+    cpg_model_v1_data_t model = { .cpg_confchg_fn = on_members };
+    struct cpg_name *group = &membership->group;
+    cpg_handle_t cpg;
+    cs_error_t err =
+        cpg_model_initialize(&cpg, CPG_MODEL_V1, (cpg_model_data_t *)&model,
+                             membership);
+
+    if (err != CS_OK) {
+        return err;
+    }
+    membership->cpg = cpg;
+    snprintf(group->value, sizeof(group->value), "kemari-lock/%s/%s", vm,
+             suffix);
+    group->length = (uint32_t)strlen(group->value);
+    return set_joined(membership, true);
+}
+
+/* This waits, so that the next command finds the lock free on any node. */
+static void leave(struct membership *membership)
+{
+    if (membership->cpg) {
+        set_joined(membership, false);
+        cpg_finalize(membership->cpg);
+    }
+}
+
+/* Returns the holder's command for g_free(), or NULL if that has just ended. */
+static char *find_command(const struct membership *mutex)
+{
+    struct cpg_iteration_description_t item;
+    uint32_t prefix = mutex->group.length;
+    cpg_iteration_handle_t iteration;
+    char *command = NULL;
+
+    if (cpg_iteration_initialize(mutex->cpg, CPG_ITERATION_ALL, NULL,
+                                 &iteration) != CS_OK) {
+        return NULL;
+    }
+    while (!command && cpg_iteration_next(iteration, &item) == CS_OK) {
+        if (item.nodeid == mutex->earlier.nodeid &&
+            item.pid == mutex->earlier.pid && item.group.length > prefix &&
+            memcmp(item.group.value, mutex->group.value, prefix) == 0) {
+            command = g_strndup(item.group.value + prefix,
+                                item.group.length - prefix);
+        }
+    }
+    cpg_iteration_finalize(iteration);
+    return command;
+}
+
+static void report_holder(const struct membership *mutex, const char *vm)
+{
+    g_autofree char *command = find_command(mutex);
+    char node[KMR_NODE_MAX];
+
+    kmr_cmap_member_name(mutex->earlier.nodeid, node, sizeof(node));
+    fprintf(stderr,
+            "kemarictl: %s is locked by kemarictl%s%s on %s (process %u); "
+            "try again when that has ended\n",
+            vm, command ? " " : "", command ? command : "", node,
+            mutex->earlier.pid);
+}
+
+/* Without quorum, the other partition could grant the same lock. */
+static bool has_quorum(void)
+{
+    quorum_handle_t quorum;
+    uint32_t type;
+    int quorate = 0;
+
+    if (quorum_initialize(&quorum, NULL, &type) == CS_OK) {
+        quorum_getquorate(quorum, &quorate);
+        quorum_finalize(quorum);
+    }
+    return quorate;
+}
+
+static const char *explain(cs_error_t err)
+{
+    switch (err) {
+    case CS_ERR_ACCESS:
+        return "permission denied; run this command as root";
+    case CS_ERR_EXIST:
+        return "this process has locked it already";
+    case CS_ERR_TIMEOUT:
+    case CS_ERR_TRY_AGAIN:
+        return "corosync is busy; try again";
+    default:
+        return "this node is not in the cluster; run: pcs cluster start";
+    }
+}
+
+static bool is_held_by(const struct membership *mutex, const char *holder)
+{
+    g_autofree char *command = find_command(mutex);
+
+    return command && strcmp(command, holder) == 0;
+}
+
+struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command)
+{
+    return kmr_ctl_lock_acquire_after(vm, command, NULL);
+}
+
+struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
+                                                const char *command,
+                                                const char *holder)
+{
+    struct kmr_ctl_lock *lock;
+    cs_error_t err;
+
+    if (!kmr_text_is_name(vm) || strlen(vm) >= KMR_VM_MAX) {
+        fprintf(stderr, "kemarictl: invalid VM name: %s\n", vm);
+        return NULL;
+    }
+    lock = g_new0(struct kmr_ctl_lock, 1);
+    err = join(&lock->label, vm, command);
+    if (err == CS_OK) {
+        err = join(&lock->mutex, vm, "");
+    }
+    if (err == CS_OK && holder && lock->mutex.earlier.nodeid != 0) {
+        if (is_held_by(&lock->mutex, holder)) {
+            printf("%s: waiting for kemarictl %s\n", vm, holder);
+        }
+        while (is_held_by(&lock->mutex, holder)) {
+            g_usleep(G_USEC_PER_SEC);
+        }
+        leave(&lock->mutex);
+        lock->mutex = (struct membership){ 0 };
+        err = join(&lock->mutex, vm, "");
+    }
+    if (err != CS_OK) {
+        fprintf(stderr, "kemarictl: cannot lock %s: %s\n", vm, explain(err));
+    } else if (lock->mutex.earlier.nodeid != 0) {
+        report_holder(&lock->mutex, vm);
+    } else if (!has_quorum()) {
+        fprintf(stderr,
+                "kemarictl: cannot lock %s: the cluster has no quorum; run: "
+                "pcs cluster start --all\n",
+                vm);
+    } else {
+        return lock;
+    }
+    kmr_ctl_lock_release(lock);
+    return NULL;
+}
+
+void kmr_ctl_lock_release(struct kmr_ctl_lock *lock)
+{
+    if (lock) {
+        leave(&lock->mutex);
+        leave(&lock->label);
+        g_free(lock);
+    }
+}

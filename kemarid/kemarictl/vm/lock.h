@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_LOCK_H
+#define KMR_KEMARICTL_VM_LOCK_H
+
+/*
+ * The cluster-wide lock that admits one changing command per VM.
+ *
+ * The lock ends with its process or its node, so it is never stale. It needs
+ * corosync, but not kemarid, and the VM need not exist. It is advisory: neither
+ * a takeover nor Pacemaker waits for it.
+ */
+
+struct kmr_ctl_lock;
+
+/*
+ * Locks `vm` for `command`, such as "grow". Prints the reason and returns NULL
+ * if the VM is locked already, even by this process, or if this node has no
+ * quorum. Programs that the caller runs do not inherit the lock.
+ */
+struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command);
+
+/* Like kmr_ctl_lock_acquire(), but waits while `holder` has the lock. */
+struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
+                                                const char *command,
+                                                const char *holder);
+
+/* Releases and frees the lock. NULL is allowed. */
+void kmr_ctl_lock_release(struct kmr_ctl_lock *lock);
+
+#endif

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_PACEMAKER_H
+#define KMR_KEMARICTL_VM_PACEMAKER_H
+
+/*
+ * Pacemaker's view of the cluster, from crm_mon(8). kemarid knows only the
+ * actual state of a VM; Pacemaker knows the intended one. The output of crm_mon
+ * is cached for 30 s, and refreshing it blocks for up to 10 s.
+ */
+
+#include <jansson.h>
+#include <stdbool.h>
+
+#include <libxml/tree.h>
+
+/* The clone options that kemarictl suggests; see ocf_kemari_vm(7). */
+#define KMR_CTL_META                                   \
+    "notify=true interleave=true failure-timeout=60s " \
+    "resource-stickiness=INFINITY"
+#define KMR_CTL_CLONE "promoted-max=1 clone-max=2 " KMR_CTL_META
+
+/*
+ * Replicated disks need a clone instance on every node, because Pacemaker does
+ * not know which nodes have a current replica.
+ */
+#define KMR_CTL_CLONE_ALL_NODES "promoted-max=1 " KMR_CTL_META
+
+/* The state that the cluster configuration intends for a VM. */
+enum kmr_ctl_target {
+    KMR_CTL_TARGET_UNKNOWN,       /* Pacemaker is unreachable. */
+    KMR_CTL_TARGET_NONE,          /* The VM has no resource. */
+    KMR_CTL_TARGET_STOPPED,       /* The resource is disabled. */
+    KMR_CTL_TARGET_NONPROMOTABLE, /* The VM should run without a standby. */
+    KMR_CTL_TARGET_PROMOTABLE,    /* The VM should be protected. */
+};
+
+/* Refreshes the cache early, if it is older than `max_age_s`. */
+void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s);
+
+/*
+ * Returns the element "summary", "nodes" or "resources" of crm_mon's output, or
+ * NULL. The element is valid until the cache is refreshed.
+ */
+const xmlNode *kmr_ctl_pacemaker_section(const char *name);
+
+/* Returns true if Pacemaker is known to be stopped or stopping on `node`. */
+bool kmr_ctl_pacemaker_is_down_on(const char *node);
+
+/* Counts the working fence devices in `resources`. A clone counts once. */
+unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources);
+
+/* Counts the enabled, promotable resources of Kemari. */
+unsigned kmr_ctl_pacemaker_count_promotable(void);
+
+/* Returns the intended state of `pair`, an entry of kemarid's status. */
+enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair);
+
+#endif

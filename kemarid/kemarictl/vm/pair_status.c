@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Interprets the status that kemarid reports for a VM. */
+#include "kemarictl/vm/pair_status.h"
+
+#include <string.h>
+
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/pacemaker.h"
+
+const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm)
+{
+    return kmr_ctl_json_find(json_object_get(status, "pairs"), "name", vm);
+}
+
+bool kmr_ctl_pair_status_is(const json_t *pair, const char *state)
+{
+    /* An older kemarid, still running after an upgrade, uses this name. */
+    if (kmr_ctl_json_is(pair, "state", "solo")) {
+        return strcmp(state, "degraded") == 0;
+    }
+    return kmr_ctl_json_is(pair, "state", state);
+}
+
+bool kmr_ctl_pair_status_is_fresh(const json_t *pair, const char *state)
+{
+    return kmr_ctl_pair_status_is(pair, state) &&
+           !kmr_ctl_json_bool(pair, "stale");
+}
+
+const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role)
+{
+    return kmr_ctl_json_str(json_object_get(pair, role), "node");
+}
+
+const char *kmr_ctl_pair_status_qemu(const json_t *pair, const char *role)
+{
+    return kmr_ctl_json_str(json_object_get(pair, role), "qemu");
+}
+
+const json_t *kmr_ctl_pair_status_disks(const json_t *pair)
+{
+    const json_t *disks = json_object_get(pair, "replicated_disks");
+
+    /* An older kemarid uses another key. */
+    if (!disks) {
+        disks = json_object_get(pair, "own_disks");
+    }
+    return json_is_object(disks) ? disks : NULL;
+}
+
+const char *kmr_ctl_pair_status_network_fault(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "network"), "reason");
+}
+
+const char *kmr_ctl_pair_status_fallback(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "transport"), "fallback");
+}
+
+bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state)
+{
+    return kmr_ctl_json_is(json_object_get(pair, "network"), "state", state);
+}
+
+bool kmr_ctl_pair_status_network_is_pending(const json_t *pair)
+{
+    return kmr_ctl_pair_status_network_is(pair, "probing") ||
+           kmr_ctl_pair_status_network_is(pair, "blocked");
+}
+
+enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
+{
+    enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
+
+    /* Clients cannot reach a guest whose node has lost the guest's network. */
+    if (kmr_ctl_pair_status_network_is(pair, "primary-down")) {
+        return KMR_CTL_CRITICAL;
+    }
+    if (kmr_ctl_pair_status_is(pair, "protected")) {
+        return *kmr_ctl_pair_status_network_fault(pair) ||
+                       kmr_ctl_json_bool(pair, "stale")
+                   ? KMR_CTL_WARNING
+                   : KMR_CTL_OK;
+    }
+    /* Nothing is expected of a disabled or deleted resource. */
+    if (target == KMR_CTL_TARGET_STOPPED || target == KMR_CTL_TARGET_NONE) {
+        return KMR_CTL_OK;
+    }
+    if (kmr_ctl_pair_status_is(pair, "stopped")) {
+        /* Only Pacemaker knows whether the VM should be running. */
+        return target == KMR_CTL_TARGET_UNKNOWN ? KMR_CTL_OK : KMR_CTL_CRITICAL;
+    }
+    /* A "holding" guest has lost its standby, and its output is blocked. */
+    if (kmr_ctl_pair_status_is(pair, "holding") ||
+        kmr_ctl_pair_status_is(pair, "failed")) {
+        return KMR_CTL_CRITICAL;
+    }
+    if (kmr_ctl_json_bool(pair, "stale")) {
+        return KMR_CTL_WARNING;
+    }
+    /* The guest runs without a standby, as a non-promotable VM always does. */
+    return target == KMR_CTL_TARGET_NONPROMOTABLE ? KMR_CTL_OK
+                                                  : KMR_CTL_WARNING;
+}
+
+bool kmr_ctl_pair_status_is_deleted(const json_t *pair)
+{
+    return kmr_ctl_pair_status_is(pair, "stopped") &&
+           kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;
+}
+
+bool kmr_ctl_pair_status_is_outdated(const json_t *pair)
+{
+    const json_t *primary = json_object_get(pair, "primary");
+    const json_t *standby = json_object_get(pair, "standby");
+
+    return json_is_true(json_object_get(primary, "outdated")) ||
+           json_is_true(json_object_get(standby, "outdated"));
+}
+
+const char *kmr_ctl_pair_status_mismatch(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "verify"), "mismatch");
+}
+
+int kmr_ctl_pair_status_verify_percent(const json_t *pair)
+{
+    const json_t *verify = json_object_get(pair, "verify");
+    long long done = kmr_ctl_json_int(verify, "done");
+    long long total = kmr_ctl_json_int(verify, "total");
+
+    return done < 0 || done >= total
+               ? 100
+               : (int)(100.0 * (double)done / (double)total);
+}
+
+long long kmr_ctl_pair_status_unreadable_bytes(const json_t *pair)
+{
+    const json_t *disks =
+        json_object_get(kmr_ctl_pair_status_disks(pair), "disks");
+    const json_t *disk;
+    unsigned long long bytes = 0;
+    size_t i;
+
+    json_array_foreach(disks, i, disk) {
+        bytes += (unsigned long long)kmr_ctl_json_int(disk, "unreadable");
+    }
+    return (long long)bytes;
+}

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_SITE_RECORD_H
+#define KMR_KEMARICTL_VM_SITE_RECORD_H
+
+/*
+ * A site's record of a VM that two clusters share; see docs/design/sites.md.
+ *
+ * The record is a meta attribute of the VM's resource. A site also publishes it
+ * in its incoming directory, which is the outgoing directory of the other site,
+ * its peer.
+ *
+ * The functions block, and return 0, or else a message to g_free() in the
+ * optional `ret_error` and a value that is not 0.
+ */
+
+#include <stdbool.h>
+
+#include <jansson.h>
+
+#define KMR_CTL_SITE_FILE "site.json" /* the published record */
+
+enum kmr_ctl_site_role {
+    KMR_CTL_SITE_SECONDARY,
+    KMR_CTL_SITE_PROMOTING,
+    KMR_CTL_SITE_PRIMARY,
+    KMR_CTL_SITE_STANDALONE, /* a primary that need not reach its peer */
+    KMR_CTL_SITE_DEMOTING,
+};
+
+struct kmr_ctl_site {
+    char vm[128], ticket[64];
+    char incoming[1024], outgoing[1024]; /* the VM's directory in each */
+    enum kmr_ctl_site_role role;
+    json_int_t generation; /* that of this site's last promotion, or 0 */
+    json_int_t disks;      /* the generation that last ran on its disks, or 0 */
+    json_int_t copied;     /* the Unix time of the newest good copy, or 0 */
+    char final[32];        /* the copy that equals its stopped disks, or "" */
+};
+
+/* Returns the name of the site's role. */
+const char *kmr_ctl_site_record_role(const struct kmr_ctl_site *site);
+
+/* Returns true if the role lets the VM run. */
+bool kmr_ctl_site_record_is_primary(const struct kmr_ctl_site *site);
+
+/* Gets all records as a new array (docs/reference/json.md). */
+int kmr_ctl_site_record_list(json_t **ret_records, char **ret_error);
+
+/* Returns that array, or NULL, from a cache that lasts 30 s and owns it. */
+json_t *kmr_ctl_site_record_cached(void);
+
+/* Gets the record of `vm`. Returns -ENOENT only if there certainly is none. */
+int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
+                             char **ret_error);
+
+/* Stores the record with `role`, and publishes it. Hold the VM's lock. */
+int kmr_ctl_site_record_save(struct kmr_ctl_site *site,
+                             enum kmr_ctl_site_role role, char **ret_error);
+
+/* Gets the peer's record. This fails after 5 s if the file server hangs. */
+int kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
+                             struct kmr_ctl_site *ret_peer, char **ret_error);
+
+/* Fails if another site may have newer data of `vm`, whatever the ticket is. */
+int kmr_ctl_site_record_check_boot(const char *vm, char **ret_error);
+
+/* Returns the store (backup_store.h) of a generation's copies, to g_free(). */
+char *kmr_ctl_site_record_store(const char *path, json_int_t generation);
+
+/* Returns the newest generation before `limit` with a copy in `path`, or 0. */
+json_int_t kmr_ctl_site_record_newest(const char *path, json_int_t limit);
+
+#endif

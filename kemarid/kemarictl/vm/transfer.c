@@ -1,0 +1,227 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Keeps the file and the constraint of an unfinished adoption or release. */
+#include "kemarictl/vm/transfer.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/file.h"
+#include "core/ownership_record.h"
+#include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/vm_resource.h"
+
+#define FILE_NAME "%s.transfer"
+#define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME
+#define PIN_ID "kemari-transfer-%s"
+#define PIN_XPATH "/cib/configuration/constraints/*[@id='" PIN_ID "']"
+#define CIB_TIMEOUT_MS 30000u
+
+#define FLAGS(X)  \
+    X(to_libvirt) \
+    X(running) X(transient) X(autostart) X(replicated) X(pinned) X(accepted)
+
+static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(FILE_PATH, transfer->vm);
+    json_error_t error;
+    json_auto_t *json = json_load_file(path, 0, &error);
+
+    if (!json) {
+        return access(path, F_OK) != 0 && errno == ENOENT
+                   ? 0
+                   : kmr_ctl_error_set(ret_error, -EIO, "cannot read %s: %s",
+                                       path, error.text);
+    }
+    transfer->libvirt_xml = g_strdup(kmr_ctl_json_str(json, "libvirt_xml"));
+    transfer->evidence = json_incref(json_object_get(json, "evidence"));
+#define X(name) transfer->name = json_is_true(json_object_get(json, #name));
+    FLAGS(X)
+#undef X
+    return 0;
+}
+
+int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
+                           char **ret_error)
+{
+    g_autofree char *name = g_strdup_printf(FILE_NAME, transfer->vm),
+                    *text = NULL;
+    json_auto_t *json =
+        json_pack("{s:s, s:O*}", "libvirt_xml", transfer->libvirt_xml,
+                  "evidence", transfer->evidence);
+    int err;
+
+#define X(name) json_object_set_new(json, #name, json_boolean(transfer->name));
+    FLAGS(X)
+#undef X
+    text = json_dumps(json, JSON_INDENT(1));
+    err = text ? kmr_file_replace(KMR_SAVED_STATE_DIR, name, text) : -EINVAL;
+    return err ? kmr_ctl_error_set(ret_error, err,
+                                   "cannot write " FILE_PATH ": %s",
+                                   transfer->vm, strerror(-err))
+               : 0;
+}
+
+void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer)
+{
+    g_free(transfer->libvirt_xml);
+    json_decref(transfer->evidence);
+    *transfer = (struct kmr_ctl_transfer){ .vm = transfer->vm };
+}
+
+int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(FILE_PATH, transfer->vm);
+    g_autofree char *pin = g_strdup_printf(PIN_XPATH, transfer->vm);
+    int err = kmr_saved_state_delete(transfer->vm);
+
+    if (!err && unlink(path) != 0 && errno != ENOENT) {
+        err = -errno;
+    }
+    if (err) {
+        return kmr_ctl_error_set(
+            ret_error, err,
+            "cannot delete the files of %s in " KMR_SAVED_STATE_DIR ": %s",
+            transfer->vm, strerror(-err));
+    }
+    kmr_ctl_transfer_clear(transfer);
+    return kmr_ctl_cib_delete(pin, ret_error);
+}
+
+int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
+                         char **ret_error)
+{
+    const char *vm = transfer->vm;
+    struct kmr_ctl_vm_resource resource;
+    int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
+    g_autofree char *xml = NULL;
+
+    if (err) {
+        return err;
+    }
+    if (!resource.managed) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "Pacemaker does not manage %s now; `pcs status` shows why",
+            resource.id);
+    }
+    xml = g_markup_printf_escaped(
+        "<constraints><rsc_location id='" PIN_ID "' rsc='%s'>"
+        "<rule id='" PIN_ID "-rule' score='-INFINITY'>"
+        "<expression id='" PIN_ID "-node' attribute='#uname' operation='ne' "
+        "value='%s'/></rule></rsc_location></constraints>",
+        vm, resource.clone[0] ? resource.clone : resource.id, vm, vm, node);
+    if (kmr_ctl_program_run(KMR_ARGV("cibadmin", "--modify",
+                                     "--scope=constraints", "--xml-pipe"),
+                            xml, CIB_TIMEOUT_MS, NULL, ret_error) != 0) {
+        return -EIO;
+    }
+    transfer->pinned = true;
+    return 0;
+}
+
+/* Gets the node to which the VM is pinned, or "". */
+static int find_pin(const char *vm, char ret_node[KMR_NODE_MAX],
+                    char **ret_error)
+{
+    g_autofree char *pin = g_strdup_printf(PIN_XPATH, vm);
+    xmlDoc *doc;
+    int err = kmr_ctl_cib_query(pin, &doc, ret_error);
+
+    if (!err) {
+        kmr_xml_prop(kmr_xml_find(xmlDocGetRootElement(doc),
+                                  "*/rule/expression"),
+                     "value", ret_node, KMR_NODE_MAX);
+        xmlFreeDoc(doc);
+    }
+    return err;
+}
+
+/*
+ * Before and after the pin, this node's libvirt has the domain, and no resource
+ * is enabled. Otherwise the VM has moved on since the command was killed.
+ * Continuing would then stop its guest, and boot this node's old disks.
+ */
+static int forget_if_obsolete(struct kmr_ctl_transfer *transfer,
+                              char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource = { 0 };
+    struct kmr_ctl_local_domain domain;
+    g_autofree char *error = NULL;
+    int err = kmr_ctl_vm_resource_get(transfer->vm, &resource, &error);
+
+    if (err && err != -ENOENT) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error);
+    }
+    err = kmr_ctl_local_domain_get(transfer->vm, &domain, ret_error);
+    if (!err && (resource.enabled ||
+                 (!domain.persistent && domain.state == KMR_CTL_RUN_OFF))) {
+        kmr_ctl_transfer_clear(transfer);
+    }
+    return err;
+}
+
+bool kmr_ctl_transfer_is_active(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(FILE_PATH, vm), *error = NULL;
+    struct kmr_ctl_vm_resource resource = { 0 };
+    char pinned[KMR_NODE_MAX];
+
+    if (access(path, F_OK) != 0) {
+        return false;
+    }
+    return find_pin(vm, pinned, &error) != 0 || pinned[0] ||
+           kmr_ctl_vm_resource_get(vm, &resource, &error) != 0 ||
+           !resource.enabled;
+}
+
+int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
+                          char **ret_error)
+{
+    const char *vm = transfer->vm;
+    char pinned[KMR_NODE_MAX];
+    int err = find_pin(vm, pinned, ret_error);
+
+    if (!err && pinned[0] && strcmp(pinned, node) != 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "an adoption or release of %s is unfinished; repeat it on %s. If "
+            "that node is lost, run: pcs constraint delete " PIN_ID,
+            vm, pinned, vm);
+    }
+    if (err || (err = load(transfer, ret_error))) {
+        return err;
+    }
+    if (transfer->pinned && !pinned[0]) {
+        return kmr_ctl_error_set(
+            ret_error, -ESTALE,
+            "the constraint " PIN_ID
+            " was deleted during an adoption or release, so %s may have run "
+            "elsewhere. To give up that command and any saved memory, run: rm "
+            "-f " KMR_SAVED_STATE_DIR "/%s.{save,transfer}",
+            vm, vm, vm);
+    }
+    return transfer->libvirt_xml && !pinned[0]
+               ? forget_if_obsolete(transfer, ret_error)
+               : 0;
+}
+
+void kmr_ctl_transfer_hold_signals(bool hold)
+{
+    sigset_t signals;
+
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGINT);
+    sigaddset(&signals, SIGHUP);
+    sigaddset(&signals, SIGTERM);
+    sigaddset(&signals, SIGPIPE);
+    sigprocmask(hold ? SIG_BLOCK : SIG_UNBLOCK, &signals, NULL);
+}

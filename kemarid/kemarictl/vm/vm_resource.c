@@ -1,0 +1,440 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds, creates, starts, stops and deletes the Pacemaker resource of a VM. */
+#include "kemarictl/vm/vm_resource.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "common/clock.h"
+#include "core/text.h"
+#include "hypervisor/domxml.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition_file.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/settings.h"
+
+#define TOOL_TIMEOUT_MS 30000u
+#define POLL_MS 300
+
+/* ---- The configuration ---- */
+
+static void read_parameter(const xmlNode *primitive, const char *name,
+                           char *ret_value, size_t size)
+{
+    g_autofree char *path =
+        g_strdup_printf("instance_attributes/nvpair[@name='%s']", name);
+
+    kmr_xml_prop(kmr_xml_find(primitive, path), "value", ret_value, size);
+}
+
+struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
+{
+    struct kmr_ctl_vm_resource found = { 0 };
+
+    kmr_xml_prop(primitive, "id", found.id, sizeof(found.id));
+    read_parameter(primitive, "config", found.config, sizeof(found.config));
+    read_parameter(primitive, "disks", found.disks, sizeof(found.disks));
+    read_parameter(primitive, "origin", found.origin, sizeof(found.origin));
+    read_parameter(primitive, "restoring", found.restoring,
+                   sizeof(found.restoring));
+    return found;
+}
+
+/* As in the agent, the name in `config` overrides the resource's ID. */
+static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
+{
+    struct kmr_domxml *dom = NULL;
+    bool has_file =
+        resource->config[0] &&
+        kmr_ctl_definition_file_read(resource->config, NULL, &dom, NULL) == 0;
+    bool same = strcmp(has_file ? kmr_domxml_name(dom) : resource->id, vm) == 0;
+
+    kmr_domxml_free(dom);
+    return same;
+}
+
+int kmr_ctl_vm_resource_find(const char *vm,
+                             struct kmr_ctl_vm_resource *ret_resource,
+                             char **ret_error)
+{
+    bool found = false;
+    xmlDoc *doc;
+    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES "//" KMR_CTL_CIB_VM, &doc,
+                                ret_error);
+
+    if (err) {
+        return err;
+    }
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
+         n = xmlNextElementSibling(n)) {
+        struct kmr_ctl_vm_resource each = kmr_ctl_vm_resource_parse(n);
+
+        /* Of two resources for one VM, the one with its name is preferred. */
+        if ((!found || strcmp(each.id, vm) == 0) && manages(&each, vm)) {
+            *ret_resource = each;
+            found = true;
+        }
+    }
+    xmlFreeDoc(doc);
+    return found ? 0
+                 : kmr_ctl_error_set(ret_error, -ENOENT,
+                                     "%s has no Pacemaker resource", vm);
+}
+
+/* ---- The state ---- */
+
+/* Returns an instance in crm_mon's output that meets an XPath `condition`. */
+static const xmlNode *find_instance(const xmlNode *root, const char *id,
+                                    const char *condition)
+{
+    g_autofree char *path =
+        g_strdup_printf("resources//resource[@id='%s'][%s]", id, condition);
+
+    return kmr_xml_find(root, path);
+}
+
+static void parse_state(const xmlNode *root,
+                        struct kmr_ctl_vm_resource *resource)
+{
+    const char *id = resource->id;
+    const xmlNode *cloned =
+        find_instance(root, id, "parent::clone/@multi_state='true'");
+    g_autofree char *failure = g_strdup_printf(
+        "failures/failure[starts-with(@op_key, concat('%s_', @task))][last()]",
+        id);
+
+    kmr_xml_prop(cloned ? cloned->parent : NULL, "id", resource->clone,
+                 sizeof(resource->clone));
+    resource->enabled =
+        !find_instance(root, id,
+                       "@target_role='Stopped' or parent::*/@disabled='true'");
+    resource->managed = !find_instance(root, id, "@managed='false'");
+    resource->active = find_instance(root, id, "node or @role!='Stopped'");
+    resource->running = find_instance(
+        root, id,
+        cloned ? "@failed='false' and (@role='Promoted' or @role='Master')"
+               : "@failed='false' and @role='Started'");
+    kmr_xml_prop(kmr_xml_find(root, failure), "exitreason", resource->failure,
+                 sizeof(resource->failure));
+}
+
+/* The cache of pacemaker.h would hide the effect of a change. */
+static int update_state(struct kmr_ctl_vm_resource *resource, char **ret_error)
+{
+    g_autofree char *out = NULL;
+    xmlDoc *doc;
+
+    if (kmr_ctl_program_run(KMR_ARGV("crm_mon", "-1", "--inactive",
+                                     "--output-as=xml",
+                                     "--include=none,resources,failures"),
+                            NULL, TOOL_TIMEOUT_MS, &out, ret_error) != 0) {
+        return -EIO;
+    }
+    doc = kmr_xml_parse(out, strlen(out));
+    if (!kmr_xml_child(xmlDocGetRootElement(doc), "resources")) {
+        xmlFreeDoc(doc);
+        return kmr_ctl_error_set(
+            ret_error, -EIO, "crm_mon shows no resources; check `pcs status`");
+    }
+    parse_state(xmlDocGetRootElement(doc), resource);
+    xmlFreeDoc(doc);
+    return 0;
+}
+
+int kmr_ctl_vm_resource_get(const char *vm,
+                            struct kmr_ctl_vm_resource *ret_resource,
+                            char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+
+    if (!err && !(err = update_state(&resource, ret_error))) {
+        *ret_resource = resource;
+    }
+    return err;
+}
+
+int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
+                             char **ret_error)
+{
+    uint64_t deadline_ms = kmr_now_ms() + timeout_ms;
+    struct kmr_ctl_vm_resource resource;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+
+    while (!err && !(err = update_state(&resource, ret_error))) {
+        if (running ? resource.running : !resource.active) {
+            return 0;
+        }
+        if (!resource.managed) {
+            return kmr_ctl_error_set(
+                ret_error, -EBUSY,
+                "Pacemaker does not manage %s now; `pcs status` shows why",
+                resource.id);
+        }
+        if (kmr_now_ms() >= deadline_ms) {
+            return kmr_ctl_error_set(
+                ret_error, -ETIMEDOUT,
+                "%s has not %s in %u s%s%s; see `kemarictl status %s`", vm,
+                running ? "started" : "stopped", timeout_ms / 1000,
+                resource.failure[0] ? ": " : "", resource.failure, vm);
+        }
+        poll(NULL, 0, POLL_MS);
+    }
+    return err;
+}
+
+/* ---- Changes ---- */
+
+/* A promote includes the boot, or the restore of an adopted guest. */
+static unsigned promote_timeout_s(const char *vm)
+{
+    return MAX(90, kmr_ctl_settings_start_ms(vm) / 1000 + 60);
+}
+
+/* The IDs of the nested elements are those that pcs would choose. */
+static char *clone_xml(const char *vm)
+{
+    /* These are the actions in the agent's metadata, which pcs would copy. */
+    const struct {
+        const char *name;
+        unsigned interval_s, timeout_s;
+        const char *attributes;
+    } operations[] = {
+        { "start", 0, 90, "" },
+        { "stop", 0, 120, "" },
+        { "promote", 0, promote_timeout_s(vm), "" },
+        { "demote", 0, 240, "" },
+        { "monitor", 10, 20, "role='Promoted'" },
+        { "monitor", 11, 20, "" },
+        { "notify", 0, 20, "" },
+        { "migrate_to", 0, 3600, "" },
+        { "migrate_from", 0, 90, "" },
+    };
+    g_auto(GStrv) options =
+        g_strsplit("promotable=true target-role=Stopped " KMR_CTL_META, " ",
+                   -1);
+    GString *xml = g_string_new(NULL);
+
+    g_string_append_printf(
+        xml,
+        "<clone id='%s-clone'><primitive id='%s' class='ocf' "
+        "provider='kemari' type='vm'><operations>",
+        vm, vm);
+    for (size_t i = 0; i < G_N_ELEMENTS(operations); i++) {
+        g_string_append_printf(xml,
+                               "<op id='%s-%s-interval-%us' name='%s' "
+                               "interval='%us' timeout='%us' %s/>",
+                               vm, operations[i].name, operations[i].interval_s,
+                               operations[i].name, operations[i].interval_s,
+                               operations[i].timeout_s,
+                               operations[i].attributes);
+    }
+    g_string_append_printf(xml,
+                           "</operations></primitive>"
+                           "<meta_attributes id='%s-clone-meta_attributes'>",
+                           vm);
+    for (char **option = options; *option; option++) {
+        g_auto(GStrv) pair = g_strsplit(*option, "=", 2);
+
+        g_string_append_printf(xml,
+                               "<nvpair id='%s-clone-meta_attributes-%s' "
+                               "name='%s' value='%s'/>",
+                               vm, pair[0], pair[0], pair[1]);
+    }
+    g_string_append(xml, "</meta_attributes></clone>");
+    return g_string_free(xml, FALSE);
+}
+
+int kmr_ctl_vm_resource_check_id(const char *vm, char **ret_error)
+{
+    /* The IDs of nodes, ACL users and references need not be unique. */
+    g_autofree char *path =
+        g_strdup_printf("/cib/configuration/*[not(self::nodes or self::acls)]"
+                        "//*[@id='%s' or @id='%s-clone']",
+                        vm, vm);
+    xmlDoc *doc;
+    int err;
+
+    if (!kmr_text_is_name(vm) || g_ascii_isdigit(vm[0])) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s is not a valid ID for a Pacemaker resource; "
+            "give the VM a name that begins with a letter",
+            vm);
+    }
+    err = kmr_ctl_cib_query(path, &doc, ret_error);
+    if (err) {
+        return err;
+    }
+    if (xmlFirstElementChild(xmlDocGetRootElement(doc))) {
+        err = kmr_ctl_error_set(ret_error, -EEXIST,
+                                "Pacemaker already uses the ID %s or %s-clone; "
+                                "delete that object, or rename the VM",
+                                vm, vm);
+    }
+    xmlFreeDoc(doc);
+    return err;
+}
+
+int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
+{
+    g_autofree char *xml = clone_xml(vm);
+    struct kmr_ctl_vm_resource resource;
+    int err;
+
+    if (kmr_ctl_vm_resource_find(vm, &resource, NULL) == 0) {
+        return 0;
+    }
+    err = kmr_ctl_vm_resource_check_id(vm, ret_error);
+    return err ? err : kmr_ctl_cib_merge(xml, ret_error);
+}
+
+int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *roles = NULL;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (!enable) {
+        /* crm_resource chooses between the primitive and its clone. */
+        err = kmr_ctl_program_run(KMR_ARGV("crm_resource", "--resource",
+                                           resource.id, "--meta",
+                                           "--set-parameter=target-role",
+                                           "--parameter-value=Stopped"),
+                                  NULL, TOOL_TIMEOUT_MS, NULL, ret_error);
+        return err ? -EIO : 0;
+    }
+    roles =
+        g_strdup_printf("(//primitive[@id='%s'] | //clone[primitive/@id='%s'])"
+                        "/meta_attributes/nvpair[@name='target-role']",
+                        resource.id, resource.id);
+    return kmr_ctl_cib_delete(roles, ret_error);
+}
+
+int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
+                                      char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *path = NULL, *xml = NULL;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (!node) {
+        path =
+            g_strdup_printf("//primitive[@id='%s']//nvpair[@name='restoring']",
+                            resource.id);
+        return kmr_ctl_cib_delete(path, ret_error);
+    }
+    xml = g_markup_printf_escaped(
+        "<primitive id='%s'><instance_attributes id='%s-instance_attributes'>"
+        "<nvpair id='kemari-restoring-%s' name='restoring' value='%s'/>"
+        "</instance_attributes></primitive>",
+        resource.id, resource.id, vm, node);
+    return kmr_ctl_cib_merge(xml, ret_error);
+}
+
+int kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
+                                 const char *value, char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *xml = NULL;
+    int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
+
+    if (err) {
+        return err;
+    }
+    xml = g_markup_printf_escaped(
+        "<primitive id='%s'><meta_attributes id='%s-meta_attributes'>"
+        "<nvpair id='%s-%s' name='%s' value='%s'/>"
+        "</meta_attributes></primitive>",
+        resource.id, resource.id, name, vm, name, value);
+    return kmr_ctl_cib_merge(xml, ret_error);
+}
+
+/* In these XPaths, $IDS stands for the IDs of a primitive and of its clone. */
+
+/* Pacemaker rejects a CIB with a dangling reference or an empty container. */
+static const char with_references[] =
+    "//primitive[@id=$IDS] | //clone[@id=$IDS] | "
+    "//group[primitive/@id=$IDS][count(primitive)=1] | "
+    "//constraints/*[(@rsc|@with-rsc|@first|@then)=$IDS] | "
+    "//acl_permission[@reference=$IDS] | "
+    "(//resource_ref|//obj_ref)[@id=$IDS] | "
+    "(//resource_set|//tag)[not(*[not(@id=$IDS)])] | "
+    "//constraints/*[resource_set][not(*/resource_ref[not(@id=$IDS)])]";
+
+/* The position within a resource set is not evaluated. */
+static const char dependencies[] =
+    "//group[primitive[@id=$IDS]/following-sibling::primitive] | "
+    "(//rsc_order[not(@kind!='Mandatory' or @score='0')] | "
+    "//rsc_colocation[@score='INFINITY' or @score='+INFINITY'])"
+    "[(@first|@with-rsc|*/resource_ref/@id)=$IDS]";
+
+/* Returns the XPath for the primitive `id`, to g_free(). */
+static char *expand_ids(const char *xpath, const char *id)
+{
+    GString *path = g_string_new(xpath);
+    g_autofree char *ids =
+        g_strdup_printf("(" KMR_CTL_CIB_RESOURCES
+                        "//primitive[@id='%s'] | " KMR_CTL_CIB_RESOURCES
+                        "/clone[primitive/@id='%s'])/@id",
+                        id, id);
+
+    g_string_replace(path, "$IDS", ids, 0);
+    return g_string_free(path, FALSE);
+}
+
+int kmr_ctl_vm_resource_check_dependents(
+    const struct kmr_ctl_vm_resource *resource, char **ret_error)
+{
+    g_autofree char *path = expand_ids(dependencies, resource->id);
+    xmlDoc *doc = NULL;
+    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+    const xmlNode *found = xmlFirstElementChild(xmlDocGetRootElement(doc));
+    char id[512];
+
+    if (found) {
+        kmr_xml_prop(found, "id", id, sizeof(id));
+        err = kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "Pacemaker would stop the resources that depend on %s; first run: "
+            "pcs %s %s",
+            resource->id,
+            kmr_xml_is(found, "group") ? "resource ungroup"
+                                       : "constraint delete",
+            id);
+    }
+    xmlFreeDoc(doc);
+    return err;
+}
+
+int kmr_ctl_vm_resource_delete(const char *vm, char **ret_error)
+{
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *error = NULL, *path = NULL;
+    int err = kmr_ctl_vm_resource_get(vm, &resource, &error);
+
+    if (err) {
+        return err == -ENOENT ? 0
+                              : kmr_ctl_error_set(ret_error, err, "%s", error);
+    }
+    if (resource.active) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "%s is still active; run: pcs resource disable %s --wait", vm,
+            resource.id);
+    }
+    path = expand_ids(with_references, resource.id);
+    return kmr_ctl_cib_delete(path, ret_error);
+}

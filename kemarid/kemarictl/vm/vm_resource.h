@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_VM_RESOURCE_H
+#define KMR_KEMARICTL_VM_VM_RESOURCE_H
+
+/*
+ * Manages the Pacemaker resource of a VM, without pcs or crmsh. The functions
+ * take the VM's name, which may differ from the resource's ID. Each change is
+ * one update of the CIB, and may be repeated.
+ *
+ * The functions block, and return 0, -ENOENT if the VM certainly has no
+ * resource, or another -errno. On failure, `ret_error` receives a message to
+ * g_free().
+ */
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <libxml/tree.h>
+
+#define KMR_CTL_RESOURCE_ID_MAX 128
+
+struct kmr_ctl_vm_resource {
+    char id[KMR_CTL_RESOURCE_ID_MAX];         /* the primitive */
+    char config[256], disks[16], origin[256]; /* its parameters, or "" */
+    char restoring[256]; /* the node of an incomplete restore, or "" */
+
+    char clone[KMR_CTL_RESOURCE_ID_MAX]; /* "" if it is not promotable */
+    char failure[256]; /* the exit reason of a failed action, or "" */
+    bool enabled;      /* Its target role is not Stopped. */
+    bool managed;      /* Pacemaker acts on it: no maintenance mode applies. */
+    bool active;       /* An instance is started, starting or stopping. */
+    bool running;      /* It is promoted, or started if it is not promotable. */
+};
+
+/* Returns the ID and the parameters in a <primitive> of the CIB. */
+struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive);
+
+/* Gets only the ID and the parameters of the VM's resource. */
+int kmr_ctl_vm_resource_find(const char *vm,
+                             struct kmr_ctl_vm_resource *ret_resource,
+                             char **ret_error);
+
+/* Also gets its present state. */
+int kmr_ctl_vm_resource_get(const char *vm,
+                            struct kmr_ctl_vm_resource *ret_resource,
+                            char **ret_error);
+
+/* Tests whether the IDs VM and VM-clone are valid and unused. */
+int kmr_ctl_vm_resource_check_id(const char *vm, char **ret_error);
+
+/*
+ * Creates a disabled promotable clone for a defined VM (definition.h), unless
+ * the VM has a resource. The IDs are VM and VM-clone.
+ */
+int kmr_ctl_vm_resource_create(const char *vm, char **ret_error);
+
+/* Enables or disables the resource, and does not wait. */
+int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error);
+
+/*
+ * Sets the parameter `restoring` to `node`, or removes it for NULL. While it is
+ * set, the agent refuses to start the VM on any node.
+ */
+int kmr_ctl_vm_resource_set_restoring(const char *vm, const char *node,
+                                      char **ret_error);
+
+/* Sets a meta attribute of the primitive, with the ID NAME-VM. */
+int kmr_ctl_vm_resource_set_meta(const char *vm, const char *name,
+                                 const char *value, char **ret_error);
+
+/*
+ * Waits until the resource is `running`, or else until it is not `active`.
+ * Returns -ETIMEDOUT after `timeout_ms`, with the last failure of an action in
+ * the message. Returns -EBUSY at once if the resource is not managed.
+ */
+int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
+                             char **ret_error);
+
+/* Returns -EBUSY if a stop of `resource` would stop other resources. */
+int kmr_ctl_vm_resource_check_dependents(
+    const struct kmr_ctl_vm_resource *resource, char **ret_error);
+
+/*
+ * Deletes the resource, if any, with its constraints. Returns -EBUSY if it is
+ * active.
+ */
+int kmr_ctl_vm_resource_delete(const char *vm, char **ret_error);
+
+#endif
