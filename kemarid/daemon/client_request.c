@@ -34,45 +34,18 @@
 
 #define MOVE_TIMEOUT_MS 20000u
 #define RESET_TIMEOUT_MS 10000u
-#define SUSPEND_WIRE_VERSION 14
 
-static void reply(struct kmr_ipc_client *client, int code, const char *error)
+struct request {
+    struct kmr_daemon *daemon;
+    struct kmr_ipc_client *client;
+    int argc; /* The arguments do not include the request's name. */
+    const char *const *argv;
+    struct kmr_vm *vm; /* the VM that argv[0] names, or NULL */
+};
+
+static void reply(const struct request *req, int code, const char *error)
 {
-    kmr_ipc_reply(client, code, "", error);
-}
-
-/*
- * Returns true for the requests that can stop a guest or a node, start a domain
- * from a file, or override the ownership record, the cluster's decision on
- * which QEMU may run a guest.
- */
-static bool needs_root(int argc, const char *const *argv)
-{
-    static const char *const privileged[] = {
-        "resource",     "hardware", "takeover", "force-boot", "discard",
-        "recording",    "evacuate", "upgrade",  "suspend",    "task",
-        "move-standby", "reset",    "forget"
-    };
-    const char *command = argc > 0 ? argv[0] : "";
-
-    for (size_t i = 0; i < sizeof(privileged) / sizeof(privileged[0]); i++) {
-        if (strcmp(command, privileged[i]) == 0) {
-            return true;
-        }
-    }
-    if (strcmp(command, "verify") == 0) {
-        return argc > 2 && strcmp(argv[2], "repair") == 0;
-    }
-    if (strcmp(command, "fence") != 0) {
-        return false;
-    }
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--list") == 0 ||
-            strcmp(argv[i], "--status") == 0) {
-            return false; /* These options only query. */
-        }
-    }
-    return true;
+    kmr_ipc_reply(req->client, code, "", error);
 }
 
 /*
@@ -80,12 +53,12 @@ static bool needs_root(int argc, const char *const *argv)
  * before a node shuts down, except in maintenance mode, where libvirt would
  * kill the guests. The request fails while any QEMU remains.
  */
-static void evacuate(struct kmr_daemon *daemon, struct kmr_ipc_client *client)
+static void evacuate(const struct request *req)
 {
     char text[KMR_REASON_MAX] = "";
 
-    for (unsigned i = 0; i < daemon->vm_count; i++) {
-        struct kmr_vm *vm = daemon->vms[i];
+    for (unsigned i = 0; i < req->daemon->vm_count; i++) {
+        struct kmr_vm *vm = req->daemon->vms[i];
         struct kmr_event event = { .type = KMR_EVENT_STOP,
                                    .stop.hand_over = true };
 
@@ -99,19 +72,18 @@ static void evacuate(struct kmr_daemon *daemon, struct kmr_ipc_client *client)
                      text[0] ? " " : "still running on this node: ");
         kmr_text_add(text, sizeof(text), vm->pair.vm);
     }
-    kmr_ipc_reply(client, text[0] ? 1 : 0, "", text);
+    kmr_ipc_reply(req->client, text[0] ? 1 : 0, "", text);
 }
 
 /*
  * Writes the recent state machine events of all VMs to a file, and replies with
  * its path.
  */
-static void save_recording(struct kmr_daemon *daemon,
-                           struct kmr_ipc_client *client)
+static void save_recording(const struct request *req)
 {
-    int err = kmr_recorder_write(daemon->recorder, KMR_RECORDING);
+    int err = kmr_recorder_write(req->daemon->recorder, KMR_RECORDING);
 
-    kmr_ipc_reply(client, err ? 1 : 0, err ? "" : KMR_RECORDING "\n",
+    kmr_ipc_reply(req->client, err ? 1 : 0, err ? "" : KMR_RECORDING "\n",
                   err ? strerror(-err) : "");
 }
 
@@ -120,9 +92,9 @@ static void save_recording(struct kmr_daemon *daemon,
  * the last committed checkpoint. The reply waits for the change of owner. Such
  * a pending request has no target node, and ignores KMR_STUCK_SHUTDOWN.
  */
-static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
-                    struct kmr_vm *vm, enum kmr_msg_type type)
+static void move_vm(const struct request *req, enum kmr_msg_type type)
 {
+    struct kmr_vm *vm = req->vm;
     struct kmr_msg msg = { .type = type };
     const struct kmr_record *record = &vm->pair.consensus.record;
     char text[KMR_REASON_MAX + KMR_VM_MAX + KMR_NODE_MAX + 64];
@@ -136,10 +108,10 @@ static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
      * handover is also refused if the guest would lose its network. The request
      * is broadcast, since the QEMUs may be on other nodes.
      */
-    if (!daemon->group.joined) {
-        reply(client, 1, KMR_TEXT_NO_CLUSTER);
-    } else if (!daemon->group.quorate) {
-        reply(client, 1, KMR_TEXT_NO_QUORUM);
+    if (!req->daemon->group.joined) {
+        reply(req, 1, KMR_TEXT_NO_CLUSTER);
+    } else if (!req->daemon->group.quorate) {
+        reply(req, 1, KMR_TEXT_NO_QUORUM);
     } else if (record->mode != KMR_MODE_PAIRED) {
         /*
          * `best` is the owner's status, else the standby's, else this node's.
@@ -148,157 +120,284 @@ static void move_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
                                         (enum kmr_phase)view.best->phase,
                                         view.node, view.best->reason_code,
                                         view.best->reason, text, sizeof(text));
-        reply(client, 1, text);
+        reply(req, 1, text);
     } else if (type == KMR_MSG_HANDOVER &&
                network.move == KMR_NETWORK_MOVE_REFUSED) {
         snprintf(text, sizeof(text),
                  "not moved: %s\nTo move it anyway: kemarictl takeover %s",
                  network.reason, vm->pair.vm);
-        reply(client, 1, text);
-    } else if (kmr_pending_request_add(client, vm, KMR_ACTION_HANDOVER,
+        reply(req, 1, text);
+    } else if (kmr_pending_request_add(req->client, vm, KMR_ACTION_HANDOVER,
                                        MOVE_TIMEOUT_MS, record->owner.id, "",
                                        KMR_STUCK_SHUTDOWN)) {
         kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
         kmr_text_set(msg.reason, sizeof(msg.reason), "by an operator");
-        kmr_broadcast_message(daemon, &msg);
+        kmr_broadcast_message(req->daemon, &msg);
     }
 }
 
 /*
- * Asks the owner's node to suspend the protection for `duration` seconds, or to
+ * Asks the owner's node to suspend the protection for argv[1] seconds, or to
  * resume it for "0". The client finds the result in the status.
  */
-static void suspend_vm(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
-                       struct kmr_vm *vm, const char *duration)
+static void suspend(const struct request *req)
 {
     struct kmr_msg msg = { .type = KMR_MSG_SUSPEND };
     guint64 seconds;
 
-    if (!g_ascii_string_to_unsigned(duration, 10, 0, KMR_SUSPENSION_MAX_S,
+    if (!g_ascii_string_to_unsigned(req->argv[1], 10, 0, KMR_SUSPENSION_MAX_S,
                                     &seconds, NULL)) {
-        reply(client, 2, "usage: suspend VM SECONDS");
-    } else if (!daemon->group.joined) {
-        reply(client, 1, KMR_TEXT_NO_CLUSTER);
-    } else if (kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) <
-               SUSPEND_WIRE_VERSION) {
-        reply(client, 1, "a node has an older kemarid: update all nodes first");
+        reply(req, 2, "usage: suspend VM SECONDS");
+    } else if (!req->daemon->group.joined) {
+        reply(req, 1, KMR_TEXT_NO_CLUSTER);
     } else {
-        kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
+        kmr_text_set(msg.vm, sizeof(msg.vm), req->vm->pair.vm);
         msg.suspend_s = (uint32_t)seconds;
-        kmr_broadcast_message(daemon, &msg);
-        reply(client, 0, "");
+        kmr_broadcast_message(req->daemon, &msg);
+        reply(req, 0, "");
     }
 }
 
 /* Resets a guest that runs on this node. The reply waits for QEMU's. */
-static void reset_guest(struct kmr_ipc_client *client, struct kmr_vm *vm)
+static void reset(const struct request *req)
 {
-    const char *refusal = kmr_guest_fault_why_no_reset(&vm->pair);
+    const char *refusal = kmr_guest_fault_why_no_reset(&req->vm->pair);
 
     if (refusal) {
-        reply(client, 1, refusal);
-    } else if (kmr_pending_request_add(client, vm, KMR_ACTION_RESET,
+        reply(req, 1, refusal);
+    } else if (kmr_pending_request_add(req->client, req->vm, KMR_ACTION_RESET,
                                        RESET_TIMEOUT_MS, "", "",
                                        KMR_STUCK_SHUTDOWN)) {
-        kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RESET });
+        kmr_vm_step(req->vm, &(struct kmr_event){ .type = KMR_EVENT_RESET });
     }
 }
 
 /* Replies with `json`, and frees it. NULL means out of memory. */
-static void reply_json(struct kmr_ipc_client *client, char *json)
+static void reply_json(const struct request *req, char *json)
 {
-    kmr_ipc_reply(client, json ? 0 : 1, json ? json : "",
+    kmr_ipc_reply(req->client, json ? 0 : 1, json ? json : "",
                   json ? "" : "out of memory");
     free(json);
 }
 
+/* Ends the wait for a new standby, which only the primary's node invites. */
+static void resync(const struct request *req)
+{
+    g_autofree char *error = NULL;
+    struct kmr_status_view view;
+
+    kmr_status_get_view(req->vm, &view);
+    if (!view.node[0]) {
+        error = g_strdup_printf("%s has no primary; see: kemarictl status %s",
+                                req->argv[0], req->argv[0]);
+    } else if (strcmp(view.node, req->daemon->config.node_name) != 0) {
+        error = g_strdup_printf("%s runs on %s; run there: kemarictl resync %s",
+                                req->argv[0], view.node, req->argv[0]);
+    } else {
+        kmr_vm_step(req->vm, &(struct kmr_event){ .type = KMR_EVENT_RESYNC });
+    }
+    reply(req, error ? 1 : 0, error ? error : "");
+}
+
+static bool has_option(const struct request *req, const char *option)
+{
+    for (int i = 0; i < req->argc; i++) {
+        if (strcmp(req->argv[i], option) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void discard(const struct request *req)
+{
+    kmr_replica_admin_discard(req->vm, req->client,
+                              has_option(req, "--accept-data-loss"));
+}
+
+static void doctor(const struct request *req)
+{
+    kmr_cluster_task_request(req->daemon, req->client, NULL);
+}
+
+static void emulators(const struct request *req)
+{
+    kmr_status_send(req->daemon); /* This also rereads what is installed. */
+    reply_json(req, kmr_qemu_binary_list(req->daemon));
+}
+
+static void events(const struct request *req)
+{
+    reply_json(req, kmr_status_json_events(req->daemon,
+                                           req->vm ? req->argv[0] : NULL));
+}
+
+static void fence(const struct request *req)
+{
+    kmr_peer_fence_request(req->daemon, req->client, req->argc, req->argv);
+}
+
+static void force_boot(const struct request *req)
+{
+    kmr_replica_admin_force_boot(req->vm, req->client,
+                                 has_option(req, "--accept-data-loss"));
+}
+
+static void forget(const struct request *req)
+{
+    int err = kmr_vm_forget(req->daemon, req->argv[0]);
+
+    reply(req, err ? 1 : 0, err ? strerror(-err) : "");
+}
+
+static void handover(const struct request *req)
+{
+    move_vm(req, KMR_MSG_HANDOVER);
+}
+
+static void hardware(const struct request *req)
+{
+    kmr_hardware_report_request(req->daemon, req->client, req->argc, req->argv);
+}
+
+static void health(const struct request *req)
+{
+    kmr_health_query_reply(req->daemon, req->client);
+}
+
+static void move_standby(const struct request *req)
+{
+    kmr_rebalance_request_move(req->vm, req->client, req->argv[1]);
+}
+
+static void rebalance(const struct request *req)
+{
+    kmr_rebalance_request_plan(req->daemon, req->client);
+}
+
+static void resource(const struct request *req)
+{
+    kmr_resource_action_request(req->daemon, req->client, req->argv[0],
+                                req->argv[1], req->argc - 2, req->argv + 2);
+}
+
+static void status(const struct request *req)
+{
+    reply_json(req, kmr_status_json_pairs(req->daemon,
+                                          req->vm ? req->argv[0] : NULL));
+}
+
+static void takeover(const struct request *req)
+{
+    move_vm(req, KMR_MSG_TAKEOVER);
+}
+
+static void task(const struct request *req)
+{
+    kmr_cluster_task_request(req->daemon, req->client, req->argv[0]);
+}
+
+static void upgrade(const struct request *req)
+{
+    kmr_qemu_binary_upgrade(req->vm, kmr_release_parse(req->argv[1], NULL));
+    reply(req, 0, "");
+}
+
+static void verify(const struct request *req)
+{
+    kmr_online_verify_request(req->client, req->vm, req->argc - 1,
+                              req->argv + 1);
+}
+
+/* ---- privileges and routing ---- */
+
+static bool always(const struct request *req)
+{
+    (void)req;
+    return true;
+}
+
+static bool to_query(const struct request *req)
+{
+    return has_option(req, "--list") || has_option(req, "--status");
+}
+
+static bool to_compare(const struct request *req)
+{
+    return strcmp(req->argv[1], kmr_verify_action_text(KMR_VERIFY_COMPARE)) ==
+               0 ||
+           strcmp(req->argv[1], kmr_verify_action_text(KMR_VERIFY_CANCEL)) == 0;
+}
+
+/*
+ * A request is for root only, unless `haclient` opens it to that group. Never
+ * open one that can stop a guest or a node, start a domain, write to a disk, or
+ * override the ownership record.
+ */
+static const struct route {
+    const char *name;
+    void (*handle)(const struct request *req);
+    int args; /* the least number of arguments */
+    bool vm;  /* The first argument, if there is one, names a known VM. */
+    bool (*haclient)(const struct request *req);
+} routes[] = {
+    { "discard", discard, .args = 1, .vm = true },
+    { "doctor", doctor, .args = 0, .haclient = always },
+    { "emulators", emulators, .args = 0, .haclient = always },
+    { "evacuate", evacuate, .args = 0 },
+    { "events", events, .args = 0, .vm = true, .haclient = always },
+    { "fence", fence, .args = 0, .haclient = to_query },
+    { "force-boot", force_boot, .args = 1, .vm = true },
+    { "forget", forget, .args = 1 },
+    { "handover", handover, .args = 1, .vm = true, .haclient = always },
+    { "hardware", hardware, .args = 0 },
+    { "health", health, .args = 0, .haclient = always },
+    { "move-standby", move_standby, .args = 2, .vm = true },
+    { "rebalance", rebalance, .args = 0, .haclient = always },
+    { "recording", save_recording, .args = 0 },
+    { "reset", reset, .args = 1, .vm = true },
+    { "resource", resource, .args = 2 },
+    { "resync", resync, .args = 1, .vm = true, .haclient = always },
+    { "status", status, .args = 0, .vm = true, .haclient = always },
+    { "suspend", suspend, .args = 2, .vm = true },
+    { "takeover", takeover, .args = 1, .vm = true },
+    { "task", task, .args = 1 },
+    { "upgrade", upgrade, .args = 2, .vm = true },
+    { "verify", verify, .args = 4, .vm = true, .haclient = to_compare },
+};
+
 void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
                                const char *const *argv, void *user)
 {
-    struct kmr_daemon *daemon = user;
-    const char *command = argc > 0 ? argv[0] : "";
-    const char *name = argc > 1 && argv[1][0] ? argv[1] : NULL;
-    bool accepted = argc > 2 && strcmp(argv[2], "--accept-data-loss") == 0;
-    struct kmr_vm *vm;
+    struct request req = { user, client, argc - 1, argv + 1, NULL };
+    const struct route *route = NULL;
 
-    if (!kmr_ipc_is_root(client) && needs_root(argc, argv)) {
-        reply(client, 1,
+    for (size_t i = 0; argc > 0 && i < G_N_ELEMENTS(routes); i++) {
+        if (strcmp(argv[0], routes[i].name) == 0) {
+            route = &routes[i];
+        }
+    }
+    if (!route || req.argc < route->args) {
+        reply(&req, 2, route ? "too few arguments" : "unknown command");
+        return;
+    }
+    if (!kmr_ipc_is_root(client) &&
+        !(route->haclient && route->haclient(&req))) {
+        reply(&req, 1,
               "permission denied: only root may run this command; "
               "members of " KMR_IPC_GROUP " may view the status and hand over");
         return;
     }
-    if (strcmp(command, "resource") == 0 && argc >= 3) {
-        kmr_resource_action_request(daemon, client, argv[1], argv[2], argc - 3,
-                                    argv + 3);
-        return;
-    }
-    if (strcmp(command, "fence") == 0) {
-        kmr_peer_fence_request(daemon, client, argc - 1, argv + 1);
-        return;
-    }
-    if (strcmp(command, "hardware") == 0) {
-        kmr_hardware_report_request(daemon, client, argc - 1, argv + 1);
-        return;
-    }
-    if (strcmp(command, "task") == 0 && argc == 2) {
-        kmr_cluster_task_request(daemon, client, argv[1]);
-        return;
-    }
-    if (strcmp(command, "forget") == 0 && name) {
-        int err = kmr_vm_forget(daemon, name);
+    /* Where the VM is optional, an empty name stands for all VMs. */
+    if (route->vm && (route->args > 0 || (req.argc > 0 && req.argv[0][0]))) {
+        req.vm = kmr_vm_lookup(req.daemon, req.argv[0], false);
+        if (!req.vm) {
+            g_autofree char *error =
+                g_strdup_printf("no such VM: %.100s", req.argv[0]);
 
-        reply(client, err ? 1 : 0, err ? strerror(-err) : "");
-        return;
+            reply(&req, 1, error);
+            return;
+        }
     }
-    /* The remaining commands take a VM's name, which some of them require. */
-    vm = name ? kmr_vm_lookup(daemon, name, false) : NULL;
-    if (name && !vm) {
-        char text[KMR_REASON_MAX];
-
-        snprintf(text, sizeof(text), "no such VM: %.100s", name);
-        reply(client, 1, text);
-    } else if (strcmp(command, "status") == 0) {
-        reply_json(client, kmr_status_json_pairs(daemon, name));
-    } else if (strcmp(command, "events") == 0) {
-        reply_json(client, kmr_status_json_events(daemon, name));
-    } else if (strcmp(command, "health") == 0) {
-        kmr_health_query_reply(daemon, client);
-    } else if (strcmp(command, "doctor") == 0) {
-        kmr_cluster_task_request(daemon, client, NULL);
-    } else if (strcmp(command, "emulators") == 0) {
-        kmr_status_send(daemon); /* This also rereads what is installed. */
-        reply_json(client, kmr_qemu_binary_list(daemon));
-    } else if (vm && argc == 3 && strcmp(command, "upgrade") == 0) {
-        kmr_qemu_binary_upgrade(vm, kmr_release_parse(argv[2], NULL));
-        reply(client, 0, "");
-    } else if (strcmp(command, "rebalance") == 0) {
-        kmr_rebalance_request_plan(daemon, client);
-    } else if (vm && argc == 3 && strcmp(command, "move-standby") == 0) {
-        kmr_rebalance_request_move(vm, client, argv[2]);
-    } else if (strcmp(command, "evacuate") == 0) {
-        evacuate(daemon, client);
-    } else if (strcmp(command, "recording") == 0) {
-        save_recording(daemon, client);
-    } else if (vm && strcmp(command, "verify") == 0) {
-        kmr_online_verify_request(client, vm, argc - 2, argv + 2);
-    } else if (vm && strcmp(command, "handover") == 0) {
-        move_vm(daemon, client, vm, KMR_MSG_HANDOVER);
-    } else if (vm && strcmp(command, "takeover") == 0) {
-        move_vm(daemon, client, vm, KMR_MSG_TAKEOVER);
-    } else if (vm && strcmp(command, "reset") == 0) {
-        reset_guest(client, vm);
-    } else if (vm && strcmp(command, "force-boot") == 0) {
-        kmr_replica_admin_force_boot(vm, client, accepted);
-    } else if (vm && strcmp(command, "discard") == 0) {
-        kmr_replica_admin_discard(vm, client, accepted);
-    } else if (vm && strcmp(command, "suspend") == 0 && argc == 3) {
-        suspend_vm(daemon, client, vm, argv[2]);
-    } else if (vm && strcmp(command, "resync") == 0) {
-        struct kmr_event event = { .type = KMR_EVENT_RESYNC };
-
-        kmr_vm_step(vm, &event);
-        reply(client, 0, "");
-    } else {
-        reply(client, 2, "unknown command");
-    }
+    route->handle(&req);
 }

@@ -2,9 +2,11 @@
 """Tests how kemarid starts and reloads, without corosync and libvirt."""
 
 import contextlib
+import json
 import os
 import re
 import resource
+import shutil
 import signal
 from pathlib import Path
 
@@ -92,6 +94,32 @@ def test_only_root_can_supply_a_domain_xml(kemarid):
     os.mkfifo("/run/fifo", 0o600)
     for path in "/run/fifo", "/proc/self/cmdline":
         assert_refused(path, "not a regular file")
+
+
+def test_haclient_has_only_the_listed_requests(kemarid):
+    def is_denied(request, **user):
+        return "permission denied: only root" in run(
+            copy, "request", input=json.dumps(request.split()), status=None,
+            **user)
+
+    copy = shutil.copy(program("kemarictl"), "/run")
+    member = dict(user="nobody", group="haclient", extra_groups=[])
+    table = (build.TOP / "kemarid/daemon/client_request.c").read_text()
+    requests = {f"{name} vm0 x x x"
+                for name in re.findall(r'^    { "([a-z-]+)",', table, re.M)}
+    requests |= {"verify compare repair x 0", "takeover vm0 --list"}
+    allowed = {f"{name} vm0 x x x" for name in (
+        "doctor emulators events handover health rebalance resync status"
+    ).split()}
+    assert allowed < requests
+    allowed |= {"fence --list", "fence node2 --status",
+                "verify vm0 compare x 0", "verify vm0 cancel x 0"}
+    for request in sorted(requests | allowed):
+        assert is_denied(request, **member) != (request in allowed), request
+        assert not is_denied(request), request
+    # No handler reads an argument that is missing.
+    for request in requests:
+        is_denied(request.split()[0])
 
 
 def test_sighup_reloads_configuration(kemarid):

@@ -83,6 +83,18 @@ def test_node_standby_with_ordered_clone(vm):
     vm.assert_recovers(on=vm.standby)
 
 
+def test_resync_request_names_the_primary(vm):
+    def request(node):
+        return cluster.in_node(
+            node, "sh", "-c",
+            """echo '["resync", "vm0"]' | kemarictl request""")
+
+    assert request(vm.primary).returncode == 0
+    for node in vm.standby, vm.third:
+        done = request(node)
+        assert done.returncode == 1 and f"runs on {vm.primary}" in done.stderr
+
+
 def test_haclient_may_only_query_and_hand_over(vm):
     def kemarictl(command, groups="users,haclient"):
         return cluster.in_node(
