@@ -92,7 +92,8 @@ static void save_recording(const struct request *req)
  * the last committed checkpoint. The reply waits for the change of owner. Such
  * a pending request has no target node, and ignores KMR_STUCK_SHUTDOWN.
  */
-static void move_vm(const struct request *req, enum kmr_msg_type type)
+static void move_vm(const struct request *req, enum kmr_msg_type type,
+                    bool apply)
 {
     struct kmr_vm *vm = req->vm;
     struct kmr_msg msg = { .type = type };
@@ -127,6 +128,8 @@ static void move_vm(const struct request *req, enum kmr_msg_type type)
                  "not moved: %s\nTo move it anyway: kemarictl takeover %s",
                  network.reason, vm->pair.vm);
         reply(req, 1, text);
+    } else if (!apply) {
+        reply(req, 0, "");
     } else if (kmr_pending_request_add(req->client, vm, KMR_ACTION_HANDOVER,
                                        MOVE_TIMEOUT_MS, record->owner.id, "",
                                        KMR_STUCK_SHUTDOWN)) {
@@ -250,9 +253,16 @@ static void forget(const struct request *req)
     reply(req, err ? 1 : 0, err ? strerror(-err) : "");
 }
 
+static void check_move(const struct request *req)
+{
+    bool forced = strcmp(req->argv[1], "takeover") == 0;
+
+    move_vm(req, forced ? KMR_MSG_TAKEOVER : KMR_MSG_HANDOVER, false);
+}
+
 static void handover(const struct request *req)
 {
-    move_vm(req, KMR_MSG_HANDOVER);
+    move_vm(req, KMR_MSG_HANDOVER, true);
 }
 
 static void hardware(const struct request *req)
@@ -289,7 +299,7 @@ static void status(const struct request *req)
 
 static void takeover(const struct request *req)
 {
-    move_vm(req, KMR_MSG_TAKEOVER);
+    move_vm(req, KMR_MSG_TAKEOVER, true);
 }
 
 static void task(const struct request *req)
@@ -341,6 +351,7 @@ static const struct route {
     bool vm;  /* The first argument, if there is one, names a known VM. */
     bool (*haclient)(const struct request *req);
 } routes[] = {
+    { "check-move", check_move, .args = 2, .vm = true, .haclient = always },
     { "discard", discard, .args = 1, .vm = true },
     { "doctor", doctor, .args = 0, .haclient = always },
     { "emulators", emulators, .args = 0, .haclient = always },

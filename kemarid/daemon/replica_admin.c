@@ -273,22 +273,6 @@ static void reply(struct kmr_ipc_client *client, int code, const char *format,
     kmr_ipc_reply(client, code, "", text);
 }
 
-/* Returns one line for each replica. Free the text with g_free(). */
-static char *describe_all(const struct kmr_pair *pair)
-{
-    GString *all = g_string_new("");
-    struct entry entry;
-
-    for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
-        if (entry_at(pair, i, &entry)) {
-            g_autofree char *text = describe(pair, &entry);
-
-            g_string_append_printf(all, "  %s\n", text);
-        }
-    }
-    return g_string_free(all, false);
-}
-
 /*
  * Sends an event to the VM's state machine, and calls `cb` once the resulting
  * work on the local replica is done. INSPECT checks the images for changes.
@@ -304,20 +288,53 @@ static void step_then(struct kmr_vm *vm, enum kmr_event_type type,
     }
 }
 
+static const char *node_with_qemu(const struct kmr_pair *pair)
+{
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if (pair->peers[i].present && pair->peers[i].has_qemu) {
+            return pair->peers[i].node;
+        }
+    }
+    return kmr_phase_has_qemu(pair->phase) ? pair->node : NULL;
+}
+
+/* Returns true if no node reports a QEMU, and otherwise replies with an error. */
+static bool may_force_boot(const struct kmr_vm *vm,
+                           struct kmr_ipc_client *client)
+{
+    const char *node = node_with_qemu(&vm->pair);
+    const char *refusal =
+        vm->pair.disks.replicated ? kmr_pair_force_refusal(&vm->pair) : NULL;
+
+    if (!vm->daemon->group.synced) {
+        reply(client, FAILED,
+              "not all nodes have reported yet; see: kemarictl health");
+    } else if (node) {
+        reply(client, FAILED, "refused: the VM still has a QEMU process on %s",
+              node);
+    } else if (refusal) {
+        reply(client, FAILED, "refused: %s", refusal);
+    } else {
+        return true;
+    }
+    return false;
+}
+
 /* Tells the operator what force-boot would do with --accept-data-loss. */
 static void preview_force_boot(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
-    g_autofree char *all = describe_all(pair);
+    g_autofree char *local =
+        describe(pair, &(struct entry){ pair->node, &pair->disks.replica });
     g_autoptr(GString) text = g_string_new("");
 
+    if (!may_force_boot(vm, client)) {
+        return;
+    }
     if (record->replicated || pair->disks.replicated) {
-        g_string_printf(
-            text,
-            "%s would boot from the replica on %s. Any other in this list "
-            "would be overwritten:\n%s",
-            pair->vm, pair->node, all);
+        g_string_printf(text, "%s would boot from this node, where %s.\n",
+                        pair->vm, local);
     }
     if (!kmr_record_is_current(record, pair->node)) {
         g_string_append_printf(
@@ -330,21 +347,10 @@ static void preview_force_boot(struct kmr_vm *vm, void *client)
                 : "");
     }
     reply(client, NOT_ACCEPTED,
-          "%s%s last ran on %s (generation %" PRIu64 ", %s). If you are "
-          "sure that it runs nowhere, add --accept-data-loss",
-          text->str, pair->vm,
+          "%s%s last ran on %s (generation %" PRIu64 ", %s).", text->str,
+          pair->vm,
           record->owner.node[0] ? record->owner.node : "an unknown node",
           record->generation, kmr_mode_text(record->mode));
-}
-
-static const char *node_with_qemu(const struct kmr_pair *pair)
-{
-    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (pair->peers[i].present && pair->peers[i].has_qemu) {
-            return pair->peers[i].node;
-        }
-    }
-    return kmr_phase_has_qemu(pair->phase) ? pair->node : NULL;
 }
 
 /*
@@ -367,23 +373,15 @@ static void on_force_boot_done(struct kmr_vm *vm, void *client)
     }
 }
 
-/* Overrides the ownership record, unless a node reports a QEMU of the VM. */
+/* Overrides the ownership record. */
 static void force_boot(struct kmr_vm *vm, void *client)
 {
-    const char *node = node_with_qemu(&vm->pair);
-    const char *refusal =
-        vm->pair.disks.replicated ? kmr_pair_force_refusal(&vm->pair) : NULL;
     int err;
 
-    if (!vm->daemon->group.synced) {
-        reply(client, FAILED,
-              "not all nodes have reported yet; see: kemarictl health");
-    } else if (node) {
-        reply(client, FAILED, "refused: the VM still has a QEMU process on %s",
-              node);
-    } else if (refusal) {
-        reply(client, FAILED, "refused: %s", refusal);
-    } else if ((err = kmr_persist_log_force_boot(vm))) {
+    if (!may_force_boot(vm, client)) {
+        return;
+    }
+    if ((err = kmr_persist_log_force_boot(vm))) {
         reply(client, FAILED, "cannot write the audit log forced.log: %s",
               strerror(-err));
     } else {
@@ -430,13 +428,11 @@ static bool may_discard(const struct kmr_pair *pair,
 static void preview_discard(struct kmr_vm *vm, void *client)
 {
     const struct kmr_pair *pair = &vm->pair;
-    g_autofree char *all = describe_all(pair);
 
     if (may_discard(pair, client)) {
         reply(client, NOT_ACCEPTED,
-              "The replica on %s would be overwritten from %s:\n%s"
-              "If the data on %s is not needed, add --accept-data-loss",
-              pair->node, pair->consensus.record.owner.node, all, pair->node);
+              "The replica on %s would be overwritten from %s.", pair->node,
+              pair->consensus.record.owner.node);
     }
 }
 
@@ -450,10 +446,7 @@ static void on_discard_done(struct kmr_vm *vm, void *client)
     }
     kmr_broadcast_event(vm->daemon, pair->vm, "disk", "discarded",
                         "an operator has discarded this node's replica");
-    reply(client, 0,
-          "The replica on %s may be overwritten now. To follow the resync: "
-          "kemarictl protect %s",
-          pair->node, pair->vm);
+    kmr_ipc_reply(client, 0, "", "");
 }
 
 static void discard(struct kmr_vm *vm, void *client)

@@ -6,11 +6,11 @@ kemarictl_SOURCES = \
 	%D%/util/error.c %D%/util/error.h \
 	%D%/util/free_space.c %D%/util/free_space.h \
 	%D%/util/json.h \
-	%D%/util/options.c %D%/util/options.h \
 	%D%/util/output.c %D%/util/output.h \
 	%D%/util/program.c %D%/util/program.h \
 	%D%/util/settings.c %D%/util/settings.h \
 	%D%/util/timestamp.c %D%/util/timestamp.h \
+	%D%/util/wait.c %D%/util/wait.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
@@ -27,54 +27,59 @@ kemarictl_SOURCES = \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \
 	%D%/vm/lock.c %D%/vm/lock.h \
 	%D%/vm/nodes.c %D%/vm/nodes.h \
+	%D%/vm/operation.c %D%/vm/operation.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \
 	%D%/vm/pair_status.c %D%/vm/pair_status.h \
-	%D%/vm/pair_wait.c %D%/vm/pair_wait.h \
+	%D%/vm/protection.c %D%/vm/protection.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \
+	%D%/vm/unfinished.c %D%/vm/unfinished.h \
+	%D%/vm/vm.c %D%/vm/vm.h \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
 	%D%/define/check.c %D%/define/check.h \
 	%D%/define/convert.c %D%/define/convert.h \
-	%D%/define/define.c %D%/define/define.h \
+	%D%/define/define.c \
 	%D%/define/definition_conflict.c %D%/define/definition_conflict.h \
 	%D%/define/definition_pin.c %D%/define/definition_pin.h \
-	%D%/define/devices.c %D%/define/devices.h \
+	%D%/define/devices.c \
 	%D%/define/guard.c %D%/define/guard.h \
-	%D%/define/import.c %D%/define/import.h \
+	%D%/define/import.c \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
-	%D%/monitor/domains.c %D%/monitor/domains.h \
-	%D%/monitor/events.c %D%/monitor/events.h \
-	%D%/monitor/health.c %D%/monitor/health.h \
+	%D%/monitor/domains.c \
+	%D%/monitor/events.c \
+	%D%/monitor/health.c \
 	%D%/monitor/host_loss.c %D%/monitor/host_loss.h \
 	%D%/monitor/hosts.c %D%/monitor/hosts.h \
 	%D%/monitor/incident.c %D%/monitor/incident.h \
 	%D%/monitor/incident_json.c %D%/monitor/incident_json.h \
-	%D%/monitor/metrics.c %D%/monitor/metrics.h \
+	%D%/monitor/metrics.c \
 	%D%/monitor/overview.c %D%/monitor/overview.h \
-	%D%/monitor/report.c %D%/monitor/report.h \
-	%D%/monitor/status.c %D%/monitor/status.h \
+	%D%/monitor/report.c \
+	%D%/monitor/status.c \
 	%D%/monitor/streams.c %D%/monitor/streams.h \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
 	%D%/doctor/diagnosis.c %D%/doctor/diagnosis.h \
-	%D%/doctor/doctor.c %D%/doctor/doctor.h \
+	%D%/doctor/doctor.c \
 	%D%/doctor/doctor_network.c %D%/doctor/doctor_network.h \
 	%D%/doctor/doctor_node.c %D%/doctor/doctor_node.h \
 	%D%/doctor/doctor_quorum.c %D%/doctor/doctor_quorum.h \
 	%D%/doctor/doctor_resources.c %D%/doctor/doctor_resources.h \
-	%D%/operate/cd.c %D%/operate/cd.h \
-	%D%/operate/daemon_commands.c %D%/operate/daemon_commands.h \
+	%D%/operate/cancel.c \
+	%D%/operate/cd.c \
 	%D%/operate/device_change.c %D%/operate/device_change.h \
-	%D%/operate/drain.c %D%/operate/drain.h \
-	%D%/operate/grow.c %D%/operate/grow.h \
-	%D%/operate/hotplug.c %D%/operate/hotplug.h \
-	%D%/operate/protect.c %D%/operate/protect.h \
-	%D%/operate/rebalance.c %D%/operate/rebalance.h \
-	%D%/operate/reset.c %D%/operate/reset.h \
-	%D%/operate/upgrade.c %D%/operate/upgrade.h \
+	%D%/operate/drain.c \
+	%D%/operate/grow.c \
+	%D%/operate/handover.c \
+	%D%/operate/hotplug.c \
+	%D%/operate/power.c \
+	%D%/operate/protect.c \
+	%D%/operate/rebalance.c \
+	%D%/operate/replica_choice.c \
+	%D%/operate/upgrade.c \
 	%D%/operate/upgrade_node.c %D%/operate/upgrade_node.h \
-	%D%/operate/verify.c %D%/operate/verify.h \
-	%D%/adopt/adopt.c %D%/adopt/adopt.h \
+	%D%/operate/verify.c \
+	%D%/adopt/adopt.c \
 	%D%/adopt/adopt_plan.c %D%/adopt/adopt_plan.h \
 	%D%/adopt/release.c %D%/adopt/release.h \
 	%D%/adopt/transfer_roms.c %D%/adopt/transfer_roms.h \
@@ -90,13 +95,14 @@ kemarictl_SOURCES = \
 	%D%/backup/site_promote.c %D%/backup/site_promote.h \
 	%D%/backup/site_ticket.c %D%/backup/site_ticket.h \
 	%D%/helper/definition_cache.c %D%/helper/definition_cache.h \
-	%D%/helper/guard_dbus.c %D%/helper/guard_dbus.h \
-	%D%/helper/node_task.c %D%/helper/node_task.h \
-	%D%/helper/ocf_action.c %D%/helper/ocf_action.h \
-	%D%/helper/prepare_boot.c %D%/helper/prepare_boot.h \
+	%D%/helper/guard_dbus.c \
+	%D%/helper/node_task.c \
+	%D%/helper/ocf_action.c \
+	%D%/helper/prepare_boot.c \
 	%D%/helper/prepare_tpm.c %D%/helper/prepare_tpm.h \
 	%D%/helper/qualify.c %D%/helper/qualify.h \
-	%D%/helper/replica_store.c %D%/helper/replica_store.h \
+	%D%/helper/replica_store.c \
+	%D%/helper/requests.c \
 	%D%/main.c
 kemarictl_CFLAGS = $(AM_CFLAGS) -DKMR_PKGLIBEXECDIR='"$(pkglibexecdir)"'
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \

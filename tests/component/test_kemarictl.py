@@ -224,9 +224,10 @@ def test_event_list():
        fence=("fence node2 --action=off --confirm-ms=7", 1,
               "[fence][node2][action=off][confirm-ms=7]"),
        fence_status=("fence --status node2", 1, "[fence][--status][node2]"),
-       option_first=("discard --accept-data-loss vm0", 1,
-                     "[discard][vm0][--accept-data-loss]"),
-       handover=("handover vm0", 1, "[handover][vm0]"))
+       option_first=("resource --config /x stop vm0", 8,
+                     "[resource][stop][vm0][config=/x]"),
+       handover=("handover vm0", 1, "[handover][vm0]"),
+       alias=("failover vm0", 1, "[takeover][vm0]"))
 def test_arguments_reach_kemarid(command, status, received):
     assert received in kemarictl(*shlex.split(command), status=status)
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from kmrtest import build
-from kmrtest.component import (TIMEOUT, cases, kemarictl, program, run,
-                               write_pid_file)
+from kmrtest.component import (TIMEOUT, cases, commands, kemarictl, program,
+                               run, write_pid_file)
 
 pytestmark = [pytest.mark.quick, pytest.mark.parallel,
               pytest.mark.usefixtures("isolated")]
@@ -55,13 +55,18 @@ def test_help_and_version():
 
 def test_man_page_has_all_commands_and_options():
     page = (build.TOP / "docs/man/kemarictl.8.in").read_text()
-    sections = {text.split()[0]: text
+    sections = {re.match(r"[a-z-]+( [a-z]+)?", text)[0]: text
                 for text in page.replace("\\-", "-").split("\n.SS ")[1:]}
-    commands = re.findall(r"(?m)^  ([a-z]\S*)", kemarictl("--help"))
-    assert sorted(commands) == sorted(sections)
-    for command in commands:
-        for option in re.findall(r"--[a-z-]+", kemarictl(command, "--help")):
-            assert option in sections[command]
+    assert sorted(commands("--help-all")) == sorted(sections)
+    for command, section in sections.items():
+        text = kemarictl(*command.split(), "--help")
+        for option in set(re.findall(r"--[a-z-]+", text)) - {"--dry-run"}:
+            assert option in section
+
+
+def test_help_hides_internal_commands():
+    assert {"start", "stop"} < set(commands("--help"))
+    assert not {"resource", "node-task", "evacuate"} & set(commands("--help"))
 
 
 @cases("words, expected",

@@ -44,6 +44,12 @@ def kemarictl(*arguments, **options):
     return run(program("kemarictl"), *arguments, timeout=TIMEOUT, **options)
 
 
+def commands(option):
+    """Returns the commands that kemarictl's --help or --help-all lists."""
+    return re.findall(r"(?m)^  ([a-z-]+(?: [a-z]+)?) +[A-Z]",
+                      kemarictl(option).partition("Options:")[0])
+
+
 def mount_tmpfs(path, options="mode=755"):
     Path(path).mkdir(exist_ok=True)
     run("mount", "-t", "tmpfs", "-o", options, "kemari-test", path)

@@ -96,7 +96,8 @@ static void on_request(struct kmr_ipc_client *client, int argc,
     } else if (argc > 0 && strcmp(argv[0], "resource") == 0) {
         kmr_ipc_reply(client, 8, "", echoed);
     } else {
-        kmr_ipc_reply(client, 1, echoed, "it failed");
+        g_strlcat(echoed, " it failed", sizeof(echoed));
+        kmr_ipc_reply(client, 1, "", echoed);
     }
 }
 

@@ -5,8 +5,6 @@
  * first. Then the guest leaves its QEMU, by a save or a shutdown, and Pacemaker
  * promotes the resource. After a failure, release.c gives the guest back.
  */
-#include "kemarictl/adopt/adopt.h"
-
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
@@ -28,12 +26,14 @@
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/operate/protect.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/protection.h"
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
 #define REQUEST_TIMEOUT_MS 60000
@@ -159,16 +159,17 @@ static int create_resource(struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     const struct kmr_ctl_provision images = {
-        .xml = adoption->plan.definition->xml, .replicated = true, .apply = true
+        .xml = adoption->plan.definition->xml,
+        .source = adoption->node,
+        .replicated = true,
+        .apply = true
     };
     int err;
 
     if (transfer->replicated) {
         puts("Creating the replicas");
-        if (!kmr_ctl_provision(&images)) {
-            return kmr_ctl_error_set(ret_error, -EIO,
-                                     "cannot create the replicas of %s",
-                                     adoption->vm);
+        if ((err = kmr_ctl_provision(&images, ret_error))) {
+            return err;
         }
     }
     puts("Creating the resource");
@@ -233,7 +234,7 @@ static int take_from_libvirt(struct adoption *adoption, char **ret_error)
         puts("Shutting the guest down");
         err = kmr_ctl_local_domain_shut_down(adoption->vm, ret_error);
     }
-    kmr_ctl_transfer_hold_signals(true);
+    kmr_ctl_operation_hold_signals(true);
     if (err || (err = undefine(transfer, ret_error)) || !adoption->plan.live) {
         return err;
     }
@@ -364,7 +365,7 @@ static int recover(struct adoption *adoption,
     if (domain->managed) {
         return finish(adoption, ret_error);
     }
-    kmr_ctl_transfer_hold_signals(true);
+    kmr_ctl_operation_hold_signals(true);
     /*
      * A domain that libvirt still has may have changed, and needs a new plan.
      */
@@ -373,7 +374,7 @@ static int recover(struct adoption *adoption,
         /* A guest that is off need not boot twice. */
         transfer->running = false;
         err = kmr_ctl_release_finish(transfer, ret_error);
-        kmr_ctl_transfer_hold_signals(false);
+        kmr_ctl_operation_hold_signals(false);
         return err ? err : begin(adoption, ret_error);
     }
     err = kmr_ctl_transfer_save_check(transfer, ret_error);
@@ -418,7 +419,7 @@ static int run(struct adoption *adoption, char **ret_error)
                : kmr_ctl_transfer_end(&adoption->transfer, ret_error);
 }
 
-int kmr_ctl_adopt_run(const struct kmr_ctl_args *args)
+static int adopt_main(const struct kmr_ctl_args *args)
 {
     g_autofree char *node = kmr_ctl_nodes_local(), *error = NULL;
     struct adoption adoption = {
@@ -444,8 +445,33 @@ int kmr_ctl_adopt_run(const struct kmr_ctl_args *args)
     }
     kmr_ctl_transfer_clear(&adoption.transfer);
     kmr_ctl_definition_free(adoption.plan.definition);
-    kmr_ctl_transfer_hold_signals(false);
-    return err                ? KMR_CTL_FAILED
-           : adoption.dry_run ? KMR_CTL_SUCCESS
-                              : kmr_ctl_protect_wait(adoption.vm);
+    kmr_ctl_operation_hold_signals(false);
+    if (err || adoption.dry_run) {
+        return err ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
+    }
+    kmr_ctl_protection_wait(&(struct kmr_ctl_vm){ .name = adoption.vm },
+                            &error);
+    return kmr_ctl_error_exit_status(error);
 }
+
+static const struct kmr_ctl_option adopt_options[] = {
+    { "--dry-run", NULL, "Only check, and show the plan", false },
+    { "--reboot", NULL, "Shut the guest down, and boot it again", false },
+    { "--disks=replicated", NULL,
+      "Replicate the disks (default if one is local)", false },
+    { "--disks=shared", NULL, "Use the same disks on all nodes", false },
+    { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
+      false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(adopt) = {
+    .name = "adopt",
+    .operands = "VM",
+    .options = adopt_options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Protect a domain of this node's libvirt",
+    .locks_vm = true,
+    .unprivileged = true,
+    .main = adopt_main,
+};

@@ -290,10 +290,12 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
         return err;
     }
     puts("Checking the nodes");
-    if (!kmr_ctl_provision(&(struct kmr_ctl_provision){
-            .xml = plan->definition->xml,
-            .replicated = transfer->replicated })) {
-        return refuse(vm, ret_error);
+    if ((err = kmr_ctl_provision(
+             &(struct kmr_ctl_provision){ .xml = plan->definition->xml,
+                                          .source = node,
+                                          .replicated = transfer->replicated },
+             ret_error))) {
+        return err;
     }
     printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
            "libvirt's definition%s is removed.\n",

@@ -30,6 +30,8 @@
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/adopt/transfer_xml.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/vm/operation.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
@@ -424,7 +426,7 @@ static int stop_guest(struct release *release, char **ret_error)
         (err = wait_until_alone(release, ret_error))) {
         return err;
     }
-    kmr_ctl_transfer_hold_signals(true);
+    kmr_ctl_operation_hold_signals(true);
     if (!release->live_xml) {
         puts("Shutting the guest down");
         err = kmr_ctl_transfer_store(transfer, ret_error);
@@ -483,7 +485,7 @@ static int run(struct release *release, char **ret_error)
         return err;
     }
     replicated = transfer->replicated;
-    kmr_ctl_transfer_hold_signals(true);
+    kmr_ctl_operation_hold_signals(true);
     err = kmr_ctl_release_finish(transfer, ret_error);
     if (!err) {
         printf("%s is a plain libvirt domain on %s.\n%s", vm, release->node,
@@ -494,7 +496,7 @@ static int run(struct release *release, char **ret_error)
     return err;
 }
 
-int kmr_ctl_release_run(const struct kmr_ctl_args *args)
+static int release_main(const struct kmr_ctl_args *args)
 {
     g_autofree char *node = kmr_ctl_nodes_local(), *error = NULL;
     struct release release = {
@@ -520,3 +522,20 @@ int kmr_ctl_release_run(const struct kmr_ctl_args *args)
     g_free(release.live_xml);
     return err ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
 }
+
+static const struct kmr_ctl_option release_options[] = {
+    { "--dry-run", NULL, "Only check, and show the plan", false },
+    { "--reboot", NULL, "Shut the guest down, and boot it again", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(release) = {
+    .name = "release",
+    .operands = "VM",
+    .options = release_options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Give a VM on this node back to plain libvirt",
+    .locks_vm = true,
+    .unprivileged = true,
+    .main = release_main,
+};

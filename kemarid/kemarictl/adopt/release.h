@@ -4,11 +4,8 @@
 
 /* `kemarictl release`, which gives a VM back to plain libvirt. */
 
-#include "kemarictl/util/command.h"
 #include "kemarictl/vm/transfer.h"
 
-/* Runs `release`, and returns the exit status. */
-int kmr_ctl_release_run(const struct kmr_ctl_args *args);
 
 /*
  * Ends a transfer at any stage, with the VM in plain libvirt and unknown to

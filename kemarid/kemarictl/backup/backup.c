@@ -27,6 +27,7 @@
 #include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/command.h"
 
 #define CHAIN_MAX 14u /* backups in a chain */
 #define KEEP_MAX 10000u
@@ -279,7 +280,7 @@ static bool require_directory(const char *path)
     return exists;
 }
 
-int kmr_ctl_backup_run(const struct kmr_ctl_args *args)
+static int backup_main(const struct kmr_ctl_args *args)
 {
     const char *keep = kmr_ctl_command_value(args, "--keep");
     const char *scratch = kmr_ctl_command_value(args, "--scratch");
@@ -319,3 +320,22 @@ int kmr_ctl_backup_run(const struct kmr_ctl_args *args)
     return all ? back_up_all(status, &options)
                : back_up_one(status, args->operands[0], &options);
 }
+
+static const struct kmr_ctl_option backup_options[] = {
+    { "--all", NULL, "Back up all VMs that run on this node", false },
+    { "--full", NULL, "Begin a new chain with a full backup", false },
+    { "--keep", "COUNT", "Then remove all but the newest COUNT chains", false },
+    { "--scratch", "DIR", "Buffer overwritten data in DIR meanwhile", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(backup) = {
+    .name = "backup",
+    .operands = "VM|--all DIRECTORY",
+    .options = backup_options,
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Back up the disks of a running VM, incrementally",
+    .details = "Run this command on the primary node.",
+    .unprivileged = true,
+    .main = backup_main,
+};

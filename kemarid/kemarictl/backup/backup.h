@@ -4,10 +4,8 @@
 
 /* The command that backs up running VMs. See kemarictl(8). */
 
-#include "kemarictl/util/command.h"
 
-/* Runs `kemarictl backup`, and returns its exit status. */
-int kmr_ctl_backup_run(const struct kmr_ctl_args *args);
+#include <stdbool.h>
 
 struct kmr_ctl_backup {
     const char *scratch; /* buffers overwritten data; NULL for the default */

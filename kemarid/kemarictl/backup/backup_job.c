@@ -26,6 +26,7 @@
 #include "kemarictl/util/free_space.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/command.h"
 
 #define VIRSH_TIMEOUT_MS 60000u
 /* libvirtd would go on to start a job that nobody ends. */
@@ -347,7 +348,7 @@ static void supervise(const struct job *job, char **ret_error)
 }
 
 /* Prints the socket's path, and keeps the job until the input ends. */
-int kmr_ctl_backup_job_run(const struct kmr_ctl_args *args)
+static int backup_job_main(const struct kmr_ctl_args *args)
 {
     struct job job = { .vm = args->operands[0],
                        .scratch = args->operands[1],
@@ -413,3 +414,12 @@ void kmr_ctl_backup_job_end(struct kmr_ctl_backup_job *job)
     close(job->input);
     TEMP_FAILURE_RETRY(waitpid(job->pid, NULL, 0));
 }
+
+KMR_CTL_COMMAND(backup_job) = {
+    .name = "backup-job",
+    .operands = "VM SCRATCH BACKUP [PARENT]",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Run libvirt's backup job until the input ends",
+    .unprivileged = true,
+    .main = backup_job_main,
+};

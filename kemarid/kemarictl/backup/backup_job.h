@@ -12,7 +12,6 @@
 
 #include <glib.h>
 
-#include "kemarictl/util/command.h"
 
 /* An export has this bitmap if QEMU knows what changed since the parent. */
 #define KMR_CTL_BACKUP_JOB_BITMAP "changed"
@@ -37,7 +36,5 @@ int kmr_ctl_backup_job_start(const char *vm, const char *scratch,
 /* Ends a started job, and waits for its process. */
 void kmr_ctl_backup_job_end(struct kmr_ctl_backup_job *job);
 
-/* Runs `kemarictl backup-job`, and returns its exit status. */
-int kmr_ctl_backup_job_run(const struct kmr_ctl_args *args);
 
 #endif

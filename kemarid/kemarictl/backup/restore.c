@@ -18,7 +18,6 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/operate/daemon_commands.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
@@ -26,6 +25,8 @@
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/program.h"
 
 #define RESOURCE_TIMEOUT_MS 600000u
 #define CLOSE_TIMEOUT_US (60 * G_USEC_PER_SEC)
@@ -343,10 +344,6 @@ static int stop_and_keep(struct kmr_ctl_restore *restore, char **ret_error)
 
 static int replace(const struct kmr_ctl_restore *restore, char **ret_error)
 {
-    const struct kmr_ctl_args force_boot = {
-        .request = { "force-boot", restore->vm, "--accept-data-loss" },
-        .request_count = 3,
-    };
     int err = kmr_ctl_vm_resource_set_restoring(restore->vm, restore->node,
                                                 ret_error);
 
@@ -358,9 +355,9 @@ static int replace(const struct kmr_ctl_restore *restore, char **ret_error)
     }
     if (!err && restore->has_replicas) {
         printf("%s: selecting this node's replica\n", restore->vm);
-        if (kmr_ctl_daemon_commands_slow(&force_boot) != 0) {
-            err = kmr_ctl_error_set(ret_error, -EIO, "force-boot has failed");
-        }
+        err = kmr_ctl_client_call(KMR_ARGV("force-boot", restore->vm,
+                                           "--accept-data-loss"),
+                                  120000, NULL, ret_error);
     }
     return err ? err
                : kmr_ctl_vm_resource_set_restoring(restore->vm, NULL,
@@ -514,7 +511,7 @@ int kmr_ctl_restore_prepare(const char *vm, const char *store, const char *name,
     return 0;
 }
 
-int kmr_ctl_restore_run(const struct kmr_ctl_args *args)
+static int restore_main(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
     g_autofree char *store = kmr_ctl_backup_store_path(args->operands[1], vm);
@@ -542,3 +539,21 @@ int kmr_ctl_restore_run(const struct kmr_ctl_args *args)
     }
     return kmr_ctl_error_exit_status(error);
 }
+
+static const struct kmr_ctl_option restore_options[] = {
+    { "--from", "BACKUP", "Restore BACKUP instead of the newest one", false },
+    { "--accept-data-loss", NULL, "Proceed; otherwise only check the backup",
+      false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(restore) = {
+    .name = "restore",
+    .operands = "VM DIRECTORY",
+    .options = restore_options,
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Boot a VM from a backup, and keep its old disks",
+    .locks_vm = true,
+    .unprivileged = true,
+    .main = restore_main,
+};

@@ -4,10 +4,6 @@
 
 /* The command that boots a VM from a backup. See kemarictl(8). */
 
-#include "kemarictl/util/command.h"
-
-/* Runs `kemarictl restore` under the VM's lock, and returns its exit status. */
-int kmr_ctl_restore_run(const struct kmr_ctl_args *args);
 
 /*
  * These are its steps, for a caller that holds the VM's lock. They block, print

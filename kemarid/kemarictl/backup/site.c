@@ -22,6 +22,7 @@
 #include "kemarictl/backup/site_promote.h"
 #include "kemarictl/backup/site_ticket.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/command.h"
 
 const struct kmr_ctl_option kmr_ctl_site_options[] = {
     { "--ticket", "NAME", "setup: booth's ticket (default: the VM's name)",
@@ -230,10 +231,13 @@ static bool is_in_charge(const json_t *status, const char *vm)
     const char *chosen =
         kmr_ctl_pair_status_node(kmr_ctl_pair_status_find(status, vm),
                                  "primary");
-    json_auto_t *hosts = *chosen ? NULL : kmr_ctl_nodes_hosts(vm);
+    json_auto_t *hosts = NULL;
     const json_t *node;
     size_t i;
 
+    if (!*chosen) {
+        kmr_ctl_nodes_hosts(vm, &hosts, NULL);
+    }
     json_array_foreach(json_object_get(status, "nodes"), i, node) {
         const char *name = json_string_value(node);
 
@@ -288,7 +292,7 @@ static int sync_all(const struct kmr_ctl_args *args)
     return failed ? KMR_CTL_FAILED : kmr_ctl_error_exit_status(error);
 }
 
-int kmr_ctl_site_run(const struct kmr_ctl_args *args)
+static int site_main(const struct kmr_ctl_args *args)
 {
     bool all = is_action(args, "sync") && kmr_ctl_command_flag(args, "--all");
     const char *const actions[] = { "setup", "sync", "demote", "promote",
@@ -308,3 +312,14 @@ int kmr_ctl_site_run(const struct kmr_ctl_args *args)
     setlinebuf(stdout);
     return all ? sync_all(args) : act(args, args->operands[1]);
 }
+
+KMR_CTL_COMMAND(site) = {
+    .name = "site",
+    .operands = "ACTION [ARGUMENT...]",
+    .options = kmr_ctl_site_options,
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Keep a copy of a VM at a second site, and start it there",
+    .details = kmr_ctl_site_details,
+    .unprivileged = true,
+    .main = site_main,
+};

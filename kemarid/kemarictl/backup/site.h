@@ -10,7 +10,5 @@
 extern const struct kmr_ctl_option kmr_ctl_site_options[];
 extern const char kmr_ctl_site_details[];
 
-/* Runs the action in the first operand, and returns the exit status. */
-int kmr_ctl_site_run(const struct kmr_ctl_args *args);
 
 #endif

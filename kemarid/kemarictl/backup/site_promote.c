@@ -16,11 +16,11 @@
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/pair_wait.h"
 #include "kemarictl/backup/restore.h"
 #include "kemarictl/backup/site_ticket.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/vm/protection.h"
 
 #define START_TIMEOUT_MS 600000u
 
@@ -240,7 +240,7 @@ static int start(const struct kmr_ctl_site *site, char **ret_error)
 {
     const char *vm = site->vm;
     struct kmr_ctl_vm_resource resource;
-    json_auto_t *pair = NULL;
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm view = { .name = vm };
     int err = kmr_ctl_site_ticket_grant(site->ticket, ret_error);
 
     if (err) {
@@ -253,7 +253,8 @@ static int start(const struct kmr_ctl_site *site, char **ret_error)
         (err = kmr_ctl_vm_resource_get(vm, &resource, ret_error))) {
         return err;
     }
-    if (resource.clone[0] && !kmr_ctl_pair_wait_replaced(vm, 0, &pair)) {
+    if (resource.clone[0] &&
+        kmr_ctl_protection_wait_replaced(&view, 0, NULL) != 0) {
         return kmr_ctl_error_set(ret_error, -EAGAIN,
                                  "%s runs at this site, but is not protected",
                                  vm);

@@ -13,6 +13,7 @@
 #include "kemarictl/check/domain.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/command.h"
 
 bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args)
 {
@@ -130,7 +131,7 @@ static void print_text(const char *path, const GPtrArray *findings,
     }
 }
 
-int kmr_ctl_check_run(const struct kmr_ctl_args *args)
+static int check_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0];
     g_autoptr(GPtrArray) findings =
@@ -163,7 +164,7 @@ static void print_file_error(const xmlNode *node, const char *text, void *user)
     fprintf(stderr, "%s\n", text);
 }
 
-int kmr_ctl_check_files(const struct kmr_ctl_args *args)
+static int check_files_main(const struct kmr_ctl_args *args)
 {
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
@@ -182,3 +183,29 @@ int kmr_ctl_check_files(const struct kmr_ctl_args *args)
     kmr_domxml_free(dom);
     return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
 }
+
+static const struct kmr_ctl_option check_options[] = {
+    { "--disks=replicated", NULL, "Assume replicated, not shared disks",
+      false },
+    { "--disks=own", NULL, NULL, false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(check) = {
+    .name = "check",
+    .operands = "FILE",
+    .options = check_options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Check whether a libvirt domain XML can be protected",
+    .unprivileged = true,
+    .main = check_main,
+};
+
+KMR_CTL_COMMAND(check_files) = {
+    .name = "check-files",
+    .operands = "FILE",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Check the paths and backing chains in a domain XML",
+    .unprivileged = true,
+    .main = check_files_main,
+};

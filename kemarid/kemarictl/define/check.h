@@ -9,15 +9,6 @@
 #include "kemarictl/check/finding.h"
 #include "kemarictl/util/command.h"
 
-/* Runs `check`. Returns 1 if there is an error, or else 0. */
-int kmr_ctl_check_run(const struct kmr_ctl_args *args);
-
-/*
- * Runs `check-files`, which kemarid calls before it starts a domain. Prints the
- * XML that is safe to pass to libvirt (hypervisor/domfile_guard.h) and returns
- * 0, or prints the errors and returns 1. The displays are fitted to this host.
- */
-int kmr_ctl_check_files(const struct kmr_ctl_args *args);
 
 /* Returns true if --disks=replicated or its alias was given. */
 bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);

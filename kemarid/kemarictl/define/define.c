@@ -3,8 +3,6 @@
  * Implements `kemarictl define`, `edit`, `dumpxml` and `undefine`. Each changes
  * the CIB in one step at most, so it may be killed at any time.
  */
-#include "kemarictl/define/define.h"
-
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -26,6 +24,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/command.h"
 
 #define TOOL_TIMEOUT_MS 10000u
 
@@ -335,7 +334,7 @@ static int define(const struct request *request, const char *command)
     return kmr_ctl_error_exit_status(error);
 }
 
-int kmr_ctl_define_run(const struct kmr_ctl_args *args)
+static int define_main(const struct kmr_ctl_args *args)
 {
     const struct request request = {
         .path = args->operands[0],
@@ -381,7 +380,7 @@ static char *run_editor(const char *xml, char **ret_error)
 }
 
 /* The VM is locked only afterward, or an open editor would block backups. */
-int kmr_ctl_define_edit(const struct kmr_ctl_args *args)
+static int edit_main(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *old = NULL;
     g_autofree char *error = NULL, *path = NULL, *xml = NULL;
@@ -405,7 +404,7 @@ int kmr_ctl_define_edit(const struct kmr_ctl_args *args)
 
 /* ---- dumpxml and undefine ---- */
 
-int kmr_ctl_define_dumpxml(const struct kmr_ctl_args *args)
+static int dumpxml_main(const struct kmr_ctl_args *args)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     g_autofree char *error = NULL;
@@ -417,7 +416,7 @@ int kmr_ctl_define_dumpxml(const struct kmr_ctl_args *args)
     return kmr_ctl_error_exit_status(error);
 }
 
-int kmr_ctl_define_undefine(const struct kmr_ctl_args *args)
+static int undefine_main(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
@@ -440,3 +439,49 @@ int kmr_ctl_define_undefine(const struct kmr_ctl_args *args)
     }
     return kmr_ctl_error_exit_status(error);
 }
+
+static const struct kmr_ctl_option define_options[] = {
+    { "--disks", "MODE", "Storage mode: shared, replicated or reserved",
+      false },
+    { "--origin", "NODE", "Node whose replica has the data (default: this one)",
+      false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(define) = {
+    .name = "define",
+    .operands = "FILE",
+    .options = define_options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Store a VM's domain XML for the whole cluster",
+    .unprivileged = true,
+    .main = define_main,
+};
+
+KMR_CTL_COMMAND(edit) = {
+    .name = "edit",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Edit a VM's domain XML, for its next boot",
+    .unprivileged = true,
+    .main = edit_main,
+};
+
+KMR_CTL_COMMAND(dumpxml) = {
+    .name = "dumpxml",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Print the domain XML from which a VM boots",
+    .unprivileged = true,
+    .main = dumpxml_main,
+};
+
+KMR_CTL_COMMAND(undefine) = {
+    .name = "undefine",
+    .operands = "VM",
+    .locks_vm = true,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Remove a VM's definition, and keep its disks",
+    .unprivileged = true,
+    .main = undefine_main,
+};

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Prints entries of the device table (hypervisor/devices.table). */
-#include "kemarictl/define/devices.h"
-
 #include <stdio.h>
 
 #include <glib.h>
 
 #include "hypervisor/devices.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/command.h"
 
 static bool is_accepted(const struct kmr_device *device)
 {
@@ -49,7 +48,7 @@ static void output_entry(json_t *list, const char *type,
     json_array_append_new(list, entry);
 }
 
-int kmr_ctl_devices_run(const struct kmr_ctl_args *args)
+static int devices_main(const struct kmr_ctl_args *args)
 {
     json_t *list = args->format == KMR_CTL_TEXT ? NULL : json_array();
     const struct kmr_device *device;
@@ -74,3 +73,12 @@ int kmr_ctl_devices_run(const struct kmr_ctl_args *args)
     }
     return status;
 }
+
+KMR_CTL_COMMAND(devices) = {
+    .name = "devices",
+    .operands = "[TYPE...]",
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Show which QEMU device types are supported",
+    .unprivileged = true,
+    .main = devices_main,
+};

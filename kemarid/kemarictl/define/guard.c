@@ -11,6 +11,7 @@
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/vm/transfer.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/util/command.h"
 
 /* libvirt autostarts its domains before Pacemaker answers. */
 #define CIB_FILE "/var/lib/pacemaker/cib/cib.xml"
@@ -96,7 +97,7 @@ const char *kmr_ctl_guard_find_owner(const GPtrArray *vms, xmlNode *root,
     return NULL;
 }
 
-int kmr_ctl_guard_run(const struct kmr_ctl_args *args)
+static int guard_start_main(const struct kmr_ctl_args *args)
 {
     g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(NULL);
     g_autofree char *what = NULL;
@@ -123,3 +124,11 @@ int kmr_ctl_guard_run(const struct kmr_ctl_args *args)
             what, vm, vm);
     return KMR_CTL_FAILED;
 }
+
+KMR_CTL_COMMAND(guard_start) = {
+    .name = "guard-start",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Check that libvirt may start the domain on stdin",
+    .unprivileged = true,
+    .main = guard_start_main,
+};

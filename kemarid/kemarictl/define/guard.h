@@ -13,7 +13,6 @@
 #include <libxml/tree.h>
 
 #include "hypervisor/domxml.h"
-#include "kemarictl/util/command.h"
 
 /*
  * Returns the domain (struct kmr_domxml) of each VM that has a resource, for
@@ -31,10 +30,5 @@ GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared);
 const char *kmr_ctl_guard_find_owner(const GPtrArray *vms, xmlNode *root,
                                      char **ret_what);
 
-/*
- * Implements `kemarictl guard-start`, which fails if the domain on stdin must
- * not start. libvirt's hook runs it, so it must not call libvirt.
- */
-int kmr_ctl_guard_run(const struct kmr_ctl_args *args);
 
 #endif

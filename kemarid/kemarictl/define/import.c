@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Converts a libvirt domain (convert.h), and writes the result to a file. */
-#include "kemarictl/define/import.h"
-
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,6 +12,7 @@
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/convert.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/util/command.h"
 
 #define OUTPUT_DIR KMR_SYSCONFDIR "/kemari"
 
@@ -113,7 +112,7 @@ static bool convert(xmlDoc *doc, const struct import *import)
     return ok;
 }
 
-int kmr_ctl_import_run(const struct kmr_ctl_args *args)
+static int import_main(const struct kmr_ctl_args *args)
 {
     const char *source = args->operands[0];
     const char *output = kmr_ctl_command_value(args, "--output");
@@ -142,3 +141,25 @@ int kmr_ctl_import_run(const struct kmr_ctl_args *args)
     xmlFreeDoc(doc);
     return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
 }
+
+static const struct kmr_ctl_option import_options[] = {
+    { "--output", "FILE", "Write to FILE instead of /etc/kemari/VM.xml",
+      false },
+    { "--disks=replicated", NULL, "Assume replicated, not shared disks",
+      false },
+    { "--disks=own", NULL, NULL, false },
+    { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
+      false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(import) = {
+    .name = "import",
+    .operands = "DOMAIN|FILE",
+    .options = import_options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Convert a libvirt domain to one that can be protected",
+    .details = "An argument that contains a slash is an XML file.",
+    .unprivileged = true,
+    .main = import_main,
+};

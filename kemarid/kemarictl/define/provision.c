@@ -5,6 +5,7 @@
  */
 #include "kemarictl/define/provision.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -14,8 +15,9 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/error.h"
 
-/* Adds the sizes of the replicated disks that are new, or grow, to `sizes`. */
+/* Adds the sizes of the replicated disks that are new to `sizes`. */
 static bool measure(const struct kmr_ctl_provision *provision,
                     const struct kmr_domxml *dom, json_t *sizes,
                     char ret_error[KMR_IMAGE_WHY_MAX])
@@ -28,7 +30,6 @@ static bool measure(const struct kmr_ctl_provision *provision,
         return false;
     }
     json_object_foreach(images, name, image) {
-        uint64_t grown = provision->grow_bytes;
         const char *path = kmr_ctl_json_str(image, "path");
         struct kmr_image now;
 
@@ -44,88 +45,94 @@ static bool measure(const struct kmr_ctl_provision *provision,
                                      &now, ret_error) != 0) {
             return false;
         }
-        json_object_set_new(
-            sizes, name,
-            json_pack("{s:I, s:I}", "bytes",
-                      (json_int_t)(grown ? grown : now.virtual_bytes), "room",
-                      (json_int_t)(grown ? grown - MIN(grown, now.virtual_bytes)
-                                         : now.allocated_bytes)));
+        json_object_set_new(sizes, name,
+                            json_pack("{s:I, s:I}", "bytes",
+                                      (json_int_t)now.virtual_bytes, "room",
+                                      (json_int_t)now.allocated_bytes));
     }
     return true;
 }
 
-/* Returns the request of provision_node.h, or NULL after an error message. */
-static json_t *build_request(const struct kmr_ctl_provision *provision,
-                             const struct kmr_domxml *dom)
+/* Gets the request of provision_node.h. */
+static int build_request(const struct kmr_ctl_provision *provision,
+                         const struct kmr_domxml *dom, json_t **ret_request,
+                         char **ret_error)
 {
-    g_autofree char *source = kmr_ctl_nodes_local();
-    json_auto_t *hosts =
-        source ? kmr_ctl_nodes_hosts(kmr_domxml_name(dom)) : NULL;
-    json_auto_t *sizes = json_object();
+    json_auto_t *hosts = NULL, *sizes = json_object();
     char error[KMR_IMAGE_WHY_MAX];
+    int err = kmr_ctl_nodes_hosts(kmr_domxml_name(dom), &hosts, ret_error);
 
-    if (!hosts) {
-        return NULL;
+    if (err) {
+        return err;
     }
-    if (provision->replicated && !measure(provision, dom, sizes, error)) {
-        fprintf(stderr, "%s: %s\n", source, error);
-        return NULL;
-    }
-    if (!provision->replicated && provision->grow_bytes != 0) {
+    if (provision->grow_bytes != 0) {
+        uint64_t room = provision->replicated
+                            ? provision->grow_bytes - provision->old_bytes
+                            : 0;
+
         json_object_set_new(sizes, provision->disk,
-                            json_pack("{s:I}", "bytes",
-                                      (json_int_t)provision->grow_bytes));
+                            json_pack("{s:I, s:I}", "bytes",
+                                      (json_int_t)provision->grow_bytes, "room",
+                                      (json_int_t)room));
+    } else if (provision->replicated &&
+               !measure(provision, dom, sizes, error)) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s: %s", provision->source,
+                                 error);
     }
-    return json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b}", "xml",
-                     provision->xml, "source", source, "hosts", hosts, "sizes",
-                     sizes, "replicated", provision->replicated, "new",
-                     !provision->disk, "grow", provision->grow_bytes != 0,
-                     "apply", provision->apply);
+    *ret_request =
+        json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b}", "xml",
+                  provision->xml, "source", provision->source, "hosts", hosts,
+                  "sizes", sizes, "replicated", provision->replicated, "new",
+                  !provision->disk, "grow", provision->grow_bytes != 0, "apply",
+                  provision->apply);
+    return 0;
 }
 
-/* Prints the `result` of a host, and returns true if it has no error. */
-static bool report(const char *node, const json_t *result)
+/* Prints the actions in the `result` of a host, and collects its `errors`. */
+static void report(const char *node, const json_t *result, GString *errors)
 {
-    const json_t *errors = json_object_get(result, "errors"), *line;
+    const json_t *line;
     size_t i;
 
     if (!result) {
-        fprintf(stderr, "%s: the node or its kemarid is offline; start it\n",
-                node);
-        return false;
+        g_string_append_printf(
+            errors, "\n%s: the node or its kemarid is offline; start it", node);
     }
     json_array_foreach(json_object_get(result, "actions"), i, line) {
         printf("  %s: %s\n", node, json_string_value(line));
     }
-    fflush(stdout);
-    json_array_foreach(errors, i, line) {
-        fprintf(stderr, "%s: %s\n", node, json_string_value(line));
+    json_array_foreach(json_object_get(result, "errors"), i, line) {
+        g_string_append_printf(errors, "\n%s: %s", node,
+                               json_string_value(line));
     }
-    return json_array_size(errors) == 0;
 }
 
-bool kmr_ctl_provision(const struct kmr_ctl_provision *provision)
+int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
+                      char **ret_error)
 {
     json_auto_t *request = NULL, *results = NULL;
+    g_autoptr(GString) errors = g_string_new(NULL);
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
     const char *node;
     json_t *unused;
-    bool ok = true;
+    int err = kmr_domxml_read_text(provision->xml, strlen(provision->xml),
+                                   "the domain XML", &dom, &error);
 
-    if (kmr_domxml_read_text(provision->xml, strlen(provision->xml),
-                             "the domain XML", &dom, &error) != 0) {
-        fprintf(stderr, "%s\n", error.text);
-        return false;
+    if (err) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
     }
-    request = build_request(provision, dom);
+    if (!(err = build_request(provision, dom, &request, ret_error)) &&
+        !(err = kmr_ctl_nodes_run("provision", request, &results, ret_error))) {
+        json_object_foreach(json_object_get(request, "hosts"), node, unused) {
+            report(node, json_object_get(results, node), errors);
+        }
+    }
+    if (errors->len > 0) {
+        err = kmr_ctl_error_set(ret_error, -EINVAL,
+                                "not every host is ready for %s:%s",
+                                kmr_domxml_name(dom), errors->str);
+    }
     kmr_domxml_free(dom);
-    results = request ? kmr_ctl_nodes_run("provision", request) : NULL;
-    if (!results) {
-        return false;
-    }
-    json_object_foreach(json_object_get(request, "hosts"), node, unused) {
-        ok &= report(node, json_object_get(results, node));
-    }
-    return ok;
+    return err;
 }

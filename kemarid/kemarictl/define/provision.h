@@ -11,22 +11,25 @@
 #include <stdint.h>
 
 struct kmr_ctl_provision {
-    const char *xml; /* the domain as it will be */
-    bool replicated; /* false for shared storage */
+    const char *xml;    /* the domain as it will be */
+    const char *source; /* the node that has the data */
+    bool replicated;    /* false for shared storage */
     /*
      * This is the target of the disk that is added or grown, such as "vdb". It
      * is "" for a change of another kind, and NULL if the whole VM is new.
      */
     const char *disk;
     uint64_t grow_bytes; /* the size to which `disk` will grow, or 0 */
+    uint64_t old_bytes;  /* its size before that */
     bool apply;          /* Create the missing images. */
 };
 
 /*
  * Checks all hosts, and prints the images that are or would be created. Call it
- * on the node that has the data, first without `apply`. It may be repeated.
- * Prints each obstacle with its node, and returns false if there is one.
+ * first without `apply`, and for a new disk only on `source`. It may be repeated.
+ * The error (error.h) has a line for each obstacle, with its node.
  */
-bool kmr_ctl_provision(const struct kmr_ctl_provision *provision);
+int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
+                      char **ret_error);
 
 #endif

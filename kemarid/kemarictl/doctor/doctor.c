@@ -7,8 +7,6 @@
  * `nodes` is a JSON object that maps each node's name to its report, or to null
  * if the node did not respond.
  */
-#include "kemarictl/doctor/doctor.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,6 +20,7 @@
 #include "kemarictl/doctor/doctor_node.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/command.h"
 
 /* This exceeds kemarid's own timeout for collecting the reports. */
 #define COLLECT_TIMEOUT_MS 25000
@@ -378,7 +377,7 @@ static json_t *collect_reports(void)
     return json_incref(json_object_get(reply, "nodes"));
 }
 
-int kmr_ctl_doctor_run(const struct kmr_ctl_args *args)
+static int doctor_main(const struct kmr_ctl_args *args)
 {
     bool here = kmr_ctl_command_flag(args, "--here");
     json_auto_t *nodes = here ? NULL : collect_reports();
@@ -395,3 +394,17 @@ int kmr_ctl_doctor_run(const struct kmr_ctl_args *args)
     }
     return evaluate(nodes, args->format);
 }
+
+static const struct kmr_ctl_option doctor_options[] = {
+    { "--here", NULL, "Check only this node", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(doctor) = {
+    .name = "doctor",
+    .options = doctor_options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Check the configuration of the nodes, and suggest fixes",
+    .unprivileged = true,
+    .main = doctor_main,
+};

@@ -13,6 +13,7 @@
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/command.h"
 
 #define CACHE_FILE KMR_DOMXML_CACHE_DIR "%s.xml"
 
@@ -86,7 +87,7 @@ static int print_from_cib(const struct kmr_ctl_args *args)
     return KMR_OCF_SUCCESS;
 }
 
-int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args)
+static int definition_main(const struct kmr_ctl_args *args)
 {
     const char *config = kmr_ctl_command_value(args, "--config");
 
@@ -94,3 +95,20 @@ int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args)
                ? print_from_file(config)
                : print_from_cib(args);
 }
+
+static const struct kmr_ctl_option definition_options[] = {
+    { "--config", "FILE", "Print this file, unless it is the cache", false },
+    { "--parameters", NULL, "Print config, disks and origin, not the XML",
+      false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(definition) = {
+    .name = "definition",
+    .operands = "VM",
+    .options = definition_options,
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Copy a VM's definition from the CIB to this node's cache",
+    .unprivileged = true,
+    .main = definition_main,
+};

@@ -9,14 +9,6 @@
  * CIB, and a takeover needs neither.
  */
 
-#include "kemarictl/util/command.h"
-
-/*
- * Runs `definition`: updates the cache from the CIB, and prints the XML or the
- * line "CONFIG DISKS ORIGIN". A `--config` file that is not the cache is
- * printed instead. Returns an OCF exit code.
- */
-int kmr_ctl_definition_cache_run(const struct kmr_ctl_args *args);
 
 /*
  * Updates the file `config` if it is the cache of `vm`. After any failure, the

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Denies the destructive methods of a VM's objects in libvirt-dbus. */
-#include "kemarictl/helper/guard_dbus.h"
-
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,6 +9,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/define/guard.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/command.h"
 
 /* The bus is unprivileged, and cannot read kemarid's own directory. */
 #define POLICY_DIR KMR_LOCALSTATEDIR "/lib/kemari-dbus"
@@ -163,7 +162,7 @@ static int install(const char *policy, char **ret_error)
     return 0;
 }
 
-int kmr_ctl_guard_dbus_run(const struct kmr_ctl_args *args)
+static int guard_dbus_main(const struct kmr_ctl_args *args)
 {
     bool shared = false;
     g_autoptr(GPtrArray) vms = kmr_ctl_guard_list_vms(&shared);
@@ -199,3 +198,11 @@ int kmr_ctl_guard_dbus_run(const struct kmr_ctl_args *args)
     }
     return KMR_CTL_SUCCESS;
 }
+
+KMR_CTL_COMMAND(guard_dbus) = {
+    .name = "guard-dbus",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Update the D-Bus policy for libvirt-dbus",
+    .unprivileged = true,
+    .main = guard_dbus_main,
+};

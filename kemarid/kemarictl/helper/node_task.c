@@ -4,8 +4,6 @@
  * of kemarid, and so within the limits of its systemd unit: /etc, /usr and
  * /home are read-only, and block devices can only be read.
  */
-#include "kemarictl/helper/node_task.h"
-
 #include <stdio.h>
 
 #include <glib.h>
@@ -14,9 +12,70 @@
 #include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/define/provision_node.h"
 #include "kemarictl/helper/qualify.h"
-#include "kemarictl/operate/reset.h"
 #include "kemarictl/monitor/streams.h"
 #include "kemarictl/operate/upgrade_node.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
+
+#define VIRSH_TIMEOUT_MS 55000u /* kemarid kills a task after a minute. */
+
+/* Returns a result for kmr_ctl_nodes_run_on(). */
+static json_t *result_of(int code, const char *out, const char *error)
+{
+    return json_pack("{s:i, s:s*, s:s*}", "code", code, "out", out, "error",
+                     error);
+}
+
+/* Sends kemarid `word`, the request's "vm", and the optional `argument`. */
+static json_t *relay(const char *word, const json_t *request,
+                     const char *argument)
+{
+    g_autofree char *error = NULL;
+    int code =
+        kmr_ctl_client_call(KMR_ARGV(word, kmr_ctl_json_str(request, "vm"),
+                                     argument),
+                            KMR_CTL_CLIENT_WAIT_MS, NULL, &error);
+
+    return result_of(code, NULL, error);
+}
+
+static json_t *reset(const char *node, const json_t *request)
+{
+    return kmr_ctl_json_is(request, "node", node)
+               ? relay("reset", request, NULL)
+               : json_object();
+}
+
+static json_t *resync(const char *node, const json_t *request)
+{
+    return kmr_ctl_json_is(request, "node", node)
+               ? relay("resync", request, NULL)
+               : json_object();
+}
+
+static json_t *select_emulator(const char *node, const json_t *request)
+{
+    (void)node;
+    return relay("upgrade", request, kmr_ctl_json_str(request, "release"));
+}
+
+static json_t *virsh(const char *node, const json_t *request)
+{
+    const json_t *words = json_object_get(request, "args");
+    const char *args[KMR_CTL_ARGS_MAX + 1] = { 0 };
+    g_autofree char *out = NULL, *error = NULL;
+    int code = 0;
+
+    for (size_t i = 0; i < KMR_CTL_ARGS_MAX; i++) {
+        args[i] = json_string_value(json_array_get(words, i));
+    }
+    if (kmr_ctl_json_is(request, "node", node)) {
+        code = kmr_ctl_program_virsh(args, kmr_ctl_json_str(request, "input"),
+                                     VIRSH_TIMEOUT_MS, &out, &error);
+    }
+    return result_of(code, out, error);
+}
 
 /* A task gets this node's name, and returns a new object or array. */
 static const struct {
@@ -28,12 +87,14 @@ static const struct {
     { "qualify", kmr_ctl_qualify_node },
     { "qualify-forget", kmr_ctl_qualify_forget },
     { "read-tpm", kmr_ctl_prepare_tpm_node },
-    { "reset", kmr_ctl_reset_node },
-    { "select-emulator", kmr_ctl_upgrade_node_select },
+    { "reset", reset },
+    { "resync", resync },
+    { "select-emulator", select_emulator },
     { "streams", kmr_ctl_streams_node },
+    { "virsh", virsh },
 };
 
-int kmr_ctl_node_task_run(const struct kmr_ctl_args *args)
+static int node_task_main(const struct kmr_ctl_args *args)
 {
     json_auto_t *message = json_loadf(stdin, 0, NULL);
 
@@ -52,3 +113,12 @@ int kmr_ctl_node_task_run(const struct kmr_ctl_args *args)
           stderr);
     return KMR_CTL_USAGE;
 }
+
+KMR_CTL_COMMAND(node_task) = {
+    .name = "node-task",
+    .operands = "NODE",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Run this node's part of a cluster-wide command",
+    .unprivileged = true,
+    .main = node_task_main,
+};

@@ -11,8 +11,6 @@
  * A non-promotable VM has no standby. `instance` is the UUID of a QEMU process,
  * which names its QMP socket.
  */
-#include "kemarictl/helper/ocf_action.h"
-
 #include <errno.h>
 #include <poll.h>
 #include <stdbool.h>
@@ -30,6 +28,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/disk/swtpm.h"
 #include "state/statefile.h"
+#include "kemarictl/util/command.h"
 
 #define ACTION_TIMEOUT_MAX_MS 3600000
 #define RECONNECT_INTERVAL_MS 100
@@ -337,7 +336,7 @@ static int run_action(const struct kmr_ctl_args *args)
     return KMR_OCF_ERR_GENERIC;
 }
 
-int kmr_ctl_ocf_action_run(const struct kmr_ctl_args *args)
+static int resource_main(const struct kmr_ctl_args *args)
 {
     int result = run_action(args);
 
@@ -346,3 +345,20 @@ int kmr_ctl_ocf_action_run(const struct kmr_ctl_args *args)
     }
     return result;
 }
+
+static const struct kmr_ctl_option resource_options[] = {
+    { "--config", "FILE", "Domain XML of the VM", true },
+    { "--timeout-ms", "MS", "Timeout of the action", true },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(resource) = {
+    .name = "resource",
+    .operands = "ACTION VM [NAME=VALUE...]",
+    .options = resource_options,
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Run an action of the resource agent ocf:kemari:vm",
+    .details = "The exit status is an OCF return code.",
+    .unprivileged = true,
+    .main = resource_main,
+};

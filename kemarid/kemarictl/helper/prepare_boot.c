@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Refuses a boot that could damage the VM's disks. */
-#include "kemarictl/helper/prepare_boot.h"
-
 #include <glib.h>
 
 #include "hypervisor/saved_state.h"
@@ -9,8 +7,9 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/adopt/transfer_save.h"
+#include "kemarictl/util/command.h"
 
-int kmr_ctl_prepare_boot_run(const struct kmr_ctl_args *args)
+static int prepare_boot_main(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0], *node = args->operands[1];
     /* The guest could still be running on a node that counts as fenced. */
@@ -24,3 +23,12 @@ int kmr_ctl_prepare_boot_run(const struct kmr_ctl_args *args)
     }
     return kmr_ctl_error_exit_status(error);
 }
+
+KMR_CTL_COMMAND(prepare_boot) = {
+    .name = "prepare-boot",
+    .operands = "VM NODE",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Check that a VM may boot, or resume from its saved memory",
+    .unprivileged = true,
+    .main = prepare_boot_main,
+};

@@ -26,6 +26,7 @@
 #include "kemarictl/vm/transfer.h"
 #include "kemarictl/adopt/transfer_xml.h"
 #include "storage/image.h"
+#include "kemarictl/util/command.h"
 
 #define EMPTY "the TPM state image is empty or missing, and "
 
@@ -74,12 +75,11 @@ static int fetch_state(const struct kmr_domxml *dom, const char *local,
     const char *uuid = kmr_domxml_uuid(dom), *node, *holder = NULL,
                *found = NULL;
     json_auto_t *request = json_pack("{s:s}", "uuid", uuid);
-    json_auto_t *hosts = kmr_ctl_nodes_hosts(kmr_domxml_name(dom));
-    json_auto_t *results =
-        hosts ? kmr_ctl_nodes_run("read-tpm", request) : NULL;
+    json_auto_t *hosts = NULL, *results = NULL;
     json_t *unused;
 
-    if (!results) {
+    if (kmr_ctl_nodes_hosts(kmr_domxml_name(dom), &hosts, NULL) != 0 ||
+        kmr_ctl_nodes_run("read-tpm", request, &results, NULL) != 0) {
         return kmr_ctl_error_set(ret_error, -EIO, EMPTY "not all hosts answer");
     }
     json_object_foreach(hosts, node, unused) {
@@ -173,7 +173,7 @@ static int prepare(const struct kmr_domxml *dom, const char *node,
     return err;
 }
 
-int kmr_ctl_prepare_tpm_run(const struct kmr_ctl_args *args)
+static int prepare_tpm_main(const struct kmr_ctl_args *args)
 {
     struct kmr_domxml_error xml_error = { 0 };
     g_autofree char *error = NULL;
@@ -189,3 +189,12 @@ int kmr_ctl_prepare_tpm_run(const struct kmr_ctl_args *args)
     kmr_domxml_free(dom);
     return kmr_ctl_error_exit_status(error);
 }
+
+KMR_CTL_COMMAND(prepare_tpm) = {
+    .name = "prepare-tpm",
+    .operands = "NODE",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Provide the TPM's state for the domain XML on stdin",
+    .unprivileged = true,
+    .main = prepare_tpm_main,
+};

@@ -4,13 +4,6 @@
 
 #include <jansson.h>
 
-#include "kemarictl/util/command.h"
-
-/*
- * Implements `kemarictl prepare-tpm NODE`. kemarid runs it before it starts a
- * QEMU that has a TPM, with the final domain XML on stdin, and logs its output.
- */
-int kmr_ctl_prepare_tpm_run(const struct kmr_ctl_args *args);
 
 /*
  * This node task (nodes.h) reads swtpm's file for the request's "uuid". The

@@ -10,12 +10,13 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/command.h"
 
 /* kemarid ends a task after 60 s, which lies between these two. */
 #define STEP_TIMEOUT_MS 55000u
 #define REQUEST_WAIT_MS 65000
 
-int kmr_ctl_qualify_request(const struct kmr_ctl_args *args)
+static int request_main(const struct kmr_ctl_args *args)
 {
     json_auto_t *words = json_loadf(stdin, 0, NULL);
     g_autofree char *out = NULL, *error = NULL;
@@ -71,3 +72,11 @@ json_t *kmr_ctl_qualify_forget(const char *node, const json_t *request)
                : json_pack("{s:s}", "error",
                            code < 0 ? kmr_ctl_client_strerror(code) : error);
 }
+
+KMR_CTL_COMMAND(request) = {
+    .name = "request",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Pass a request of kemari-qualify to kemarid",
+    .unprivileged = true,
+    .main = request_main,
+};

@@ -9,13 +9,6 @@
 
 #include <jansson.h>
 
-#include "kemarictl/util/command.h"
-
-/*
- * `kemarictl request`: sends the JSON array of words on stdin to kemarid, and
- * prints the reply. Returns the exit status.
- */
-int kmr_ctl_qualify_request(const struct kmr_ctl_args *args);
 
 /* Runs a step of kemari-qualify, if `node` is a key of request["nodes"]. */
 json_t *kmr_ctl_qualify_node(const char *node, const json_t *request);

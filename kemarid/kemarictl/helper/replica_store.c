@@ -22,8 +22,6 @@
  * A request's instance identifies a QEMU process. "update" and "close" fail
  * unless the stored metadata names the same one.
  */
-#include "kemarictl/helper/replica_store.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -46,6 +44,7 @@
 #include "kemarictl/disk/replica_images.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
+#include "kemarictl/util/command.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FORMAT_VERSION 1
@@ -414,7 +413,7 @@ static bool lock_store(const char *vm)
     return false;
 }
 
-int kmr_ctl_replica_store_run(const struct kmr_ctl_args *args)
+static int replica_main(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
     json_auto_t *request = json_loadf(stdin, 0, NULL);
@@ -456,3 +455,12 @@ int kmr_ctl_replica_store_run(const struct kmr_ctl_args *args)
     return json_dumpf(reply, stdout, JSON_COMPACT) == 0 ? KMR_CTL_SUCCESS
                                                         : KMR_CTL_FAILED;
 }
+
+KMR_CTL_COMMAND(replica) = {
+    .name = "replica",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Inspect the local replica, or update its metadata",
+    .unprivileged = true,
+    .main = replica_main,
+};

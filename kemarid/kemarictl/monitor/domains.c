@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Lists the domains of this node's libvirt that Kemari does not manage. */
-#include "kemarictl/monitor/domains.h"
-
 #include <stdio.h>
 
 #include <glib.h>
@@ -11,6 +9,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/command.h"
 
 #define LIST_TIMEOUT_MS 30000u
 
@@ -47,7 +46,7 @@ static bool add_domains(json_t *domains, bool running)
     return true;
 }
 
-int kmr_ctl_domains_run(const struct kmr_ctl_args *args)
+static int domains_main(const struct kmr_ctl_args *args)
 {
     json_t *domains = json_array(), *domain;
     json_auto_t *root = json_pack("{s:o}", "domains", domains);
@@ -65,3 +64,11 @@ int kmr_ctl_domains_run(const struct kmr_ctl_args *args)
     }
     return KMR_CTL_SUCCESS;
 }
+
+KMR_CTL_COMMAND(domains) = {
+    .name = "domains",
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "List this node's domains that Kemari does not manage",
+    .unprivileged = true,
+    .main = domains_main,
+};

@@ -3,13 +3,12 @@
  * Prints kemarid's event log, which holds the recent state transitions of all
  * nodes. Without --verbose, incident.c summarizes them.
  */
-#include "kemarictl/monitor/events.h"
-
 #include <stdio.h>
 
 #include "kemarictl/vm/client.h"
 #include "kemarictl/monitor/incident.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/command.h"
 
 static int print_events(const json_t *reply, const struct kmr_ctl_args *args)
 {
@@ -32,8 +31,23 @@ static int print_events(const json_t *reply, const struct kmr_ctl_args *args)
     return KMR_CTL_SUCCESS;
 }
 
-int kmr_ctl_events_run(const struct kmr_ctl_args *args)
+static int events_main(const struct kmr_ctl_args *args)
 {
     return kmr_ctl_client_exit_status(
         kmr_ctl_client_request(args, KMR_CTL_CLIENT_TIMEOUT_MS, print_events));
 }
+
+static const struct kmr_ctl_option events_options[] = {
+    { "--verbose", NULL, "Show every state transition of every node", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(events) = {
+    .name = "events",
+    .operands = "[VM]",
+    .options = events_options,
+    .group = KMR_CTL_GROUP_MONITORING,
+    .summary = "Show recent boots, takeovers, handovers and failures",
+    .unprivileged = true,
+    .main = events_main,
+};

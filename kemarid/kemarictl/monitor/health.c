@@ -7,12 +7,11 @@
  * kemari-mced is the daemon that monitors a node's hardware. A verdict is the
  * action that it recommends after an error, such as moving the guests away.
  */
-#include "kemarictl/monitor/health.h"
-
 #include <stdio.h>
 
 #include "kemarictl/vm/client.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/command.h"
 
 static void print_node(const json_t *node)
 {
@@ -61,8 +60,16 @@ static int print_health(const json_t *reply, const struct kmr_ctl_args *args)
     return KMR_CTL_SUCCESS;
 }
 
-int kmr_ctl_health_run(const struct kmr_ctl_args *args)
+static int health_main(const struct kmr_ctl_args *args)
 {
     return kmr_ctl_client_exit_status(
         kmr_ctl_client_request(args, KMR_CTL_CLIENT_TIMEOUT_MS, print_health));
 }
+
+KMR_CTL_COMMAND(health) = {
+    .name = "health",
+    .group = KMR_CTL_GROUP_MONITORING,
+    .summary = "Show the hardware health of all nodes",
+    .unprivileged = true,
+    .main = health_main,
+};

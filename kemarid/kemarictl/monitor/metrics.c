@@ -7,8 +7,6 @@
  * The values come from kemarid's replies to `status` and `health`. A `pair` is
  * the status of one VM, with its primary and its standby QEMU (pair_status.h).
  */
-#include "kemarictl/monitor/metrics.h"
-
 #include <stdio.h>
 
 #include "kemarictl/vm/client.h"
@@ -16,6 +14,9 @@
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/vm/unfinished.h"
+#include "kemarictl/util/program.h"
 
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
@@ -238,6 +239,26 @@ static void print_sites(const json_t *records)
     }
 }
 
+static void print_operations(const json_t *operations)
+{
+    const char *name = "kemari_vm_unfinished_operation";
+    const json_t *operation;
+    size_t i;
+
+    print_family(name, "gauge",
+                 "Whether this operation was interrupted; 0 while it runs.");
+    json_array_foreach(operations, i, operation) {
+        printf("%s{", name);
+        for (const char *const *key =
+                 KMR_ARGV("vm", "operation", "node", "finish");
+             *key; key++) {
+            print_label(*key, kmr_ctl_json_str(operation, *key));
+            putchar(key[1] ? ',' : '}');
+        }
+        printf(" %d\n", !kmr_ctl_json_bool(operation, "running"));
+    }
+}
+
 static void print_nodes(const json_t *nodes)
 {
     static const char *const colors[] = { "unknown", "green", "yellow", "red" };
@@ -263,7 +284,7 @@ static void print_flag(const char *name, const json_t *status, const char *key,
     printf("%s %d\n", name, json_is_true(json_object_get(status, key)));
 }
 
-int kmr_ctl_metrics_run(const struct kmr_ctl_args *args)
+static int metrics_main(const struct kmr_ctl_args *args)
 {
     json_auto_t *status =
         kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
@@ -290,9 +311,18 @@ int kmr_ctl_metrics_run(const struct kmr_ctl_args *args)
         }
         print_vms(pairs);
         print_sites(kmr_ctl_site_record_cached());
+        print_operations(kmr_ctl_unfinished_cached());
     }
     if (health) {
         print_nodes(json_object_get(health, "nodes"));
     }
     return KMR_CTL_SUCCESS;
 }
+
+KMR_CTL_COMMAND(metrics) = {
+    .name = "metrics",
+    .group = KMR_CTL_GROUP_MONITORING,
+    .summary = "Print metrics in the Prometheus text format",
+    .unprivileged = true,
+    .main = metrics_main,
+};

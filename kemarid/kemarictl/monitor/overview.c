@@ -26,6 +26,8 @@
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/timestamp.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/vm/unfinished.h"
 
 #define PUBLISHED_DIR "/run/kemari-overview"
 #define PUBLISHED_FILE PUBLISHED_DIR "/overview.json"
@@ -43,11 +45,12 @@ static json_t *new_overview(const char *problem, const char *summary)
     g_autofree char *now = kmr_ctl_timestamp_rfc3339((double)time(NULL));
 
     return json_pack("{s:s, s:I, s:s, s:s, s:s, s:s?, s:b,"
-                     " s:{s:i, s:i, s:i}, s:[], s:[], s:[]}",
+                     " s:{s:i, s:i, s:i}, s:[], s:[], s:[], s:[]}",
                      "time", now, "mono_ms", (json_int_t)kmr_now_ms(), "node",
                      "", "verdict", "unknown", "summary", summary, "problem",
                      problem, "pacemaker", false, "counts", "expected", 0,
-                     "protected", 0, "down", 0, "hosts", "pairs", "incidents");
+                     "protected", 0, "down", 0, "hosts", "pairs", "operations",
+                     "incidents");
 }
 
 static uint64_t age_ms(const json_t *overview)
@@ -144,6 +147,7 @@ static json_t *describe(const json_t *status, const json_t *health,
                                   summary.protected, "down", summary.down));
     json_object_set_new(overview, "hosts", hosts);
     json_object_set_new(overview, "pairs", pairs);
+    json_object_set(overview, "operations", kmr_ctl_unfinished_cached());
     return overview;
 }
 
@@ -170,6 +174,7 @@ json_t *kmr_ctl_overview_collect(void)
 
     /* The status comes last, so that a slow source does not make it old. */
     kmr_ctl_pacemaker_refresh(PACEMAKER_AGE_MAX_S, TIMEOUT_S);
+    kmr_ctl_unfinished_cached();
     votes = kmr_ctl_hosts_query_votes();
     if ((err = query("events", &events)) || (err = query("health", &health)) ||
         (err = query("status", &status))) {
@@ -252,7 +257,7 @@ static void print_text(const json_t *overview)
     }
 }
 
-int kmr_ctl_overview_run(const struct kmr_ctl_args *args)
+static int overview_main(const struct kmr_ctl_args *args)
 {
     json_auto_t *overview = NULL;
 
@@ -269,3 +274,18 @@ int kmr_ctl_overview_run(const struct kmr_ctl_args *args)
     }
     return KMR_CTL_SUCCESS;
 }
+
+static const struct kmr_ctl_option overview_options[] = {
+    { "--publish", NULL, "Keep a copy up to date that all users can read",
+      false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(overview) = {
+    .name = "overview",
+    .options = overview_options,
+    .group = KMR_CTL_GROUP_MONITORING,
+    .summary = "Show the nodes, and what the failure of each would do",
+    .unprivileged = true,
+    .main = overview_main,
+};

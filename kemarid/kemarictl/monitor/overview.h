@@ -6,7 +6,6 @@
 
 #include <jansson.h>
 
-#include "kemarictl/util/command.h"
 
 /*
  * Returns a new overview (docs/reference/json.md). A failure is reported in its
@@ -14,7 +13,5 @@
  */
 json_t *kmr_ctl_overview_collect(void);
 
-/* Runs `overview`, and returns the exit status. */
-int kmr_ctl_overview_run(const struct kmr_ctl_args *args);
 
 #endif

@@ -7,8 +7,6 @@
  * QEMU runs the guest, and it is protected if its standby QEMU can take over. A
  * replica is one node's copy of the VM's disks.
  */
-#include "kemarictl/monitor/status.h"
-
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -25,6 +23,8 @@
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/timestamp.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/vm/unfinished.h"
 
 #define WATCH_INTERVAL_MS 1000
 #define CLEAR_SCREEN "\033[H\033[2J"
@@ -56,6 +56,20 @@ static void print_sites(const char *vm)
             printf("%s: this site is %s; last copy between the sites: %s\n",
                    kmr_ctl_json_str(record, "vm"),
                    kmr_ctl_json_str(record, "role"), copied ? age : "NONE");
+        }
+    }
+}
+
+/* Likewise prints the unfinished operations. */
+static void print_operations(const char *vm)
+{
+    const json_t *operations = kmr_ctl_unfinished_cached(), *operation;
+    size_t i;
+
+    json_array_foreach(operations, i, operation) {
+        if (!vm || kmr_ctl_json_is(operation, "vm", vm)) {
+            printf("%s: %s\n", kmr_ctl_json_str(operation, "vm"),
+                   kmr_ctl_json_str(operation, "text"));
         }
     }
 }
@@ -175,11 +189,11 @@ static void print_details(const json_t *pair)
 {
     const char *primary = kmr_ctl_pair_status_node(pair, "primary");
     const char *standby = kmr_ctl_pair_status_node(pair, "standby");
-    const char *reason = kmr_ctl_summary_reason(pair);
+    const char *reason = kmr_ctl_pair_status_reason(pair);
     char when[32];
 
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
-           kmr_ctl_summary_state(pair));
+           kmr_ctl_pair_status_state(pair));
     if (has_progress(pair)) {
         long long left_s = kmr_ctl_json_int(pair, "left_s");
 
@@ -258,10 +272,10 @@ static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
 
     set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
     if (has_progress(pair)) {
-        set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_summary_state(pair),
+        set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_pair_status_state(pair),
                  kmr_ctl_json_int(pair, "progress"));
     } else {
-        set_cell(ret_cells[STATE], "%s", kmr_ctl_summary_state(pair));
+        set_cell(ret_cells[STATE], "%s", kmr_ctl_pair_status_state(pair));
     }
     set_cell(ret_cells[RUNS_ON], "%s",
              kmr_ctl_pair_status_node(pair, "primary"));
@@ -353,7 +367,7 @@ static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
 }
 
 /* This is optional, because JSON and XML otherwise never wait for Pacemaker. */
-static void add_backup_times(json_t *reply)
+static void add_from_pacemaker(json_t *reply)
 {
     json_t *pair;
     size_t i;
@@ -364,6 +378,7 @@ static void add_backup_times(json_t *reply)
         json_object_set_new(pair, "last_backup", json_integer(began));
     }
     json_object_set(reply, "sites", kmr_ctl_site_record_cached());
+    json_object_set(reply, "operations", kmr_ctl_unfinished_cached());
 }
 
 static int request_status(const struct kmr_ctl_args *args,
@@ -371,14 +386,22 @@ static int request_status(const struct kmr_ctl_args *args,
 {
     return kmr_ctl_client_request_amended(
         args, KMR_CTL_CLIENT_TIMEOUT_MS,
-        kmr_ctl_command_flag(args, "--backups") ? add_backup_times : NULL,
+        kmr_ctl_command_flag(args, "--full") ||
+                kmr_ctl_command_flag(args, "--backups")
+            ? add_from_pacemaker
+            : NULL,
         print_text);
 }
 
-int kmr_ctl_status_run(const struct kmr_ctl_args *args)
+static int status_main(const struct kmr_ctl_args *args)
 {
+    const char *vm = args->operands[0];
     int result = request_status(args, print_status);
 
+    /* kemarid may not know the VM yet, as early in an adoption. */
+    if (result >= 0 && args->format == KMR_CTL_TEXT) {
+        print_operations(vm);
+    }
     if (result < 0) {
         fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
         return KMR_CTL_UNKNOWN;
@@ -390,10 +413,11 @@ int kmr_ctl_status_run(const struct kmr_ctl_args *args)
 static int print_watched(const json_t *reply, const struct kmr_ctl_args *args)
 {
     print_status(reply, args);
+    print_operations(args->operands[0]);
     return KMR_CTL_SUCCESS;
 }
 
-int kmr_ctl_status_watch(const struct kmr_ctl_args *args)
+static int watch_main(const struct kmr_ctl_args *args)
 {
     struct kmr_ctl_args status_args = *args;
     int result;
@@ -414,3 +438,35 @@ int kmr_ctl_status_watch(const struct kmr_ctl_args *args)
         poll(NULL, 0, WATCH_INTERVAL_MS);
     }
 }
+
+static const struct kmr_ctl_option status_options[] = {
+    { "--all", NULL, "Include VMs whose resource was deleted", false },
+    { "--full", NULL, "Add backups, sites and operations to JSON or XML",
+      false },
+    { "--backups", NULL, NULL, false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(status) = {
+    .name = "status",
+    .operands = "[VM]",
+    .options = status_options,
+    .group = KMR_CTL_GROUP_MONITORING,
+    .summary = "Show the state of all VMs, or the details of one",
+    .details =
+        "Exit status: 0 OK, 1 WARNING (for example, no standby), "
+        "2 CRITICAL (a VM is\n"
+        "down, or there is no quorum), 3 UNKNOWN (no reply from kemarid).",
+    .unprivileged = true,
+    .main = status_main,
+};
+
+KMR_CTL_COMMAND(watch) = {
+    .name = "watch",
+    .operands = "[VM]",
+    .options = status_options,
+    .group = KMR_CTL_GROUP_MONITORING,
+    .summary = "Show the status and refresh it every second",
+    .unprivileged = true,
+    .main = watch_main,
+};

@@ -10,6 +10,8 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
 
 json_t *kmr_ctl_streams_node(const char *node, const json_t *request)
 {
@@ -56,15 +58,16 @@ static void print_text(const json_t *pairs)
     }
 }
 
-int kmr_ctl_streams_run(const struct kmr_ctl_args *args)
+static int streams_main(const struct kmr_ctl_args *args)
 {
-    json_auto_t *results = kmr_ctl_nodes_run("streams", NULL);
+    json_auto_t *results = NULL;
+    g_autofree char *error = NULL;
     json_t *pairs = json_array(), *result;
     json_auto_t *root = json_pack("{s:o}", "pairs", pairs);
     const char *node;
 
-    if (!results) {
-        return KMR_CTL_FAILED;
+    if (kmr_ctl_nodes_run("streams", NULL, &results, &error) != 0) {
+        return kmr_ctl_error_exit_status(error);
     }
     json_object_foreach(results, node, result) {
         for (size_t i = 0; i < json_array_size(result); i++) {
@@ -78,3 +81,11 @@ int kmr_ctl_streams_run(const struct kmr_ctl_args *args)
     }
     return KMR_CTL_SUCCESS;
 }
+
+KMR_CTL_COMMAND(streams) = {
+    .name = "streams",
+    .group = KMR_CTL_GROUP_MONITORING,
+    .summary = "Show the hold time and the traffic of all protected VMs",
+    .unprivileged = true,
+    .main = streams_main,
+};

@@ -6,10 +6,6 @@
 
 #include <jansson.h>
 
-#include "kemarictl/util/command.h"
-
-/* Runs `streams`, and returns the exit status. */
-int kmr_ctl_streams_run(const struct kmr_ctl_args *args);
 
 /* This task (nodes.h) returns the entries for the guests on `node`. */
 json_t *kmr_ctl_streams_node(const char *node, const json_t *request);

@@ -10,6 +10,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/unfinished.h"
 
 /* ---- One VM ---- */
 
@@ -32,10 +33,29 @@ static bool replicas_differ(const json_t *pair)
            kmr_ctl_pair_status_unreadable_bytes(pair) > 0;
 }
 
+static const json_t *operation_of(const json_t *pair)
+{
+    return kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm",
+                             kmr_ctl_json_str(pair, "name"));
+}
+
+/* An interrupted operation is an outage unless the guest is known to run. */
+static enum kmr_ctl_verdict judge_operation(const json_t *operation,
+                                            const json_t *pair)
+{
+    if (!operation || kmr_ctl_json_bool(operation, "running")) {
+        return KMR_CTL_OK;
+    }
+    return *kmr_ctl_pair_status_node(pair, "primary") ? KMR_CTL_WARNING
+                                                      : KMR_CTL_CRITICAL;
+}
+
 enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair)
 {
     enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
+    enum kmr_ctl_verdict operation = judge_operation(operation_of(pair), pair);
 
+    verdict = MAX(verdict, operation);
     return verdict == KMR_CTL_OK && replicas_differ(pair) ? KMR_CTL_WARNING
                                                           : verdict;
 }
@@ -48,31 +68,21 @@ const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict)
     return texts[verdict];
 }
 
-const char *kmr_ctl_summary_state(const json_t *pair)
-{
-    return kmr_ctl_json_bool(pair, "stale") ? "unknown"
-                                            : kmr_ctl_json_str(pair, "state");
-}
-
-const char *kmr_ctl_summary_reason(const json_t *pair)
-{
-    const char *reason = kmr_ctl_json_str(pair, "reason");
-
-    if (!*reason && kmr_ctl_json_bool(pair, "stale")) {
-        return "kemarid does not report from one of this VM's nodes";
-    }
-    return reason;
-}
-
 /* Returns the first remark that applies, to g_free(), or NULL. */
 static char *first_remark(const json_t *pair)
 {
     const char *vm = kmr_ctl_json_str(pair, "name");
-    const char *reason = kmr_ctl_summary_reason(pair);
+    const char *reason = kmr_ctl_pair_status_reason(pair);
     const char *fault = kmr_ctl_pair_status_network_fault(pair);
     long long throttle = kmr_ctl_json_int(pair, "throttle");
-    bool protected = strcmp(kmr_ctl_summary_state(pair), "protected") == 0;
+    bool protected = strcmp(kmr_ctl_pair_status_state(pair), "protected") == 0;
+    const json_t *operation = operation_of(pair);
 
+    if (operation && !kmr_ctl_json_bool(operation, "running")) {
+        return g_strdup_printf("unfinished %s%s%s",
+                               kmr_ctl_json_str(operation, "operation"),
+                               *reason ? "; " : "", reason);
+    }
     if (!protected && kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         return g_strdup_printf("%s; %s", reason, fault);
     }
@@ -169,6 +179,25 @@ static unsigned count_not_started(const json_t *pairs)
     return count;
 }
 
+/* Counts the interrupted operations, whose VMs kemarid need not know. */
+static unsigned count_unfinished(const json_t *pairs,
+                                 enum kmr_ctl_verdict *worst)
+{
+    const json_t *operations = kmr_ctl_unfinished_cached(), *operation;
+    unsigned count = 0;
+    size_t i;
+
+    json_array_foreach(operations, i, operation) {
+        enum kmr_ctl_verdict verdict = judge_operation(
+            operation, kmr_ctl_json_find(pairs, "name",
+                                         kmr_ctl_json_str(operation, "vm")));
+
+        count += verdict != KMR_CTL_OK;
+        *worst = MAX(*worst, verdict);
+    }
+    return count;
+}
+
 static void append_count(GString *text, unsigned count, const char *what)
 {
     if (count > 0) {
@@ -198,6 +227,8 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
                     totals.expected);
     append_count(text, totals.down, "down");
+    append_count(text, count_unfinished(pairs, &totals.verdict),
+                 "with an unfinished operation");
     append_count(text, not_started, "not started");
     append_count(text, totals.mismatched, "with replicas that differ");
     append_count(text, totals.outdated, "on an old emulator");

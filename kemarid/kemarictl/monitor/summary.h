@@ -26,15 +26,11 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
 /* Prints the first line of a monitoring plugin, such as "OK: TEXT". */
 void kmr_ctl_summary_print(const char *verdict, const char *text);
 
-/* Returns the verdict on one VM, including the state of its replicas. */
+/* Returns the verdict on one VM, including its replicas and operations. */
 enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair);
 
 /* Returns "ok", "warning", "critical" or "unknown". */
 const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict);
-
-/* These return the state to show, which is "unknown" if stale, and why. */
-const char *kmr_ctl_summary_state(const json_t *pair);
-const char *kmr_ctl_summary_reason(const json_t *pair);
 
 /* Returns the most important remark on a VM, or "", to g_free(). */
 char *kmr_ctl_summary_note(const json_t *pair);

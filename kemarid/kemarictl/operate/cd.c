@@ -3,7 +3,8 @@
  * Inserts or ejects the medium of a running VM's CD drive. An ISO image is not
  * replicated, so every host must have it under the same path.
  */
-#include "kemarictl/operate/cd.h"
+#include <errno.h>
+#include <stdio.h>
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/operate/device_change.h"
@@ -27,51 +28,83 @@ static void set_medium(xmlNode *drive, const char *path)
     }
 }
 
-static bool change_medium(struct kmr_ctl_device_change *change)
+static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
-    const char *target = change->args->operands[1],
-               *file = change->args->operands[2];
-    g_autofree char *path = file ? g_canonicalize_filename(file, NULL) : NULL;
-    xmlNode *live = kmr_ctl_device_change_find(change->live, target);
-    xmlNode *defined = kmr_ctl_device_change_find(change->defined, target);
-    const xmlNode *source = kmr_xml_child(live, "source");
-    bool done = path ? kmr_xml_prop_is(source, "file", path) : !source;
+    return kmr_ctl_command_flag(op->args, "--eject") == !op->args->operands[2]
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EINVAL,
+                                   "cd needs either a file or --eject");
+}
 
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *target = op->args->operands[1], *file = op->args->operands[2];
+    g_autofree char *path = file ? g_canonicalize_filename(file, NULL) : NULL;
+    struct kmr_ctl_device_change *change = op->state;
+    int err = kmr_ctl_device_change_begin(op, ret_error);
+    xmlNode *live, *defined, *source;
+
+    if (err) {
+        return err;
+    }
+    live = kmr_ctl_device_change_find(change->live, target);
+    defined = kmr_ctl_device_change_find(change->defined, target);
     if (!kmr_xml_prop_is(live, "device", "cdrom") ||
         !kmr_xml_prop_is(defined, "device", "cdrom")) {
-        return kmr_ctl_device_change_fail(
-            "%s has no CD drive %s; see virsh domblklist --details %s",
-            change->vm, target, change->vm);
+        return kmr_ctl_error_set(
+            ret_error, -ENOENT,
+            "%s has no CD drive %s; see: kemarictl dumpxml %s", change->vm,
+            target, change->vm);
     }
     if (path && !g_file_test(path, G_FILE_TEST_IS_REGULAR)) {
-        return kmr_ctl_device_change_fail(
-            "%s is missing, or is not a regular file", path);
+        return kmr_ctl_error_set(
+            ret_error, -ENOENT,
+            "%s is missing on %s, or is not a regular file; every host needs it",
+            path, op->vm.node);
     }
+    printf("Plan: drive %s of %s gets %s.\n", target, change->vm,
+           path ? path : "no medium");
+    source = kmr_xml_child(live, "source");
+    change->done = path ? kmr_xml_prop_is(source, "file", path) : !source;
     set_medium(live, path);
     set_medium(defined, path);
-    if (!kmr_ctl_device_change_store(change, true) ||
-        (path && !kmr_ctl_device_change_provision(change, "", 0, false))) {
-        return false;
-    }
-    if (!done) {
-        if (!kmr_ctl_device_change_suspend(change)) {
-            return false;
-        }
-        kmr_ctl_device_change_print("Changing the medium of %s", target);
-        if (kmr_ctl_device_change_virsh(KMR_ARGV("update-device", "--live",
-                                                 change->vm, "/dev/stdin"),
-                                        live, NULL) != 0) {
-            return false;
-        }
-    }
-    return kmr_ctl_device_change_store(change, false);
+    err = kmr_ctl_device_change_store(change, false, ret_error);
+    return err || !path
+               ? err
+               : kmr_ctl_device_change_provision(change, false, ret_error);
 }
 
-int kmr_ctl_cd_run(const struct kmr_ctl_args *args)
+static int change_medium(struct kmr_ctl_operation *op, char **ret_error)
 {
-    if (kmr_ctl_command_flag(args, "--eject") == (args->operands[2] != NULL)) {
-        kmr_ctl_device_change_fail("cd needs either a file or --eject");
-        return KMR_CTL_USAGE;
+    struct kmr_ctl_device_change *change = op->state;
+    const char *target = op->args->operands[1];
+    int err = 0;
+
+    if (!change->done &&
+        !(err = kmr_ctl_device_change_suspend(change, ret_error))) {
+        printf("Changing the medium of %s\n", target);
+        err = kmr_ctl_device_change_virsh(
+            change,
+            KMR_ARGV("update-device", "--live", change->vm, "/dev/stdin"),
+            kmr_ctl_device_change_find(change->live, target), NULL, ret_error);
     }
-    return kmr_ctl_device_change_run(args, change_medium);
+    err = err ? err : kmr_ctl_device_change_store(change, true, ret_error);
+    return kmr_ctl_device_change_end(change, err, ret_error);
 }
+
+static const struct kmr_ctl_option options[] = {
+    { "--eject", NULL, "Leave the drive empty", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(cd) = {
+    .name = "cd",
+    .operands = "VM DRIVE FILE|--eject",
+    .options = options,
+    .summary = "Change the medium in a CD drive",
+    .details = "Every host needs the ISO image under the same path.",
+    KMR_CTL_DEVICE_CHANGE,
+    .parse = parse,
+    .check = check,
+    .run = change_medium,
+};

@@ -2,61 +2,31 @@
 /* The steps that `grow`, `attach`, `detach` and `cd` share. */
 #include "kemarictl/operate/device_change.h"
 
-#include <stdarg.h>
+#include <errno.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include "hypervisor/domfile_guard.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/define/definition_conflict.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/lock.h"
-#include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/pair_status.h"
-#include "kemarictl/vm/pair_wait.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/operate/protect.h"
-#include "kemarictl/define/provision.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/protection.h"
 
 /* If the command is killed, the protection resumes after this time. */
 #define SUSPENSION_S 120
 #define VIRSH_TIMEOUT_MS 60000u
 
-void kmr_ctl_device_change_print(const char *format, ...)
-{
-    va_list args;
-
-    va_start(args, format);
-    vprintf(format, args);
-    va_end(args);
-    putchar('\n');
-    fflush(stdout);
-}
-
-bool kmr_ctl_device_change_fail(const char *format, ...)
-{
-    va_list args;
-
-    fputs("kemarictl: ", stderr);
-    va_start(args, format);
-    vfprintf(stderr, format, args);
-    va_end(args);
-    fputc('\n', stderr);
-    return false;
-}
-
 /* ---- Devices in a domain XML ---- */
 
-static bool parse(const char *xml, struct kmr_domxml **ret_dom)
+static int parse(const char *xml, struct kmr_domxml **ret_dom, char **ret_error)
 {
     struct kmr_domxml_error error = { 0 };
+    int err = kmr_domxml_read_text(xml, strlen(xml), "the domain XML", ret_dom,
+                                   &error);
 
-    return kmr_domxml_read_text(xml, strlen(xml), "the domain XML", ret_dom,
-                                &error) == 0 ||
-           kmr_ctl_device_change_fail("%s", error.text);
+    return err ? kmr_ctl_error_set(ret_error, err, "%s", error.text) : 0;
 }
 
 xmlNode *kmr_ctl_device_change_devices(const struct kmr_domxml *dom)
@@ -90,217 +60,200 @@ xmlNode *kmr_ctl_device_change_find(const struct kmr_domxml *dom,
     return NULL;
 }
 
-static void on_file_error(const xmlNode *node, const char *text, void *user)
+int kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
+                                 const char *name, char **ret_error)
+{
+    g_strlcpy(change->name, name, sizeof(change->name));
+    if (g_ascii_strcasecmp(name, KMR_DOMXML_TPM_TARGET) == 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s is the TPM state image, which cannot change while "
+            "the VM runs",
+            name);
+    }
+    return 0;
+}
+
+static void on_file_error(const xmlNode *node, const char *text, void *errors)
 {
     (void)node;
-    (void)user;
-    kmr_ctl_device_change_fail("%s", text);
+    g_string_append_printf(errors, "\n%s", text);
 }
 
-static bool is_replicated(const struct kmr_ctl_device_change *change)
+int kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change,
+                                  char **ret_error)
 {
-    return change->definition->storage == KMR_CTL_STORAGE_REPLICATED;
-}
-
-xmlNode *kmr_ctl_device_change_prepare(
-    const struct kmr_ctl_device_change *change, const char *name)
-{
-    struct kmr_domxml_pair plain = { .replicated = is_replicated(change) };
+    struct kmr_domxml_pair plain = { .replicated =
+                                         change->provision.replicated };
+    g_autoptr(GString) errors = g_string_new(NULL);
     g_autofree char *xml = NULL;
-    struct kmr_domxml *dom = NULL;
-    xmlNode *device = NULL;
+    struct kmr_domxml *dom;
+    xmlNode *device;
     int err = kmr_domxml_derive(change->defined, NULL, &plain, &xml);
 
     if (err) {
-        kmr_ctl_device_change_fail("cannot generate the domain XML: %s",
-                                   strerror(-err));
-    } else if (parse(xml, &dom) &&
-               kmr_domfile_guard_prepare(xmlDocGetRootElement(
-                                             kmr_domxml_doc(dom)),
-                                         on_file_error, NULL) == 0) {
-        device = xmlDocCopyNode(kmr_ctl_device_change_find(dom, name),
-                                kmr_domxml_doc(change->defined), 1);
+        return kmr_ctl_error_set(ret_error, err,
+                                 "cannot generate the domain XML: %s",
+                                 strerror(-err));
     }
+    if ((err = parse(xml, &dom, ret_error))) {
+        return err;
+    }
+    device = kmr_ctl_device_change_find(dom, change->name);
+    if (kmr_xml_is(device, "disk") &&
+        kmr_domfile_guard_prepare(xmlDocGetRootElement(device->doc),
+                                  on_file_error, errors) != 0) {
+        err = kmr_ctl_error_set(ret_error, -EINVAL,
+                                "%s cannot get the disk %s:%s", change->vm,
+                                change->name, errors->str);
+    }
+    change->device = xmlDocCopyNode(device, kmr_domxml_doc(change->defined), 1);
     kmr_domxml_free(dom);
-    return device;
+    return err;
 }
 
 /* ---- libvirt and the cluster ---- */
 
-int kmr_ctl_device_change_virsh(const char *const *args, xmlNode *device,
-                                char **ret_out)
+int kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
+                                const char *const *args, xmlNode *device,
+                                char **ret_out, char **ret_error)
 {
-    xmlBuffer *input = xmlBufferCreate();
-    g_autofree char *error = NULL;
-    int status;
+    const struct kmr_ctl_vm *vm = &change->op->vm;
+    xmlBuffer *buffer = xmlBufferCreate();
+    g_autofree char *input = NULL;
+    json_auto_t *request = NULL;
 
     if (device) {
-        xmlNodeDump(input, device->doc, device, 0, 0);
+        xmlNodeDump(buffer, device->doc, device, 0, 0);
     }
-    status = kmr_ctl_program_virsh(args, (const char *)xmlBufferContent(input),
-                                   VIRSH_TIMEOUT_MS, ret_out, &error);
-    xmlBufferFree(input);
-    if (status != 0) {
-        kmr_ctl_device_change_fail("%s", error);
+    input = g_strdup((const char *)xmlBufferContent(buffer));
+    xmlBufferFree(buffer);
+    if (vm->runs_here) {
+        return kmr_ctl_program_virsh(args, input, VIRSH_TIMEOUT_MS, ret_out,
+                                     ret_error);
     }
-    return status;
+    request = json_pack("{s:[], s:s}", "args", "input", input);
+    for (; *args; args++) {
+        json_array_append_new(json_object_get(request, "args"),
+                              json_string(*args));
+    }
+    return kmr_ctl_nodes_run_on(vm->primary, "virsh", request, ret_out,
+                                ret_error);
 }
 
-bool kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change)
+int kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change,
+                                 char **ret_error)
 {
     g_autofree char *xml = NULL;
     struct kmr_domxml *live;
+    int err = kmr_ctl_device_change_virsh(change,
+                                          KMR_ARGV("dumpxml", "--migratable",
+                                                   change->vm),
+                                          NULL, &xml, ret_error);
 
-    if (kmr_ctl_device_change_virsh(KMR_ARGV("dumpxml", "--migratable",
-                                             change->vm),
-                                    NULL, &xml) != 0 ||
-        !parse(xml, &live)) {
-        return false;
+    if (!err && !(err = parse(xml, &live, ret_error))) {
+        kmr_domxml_free(change->live);
+        change->live = live;
     }
-    kmr_domxml_free(change->live);
-    change->live = live;
-    return true;
+    return err;
 }
 
-bool kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
-                                     const char *disk, uint64_t grow_bytes,
-                                     bool apply)
+int kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
+                                    bool apply, char **ret_error)
 {
     g_autofree char *xml = kmr_edit_serialize(kmr_domxml_doc(change->defined));
+    struct kmr_ctl_provision provision = change->provision;
 
     if (!apply) {
-        kmr_ctl_device_change_print("Checking all hosts");
+        puts("Checking all hosts");
     }
-    return kmr_ctl_provision(&(struct kmr_ctl_provision){
-        .xml = xml,
-        .replicated = is_replicated(change),
-        .disk = disk,
-        .grow_bytes = grow_bytes,
-        .apply = apply,
-    });
+    provision.xml = xml;
+    provision.apply = apply;
+    return kmr_ctl_provision(&provision, ret_error);
 }
 
-bool kmr_ctl_device_change_check_name(const char *name)
-{
-    return g_ascii_strcasecmp(name, KMR_DOMXML_TPM_TARGET) != 0 ||
-           kmr_ctl_device_change_fail(
-               "%s is the TPM state image, which cannot change while "
-               "the VM runs",
-               name);
-}
-
-bool kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
-                                 bool dry_run)
+int kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
+                                bool apply, char **ret_error)
 {
     g_autofree char *xml = kmr_edit_serialize(kmr_domxml_doc(change->defined));
-    struct kmr_ctl_definition definition = *change->definition;
-    g_autofree char *error = NULL;
+    struct kmr_ctl_definition definition = *change->op->vm.definition;
+    int err;
 
     definition.xml = xml;
-    if (!dry_run) {
-        kmr_ctl_device_change_print("Updating the definition");
-        kmr_ctl_definition_set(&definition, &error);
-    } else if (kmr_ctl_definition_validate(&definition, &error) == 0) {
-        kmr_ctl_definition_conflict_check(&definition, &error);
+    if (apply) {
+        puts("Updating the definition");
+        change->op->unfinished = true;
+        return kmr_ctl_definition_set(&definition, ret_error);
     }
-    return !error || kmr_ctl_device_change_fail("%s", error);
+    err = kmr_ctl_definition_validate(&definition, ret_error);
+    return err ? err
+               : kmr_ctl_definition_conflict_check(&definition, ret_error);
 }
 
-/* Checks that the guest runs here, in the same QEMU as at any earlier call. */
-static bool find_primary(struct kmr_ctl_device_change *change)
+int kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change,
+                                  char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_status_find(status, change->vm);
-    const char *node = kmr_ctl_pair_status_node(pair, "primary");
-    const char *instance =
-        kmr_ctl_json_str(json_object_get(pair, "primary"), "instance");
+    struct kmr_ctl_vm *vm = &change->op->vm;
+    g_autofree char *instance = g_strdup(vm->instance);
+    int err = kmr_ctl_protection_suspend(vm, SUSPENSION_S, ret_error);
 
-    if (!status) {
-        return kmr_ctl_device_change_fail(
-            "kemarid does not answer on this node");
+    change->suspended = !err;
+    if (!err && strcmp(vm->instance, instance) != 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EAGAIN,
+            "%s has moved or was restarted meanwhile; run this command again",
+            vm->name);
     }
-    if (!pair) {
-        return kmr_ctl_device_change_fail("no such VM: %s", change->vm);
-    }
-    if (!node[0]) {
-        return kmr_ctl_device_change_fail("%s is not running; start it first",
-                                          change->vm);
-    }
-    if (!kmr_ctl_json_is(status, "node", node)) {
-        return kmr_ctl_device_change_fail(
-            "%s runs on %s; run this command there", change->vm, node);
-    }
-    if (!change->instance) {
-        change->instance = g_strdup(instance);
-        change->promotable =
-            kmr_ctl_pacemaker_target(pair) != KMR_CTL_TARGET_NONPROMOTABLE;
-    }
-    return strcmp(change->instance, instance) == 0 ||
-           kmr_ctl_device_change_fail(
-               "%s was restarted meanwhile; run this command again",
-               change->vm);
+    return err;
 }
 
-bool kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change)
+/* ---- The frame ---- */
+
+int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error)
 {
-    change->suspended = kmr_ctl_protect_suspend(change->vm, SUSPENSION_S) == 0;
-    return change->suspended && find_primary(change);
+    struct kmr_ctl_device_change *change = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    /* The change of another device would hide the unfinished one. */
+    if (op->resuming && strcmp(op->record.finish, vm->unfinished.finish) != 0 &&
+        strcmp(op->record.finish, vm->unfinished.undo) != 0) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    op->unfinished = op->resuming;
+    change->op = op;
+    change->vm = vm->name;
+    change->provision.source = vm->primary;
+    change->provision.replicated =
+        vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    change->provision.disk = "";
+    if ((err = kmr_ctl_protection_check_memory(vm, vm->standby, ret_error)) ||
+        (err = parse(vm->definition->xml, &change->defined, ret_error))) {
+        return err;
+    }
+    return kmr_ctl_device_change_reload(change, ret_error);
 }
 
-/* Refuses to give up a standby that its node would not admit again. */
-static bool check_memory(const char *vm)
+int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
+                              char **ret_error)
 {
-    json_auto_t *pair = NULL;
+    struct kmr_ctl_operation *op = change->op;
+    int resumed = 0;
 
-    kmr_ctl_pair_wait_refresh(vm, &pair);
-    return kmr_ctl_protect_check_memory(pair, "standby");
-}
-
-static bool load(struct kmr_ctl_device_change *change)
-{
-    g_autofree char *error = NULL;
-
-    if (!find_primary(change) || !check_memory(change->vm)) {
-        return false;
-    }
-    if (kmr_ctl_definition_get(change->vm, &change->definition, &error) != 0) {
-        return kmr_ctl_device_change_fail("%s", error);
-    }
-    return parse(change->definition->xml, &change->defined) &&
-           kmr_ctl_device_change_reload(change);
-}
-
-int kmr_ctl_device_change_run(
-    const struct kmr_ctl_args *args,
-    bool (*apply)(struct kmr_ctl_device_change *change))
-{
-    struct kmr_ctl_device_change change = { .args = args,
-                                            .vm = args->operands[0] };
-    struct kmr_ctl_lock *lock;
-    bool ok;
-
-    if (geteuid() != 0) {
-        kmr_ctl_device_change_fail(
-            "permission denied: only root may run this command");
-        return KMR_CTL_FAILED;
-    }
-    lock = kmr_ctl_lock_acquire(change.vm, args->command->name);
-    ok = lock && load(&change) && apply(&change);
     /* A success also ends the suspension that a killed run has left. */
-    if (ok || change.suspended) {
-        kmr_ctl_device_change_print("Resuming the protection of %s", change.vm);
-        ok &= kmr_ctl_protect_resume(change.vm) == 0;
+    if (!err || change->suspended) {
+        printf("Resuming the protection of %s\n", change->vm);
+        resumed = kmr_ctl_protection_resume(&op->vm, err ? NULL : ret_error);
     }
-    /* If no standby comes, another command may have to undo the change. */
-    kmr_ctl_lock_release(lock);
-    kmr_ctl_definition_free(change.definition);
-    kmr_domxml_free(change.defined);
-    kmr_domxml_free(change.live);
-    g_free(change.instance);
-    if (!ok) {
-        return KMR_CTL_FAILED;
-    }
-    return change.promotable ? kmr_ctl_protect_wait(change.vm)
-                             : KMR_CTL_SUCCESS;
+    op->await_protection = op->vm.resource.clone[0];
+    return err ? err : resumed;
+}
+
+void kmr_ctl_device_change_clear(void *state)
+{
+    struct kmr_ctl_device_change *change = state;
+
+    xmlFreeNode(change->device);
+    kmr_domxml_free(change->defined);
+    kmr_domxml_free(change->live);
 }

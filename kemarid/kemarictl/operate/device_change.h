@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_OPERATE_DEVICE_CHANGE_H
 
 /*
- * The common frame of the commands that change a running VM's devices.
+ * The common steps of the commands that change a running VM's devices.
  *
  * A primary and its standby must have the same devices. So a command checks all
  * hosts, suspends the protection, has libvirt change the primary, and updates
@@ -11,49 +11,57 @@
  * primary's live XML. A command skips what is done already, so that running it
  * again completes it after an interruption.
  *
- * All functions block. One that returns false has printed the reason.
+ * The functions block, work on any node, and follow error.h.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
-#include <glib.h>
 #include <libxml/tree.h>
 
 #include "hypervisor/domxml.h"
-#include "kemarictl/util/command.h"
-#include "kemarictl/vm/definition.h"
+#include "kemarictl/define/provision.h"
+#include "kemarictl/vm/operation.h"
 
+#define KMR_CTL_CHANGE_NAME_MAX 32
+
+/* This is the operation's state. */
 struct kmr_ctl_device_change {
-    const struct kmr_ctl_args *args;
+    struct kmr_ctl_operation *op;
     const char *vm;
-    struct kmr_ctl_definition *definition; /* as it was stored at the start */
-    struct kmr_domxml *defined; /* its XML, which the command edits */
+    char name[KMR_CTL_CHANGE_NAME_MAX]; /* the device's target or MAC address */
+    struct kmr_domxml *defined; /* the definition, which the command edits */
     struct kmr_domxml *live;    /* the primary's XML */
-    char *instance;             /* the primary's QEMU */
-    bool promotable;
+    xmlNode *device;            /* an unlinked element for libvirt, or NULL */
+    struct kmr_ctl_provision
+        provision;  /* `disk` and the sizes are the command's. */
+    bool done;      /* The guest has the change already. */
     bool suspended; /* This command has suspended the protection. */
 };
 
-/*
- * Locks the VM in the first operand, which must run on this node, and calls
- * `apply`. Then resumes the protection, and waits for it after a success.
- * Returns the exit status.
- */
-int kmr_ctl_device_change_run(
-    const struct kmr_ctl_args *args,
-    bool (*apply)(struct kmr_ctl_device_change *change));
+/* All these commands have this in their declaration. */
+#define KMR_CTL_DEVICE_CHANGE                                \
+    .group = KMR_CTL_GROUP_DEVICES,                          \
+    .needs = KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_DEFINITION, \
+    .leaves = KMR_CTL_UNFINISHED_DEVICE,                     \
+    .finishes = KMR_CTL_UNFINISHED_DEVICE,                   \
+    .state_size = sizeof(struct kmr_ctl_device_change),      \
+    .clear = kmr_ctl_device_change_clear
 
-/* Prints a line of progress. */
-void kmr_ctl_device_change_print(const char *format, ...) G_GNUC_PRINTF(1, 2);
+void kmr_ctl_device_change_clear(void *state);
 
-/* Prints an error, and returns false. */
-bool kmr_ctl_device_change_fail(const char *format, ...) G_GNUC_PRINTF(1, 2);
+/* Begins the phase `check`, and fills in the operation's state. */
+int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error);
+
+/* Ends the phase `run`, whose result is `err`, and resumes the protection. */
+int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
+                              char **ret_error);
+
+/* Sets `change->name`, unless that is the TPM state image. */
+int kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
+                                 const char *name, char **ret_error);
 
 /* Returns the <devices> of `dom`. */
 xmlNode *kmr_ctl_device_change_devices(const struct kmr_domxml *dom);
-
-#define KMR_CTL_CHANGE_NAME_MAX 32
 
 /* Gets a <disk>'s target or an <interface>'s MAC address, or returns false. */
 bool kmr_ctl_device_change_name(const xmlNode *device,
@@ -64,36 +72,34 @@ xmlNode *kmr_ctl_device_change_find(const struct kmr_domxml *dom,
                                     const char *name);
 
 /* Reads `change->live` again. Its old nodes become invalid. */
-bool kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change);
+int kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change,
+                                 char **ret_error);
 
-/* Calls kmr_ctl_provision() with `change->defined`; see provision.h. */
-bool kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
-                                     const char *disk, uint64_t grow_bytes,
-                                     bool apply);
+/* Calls kmr_ctl_provision() with `change->defined`. */
+int kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
+                                    bool apply, char **ret_error);
 
-/* Stores `change->defined` as the definition. A `dry_run` only validates. */
-bool kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
-                                 bool dry_run);
+/* Stores `change->defined` as the definition. Without `apply`, only validates. */
+int kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
+                                bool apply, char **ret_error);
 
 /* Suspends the protection, and checks that the guest has not moved. */
-bool kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change);
+int kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change,
+                                  char **ret_error);
 
 /*
- * Runs virsh with `args`, and the optional `device` as its input. Returns what
- * kmr_ctl_program_virsh() does, and prints any error. `ret_out` is optional.
+ * Runs virsh with `args` on the primary's node, with the optional `device` as
+ * its input. Returns what kmr_ctl_program_virsh() does. `ret_out` is optional.
  */
-int kmr_ctl_device_change_virsh(const char *const *args, xmlNode *device,
-                                char **ret_out);
+int kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
+                                const char *const *args, xmlNode *device,
+                                char **ret_out, char **ret_error);
 
 /*
- * Returns the device `name` of `change->defined` as kemarid would start it,
- * after the same check of its files. Free it with xmlFreeNode(). Prints the
- * reason and returns NULL on failure.
+ * Sets `change->device` to the defined device as kemarid would start it. A disk
+ * first gets the same check of its files, on this node.
  */
-xmlNode *kmr_ctl_device_change_prepare(
-    const struct kmr_ctl_device_change *change, const char *name);
-
-/* Returns false after an error message if `name` is the TPM state image. */
-bool kmr_ctl_device_change_check_name(const char *name);
+int kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change,
+                                  char **ret_error);
 
 #endif

@@ -4,21 +4,19 @@
  * If one loses its standby after that check, the resource agent keeps it
  * running (resource-agents/drain.sh).
  */
-#include "kemarictl/operate/drain.h"
-
-#include <poll.h>
+#include <errno.h>
 #include <stdio.h>
 
 #include <glib.h>
 
-#include "common/clock.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/lock.h"
 #include "kemarictl/monitor/overview.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/operation.h"
 
 #define PACEMAKER_TIMEOUT_S 20u
 #define STALL_MS 300000u /* The agent gives up after two minutes. */
@@ -52,10 +50,10 @@ static bool is_unsettled(const json_t *pair)
 }
 
 /*
- * Returns what the scheduler would do with `node` in standby mode, for
- * xmlFreeDoc(), or NULL after a message. Only a copy of the CIB is changed.
+ * Gets what the scheduler would do with `node` in standby mode, for
+ * xmlFreeDoc(). Only a copy of the CIB is changed.
  */
-static xmlDoc *simulate(const char *node)
+static int simulate(const char *node, xmlDoc **ret_plan, char **ret_error)
 {
     static const char script[] =
         "set -e; copy=$(mktemp); trap 'rm -f \"$copy\"' EXIT;"
@@ -64,16 +62,18 @@ static xmlDoc *simulate(const char *node)
         "--update=on;"
         "crm_simulate --xml-file \"$copy\" --run --output-as=xml";
     g_autofree char *out = NULL, *error = NULL;
-    xmlDoc *plan = NULL;
 
     if (kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, "sh", node), NULL,
                             3 * PACEMAKER_TIMEOUT_S * 1000, &out,
                             &error) != 0 ||
-        !(plan = kmr_xml_parse(out, strlen(out)))) {
-        fprintf(stderr, "cannot simulate the drain: %s\n",
-                error ? error : "crm_simulate has printed invalid XML");
+        !(*ret_plan = kmr_xml_parse(out, strlen(out)))) {
+        return kmr_ctl_error_set(ret_error, -EIO,
+                                 "cannot simulate the drain: %s",
+                                 error
+                                     ? error
+                                     : "crm_simulate has printed invalid XML");
     }
-    return plan;
+    return 0;
 }
 
 /*
@@ -123,31 +123,35 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
                : "has its standby on a node that is out of service";
 }
 
-/* Prints the plan and any obstacles. Returns true if there is no obstacle. */
-static bool check(const json_t *overview, const xmlDoc *plan, const char *node)
+/* Prints the plan. The error has a line for each obstacle. */
+static int check_guests(const json_t *overview, const xmlDoc *plan,
+                        const char *node, char **ret_error)
 {
-    const json_t *pair;
-    bool ok = true;
+    g_autoptr(GString) errors = g_string_new(NULL);
+    const json_t *pair, *operation;
     size_t i;
 
     if (kmr_ctl_json_is(find_host(overview, node), "state", "maintenance")) {
-        fputs("Pacemaker moves nothing in maintenance mode; end that first\n",
-              stderr);
-        return false;
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "Pacemaker moves nothing in maintenance mode; end that first");
+    }
+    json_array_foreach(json_object_get(overview, "operations"), i, operation) {
+        if (kmr_ctl_json_is(operation, "node", node)) {
+            g_string_append_printf(errors, "\n%s",
+                                   kmr_ctl_json_str(operation, "text"));
+        }
     }
     json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
         const char *obstacle = find_obstacle(overview, pair, node);
         const char *vm = kmr_ctl_json_str(pair, "name");
 
-        if (obstacle) {
-            fprintf(stderr, "%s %s\n", vm, obstacle);
-            ok = false;
-        } else if (ends_guest(plan, pair, node)) {
-            fprintf(stderr,
-                    "%s would be stopped or restarted by Pacemaker; check its "
-                    "constraints and its group\n",
-                    vm);
-            ok = false;
+        if (obstacle || ends_guest(plan, pair, node)) {
+            g_string_append_printf(
+                errors, "\n%s %s", vm,
+                obstacle
+                    ? obstacle
+                    : "would be stopped or restarted by Pacemaker; check its constraints and its group");
         } else if (has_role(pair, "primary", node)) {
             printf("%s moves to %s, and needs a new standby\n", vm,
                    kmr_ctl_pair_status_node(pair, "standby"));
@@ -155,23 +159,13 @@ static bool check(const json_t *overview, const xmlDoc *plan, const char *node)
             printf("%s needs a new standby\n", vm);
         }
     }
-    return ok;
-}
-
-static bool set_standby_mode(const char *node, bool on)
-{
-    g_autofree char *error = NULL;
-
-    if (kmr_ctl_program_run(KMR_ARGV("crm_attribute", "--node", node,
-                                     "--name=standby", "--lifetime=forever",
-                                     on ? "--update=on" : "--delete"),
-                            NULL, PACEMAKER_TIMEOUT_S * 1000, NULL,
-                            &error) != 0) {
-        fprintf(stderr, "kemarictl: %s\n", error);
-        return false;
+    if (errors->len > 0) {
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s cannot be drained now:%s", node,
+                                 errors->str);
     }
-    printf("%s is %s\n", node, on ? "in standby mode" : "back in service");
-    return true;
+    printf("%s can be drained\n", node);
+    return 0;
 }
 
 /* Returns what the drain still waits for, or "", to g_free(). */
@@ -201,101 +195,109 @@ static char *list_remaining(const char *node)
     return g_string_free(text, false);
 }
 
-static bool wait_until_empty(const char *node)
+static int wait_until_empty(const char *node, char **ret_error)
 {
-    uint64_t changed_ms = kmr_now_ms();
-    g_autofree char *shown = NULL;
+    struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS,
+                                 .interval_ms = POLL_MS };
 
-    while (kmr_now_ms() - changed_ms < STALL_MS) {
+    while (kmr_ctl_wait_next(&wait)) {
         g_autofree char *remaining = list_remaining(node);
 
         if (!*remaining) {
             printf("%s is drained; to undo this, run: kemarictl drain %s "
                    "--cancel\n",
                    node, node);
-            return true;
+            return 0;
         }
-        if (g_strcmp0(remaining, shown) != 0) {
-            printf("waiting for %s\n", remaining);
-            g_free(shown);
-            shown = g_steal_pointer(&remaining);
-            changed_ms = kmr_now_ms();
+        if (kmr_ctl_wait_progress(&wait, "waiting for %s", remaining)) {
+            kmr_ctl_wait_restart(&wait);
         }
-        poll(NULL, 0, POLL_MS);
     }
-    fprintf(stderr,
-            "%s is not empty yet, and stays in standby mode; "
-            "see crm_mon -1\n",
-            node);
-    return false;
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT,
+        "%s is not empty yet, and stays in standby mode; see crm_mon -1", node);
 }
 
-/* Returns a complete overview that has `node`, or NULL after a message. */
-static json_t *collect(const char *node)
+/* Replaces `*overview`, and requires that it is complete and has `node`. */
+static int collect(const char *node, json_t **overview, char **ret_error)
 {
-    json_auto_t *overview = NULL;
-
     /* The overview by itself would give up on a busy Pacemaker. */
     kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
-    overview = kmr_ctl_overview_collect();
-    if (*kmr_ctl_json_str(overview, "problem") ||
-        !kmr_ctl_json_bool(overview, "pacemaker")) {
-        fprintf(stderr, "%s is unchanged: %s\n", node,
-                kmr_ctl_json_str(overview, "summary"));
-        return NULL;
+    json_decref(*overview);
+    *overview = kmr_ctl_overview_collect();
+    if (*kmr_ctl_json_str(*overview, "problem") ||
+        !kmr_ctl_json_bool(*overview, "pacemaker")) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s is unchanged: %s", node,
+                                 kmr_ctl_json_str(*overview, "summary"));
     }
-    if (!find_host(overview, node)) {
-        fprintf(stderr, "no such node: %s; see kemarictl overview\n", node);
-        return NULL;
-    }
-    return json_incref(overview);
+    return find_host(*overview, node)
+               ? 0
+               : kmr_ctl_error_set(ret_error, -ENOENT,
+                                   "no such node: %s; see kemarictl overview",
+                                   node);
 }
 
-static bool drain(const char *node, bool cancel, bool dry_run)
+/* A drain that is stuck must not keep another node from returning. */
+static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
-    json_auto_t *overview = collect(node);
-    xmlDoc *plan;
-    bool ok;
+    (void)ret_error;
+    if (kmr_ctl_command_flag(op->args, "--cancel")) {
+        op->locking = KMR_CTL_LOCK_NONE;
+    }
+    return 0;
+}
 
-    if (!overview) {
-        return false;
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *node = op->args->operands[0];
+    json_auto_t *overview = NULL;
+    xmlDoc *plan = NULL;
+    int err = collect(node, &overview, ret_error);
+
+    if (err || kmr_ctl_command_flag(op->args, "--cancel")) {
+        return err;
     }
-    if (cancel) {
-        return dry_run || set_standby_mode(node, false);
+    /* Another node may fail or be drained during the simulation. */
+    if (!(err = simulate(node, &plan, ret_error)) &&
+        !(err = collect(node, &overview, ret_error))) {
+        err = check_guests(overview, plan, node, ret_error);
     }
-    plan = simulate(node);
-    /* Another node may have failed or been drained during the simulation. */
-    json_decref(overview);
-    overview = collect(node);
-    ok = plan && overview && check(overview, plan, node);
     xmlFreeDoc(plan);
-    if (!ok) {
-        fprintf(stderr, "%s cannot be drained now\n", node);
-        return false;
-    }
-    if (dry_run) {
-        printf("%s can be drained\n", node);
-        return true;
-    }
-    return set_standby_mode(node, true) && wait_until_empty(node);
+    return err;
 }
 
-int kmr_ctl_drain_run(const struct kmr_ctl_args *args)
+static int drain(struct kmr_ctl_operation *op, char **ret_error)
 {
-    bool cancel = kmr_ctl_command_flag(args, "--cancel");
-    bool dry_run = kmr_ctl_command_flag(args, "--dry-run");
-    struct kmr_ctl_lock *lock = NULL;
-    bool ok;
+    bool cancel = kmr_ctl_command_flag(op->args, "--cancel");
+    const char *node = op->args->operands[0];
+    int err =
+        kmr_ctl_program_run(KMR_ARGV("crm_attribute", "--node", node,
+                                     "--name=standby", "--lifetime=forever",
+                                     cancel ? "--delete" : "--update=on"),
+                            NULL, PACEMAKER_TIMEOUT_S * 1000, NULL, ret_error);
 
-    setlinebuf(stdout);
-    /* Two drains could each count on the node that the other one empties. */
-    if (!cancel && !dry_run) {
-        lock = kmr_ctl_lock_acquire("standby-mode", "drain");
-        if (!lock) {
-            return KMR_CTL_FAILED;
-        }
+    if (!err) {
+        printf("%s is %s\n", node,
+               cancel ? "back in service" : "in standby mode");
     }
-    ok = drain(args->operands[0], cancel, dry_run);
-    kmr_ctl_lock_release(lock);
-    return ok ? KMR_CTL_SUCCESS : KMR_CTL_FAILED;
+    return err || cancel ? err : wait_until_empty(node, ret_error);
 }
+
+static const struct kmr_ctl_option options[] = {
+    { "--cancel", NULL, "Return the node to service", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(drain) = {
+    .name = "drain",
+    .operands = "NODE",
+    .options = options,
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Move all VMs off a node, and keep them off",
+    .unprivileged = true,
+    /* Two drains could each count on the node that the other one empties. */
+    .lock = KMR_CTL_LOCK_CLUSTER,
+    .parse = parse,
+    .check = check,
+    .run = drain,
+};

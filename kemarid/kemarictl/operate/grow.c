@@ -4,8 +4,8 @@
  * Each other node grows its replica when it gets the standby (image_size.h), so
  * the change is atomic.
  */
-#include "kemarictl/operate/grow.h"
-
+#include <stdio.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -37,101 +37,135 @@ static uint64_t parse_size(const char *text)
 }
 
 /* Gets the size that the guest sees. A block device may be larger already. */
-static bool get_capacity(const char *vm, const char *target,
-                         uint64_t *ret_bytes)
+static int get_capacity(const struct kmr_ctl_device_change *change,
+                        const char *target, uint64_t *ret_bytes,
+                        char **ret_error)
 {
     g_autofree char *stats = NULL;
     g_autofree char *name = g_strdup_printf(".name=%s\n", target);
     const char *disk, *capacity, *next;
+    int err =
+        kmr_ctl_device_change_virsh(change,
+                                    KMR_ARGV("domstats", "--block", change->vm),
+                                    NULL, &stats, ret_error);
 
-    if (kmr_ctl_device_change_virsh(KMR_ARGV("domstats", "--block", vm), NULL,
-                                    &stats) != 0) {
-        return false;
+    if (err) {
+        return err;
     }
     /* The lines have the form "block.0.name=vda", grouped by disk. */
     disk = strstr(stats, name);
     capacity = disk ? strstr(disk, ".capacity=") : NULL;
     next = disk ? strstr(disk + 1, ".name=") : NULL;
     if (!capacity || (next && next < capacity)) {
-        return kmr_ctl_device_change_fail(
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
             "libvirt reports no size for disk %s; try again", target);
     }
     *ret_bytes = g_ascii_strtoull(capacity + strlen(".capacity="), NULL, 10);
-    return true;
+    return 0;
 }
 
-static bool check_disk(const struct kmr_ctl_device_change *change,
-                       const char *target)
+static int check_disk(const struct kmr_ctl_device_change *change,
+                      const char *target, char **ret_error)
 {
     const xmlNode *disk = kmr_ctl_device_change_find(change->live, target);
 
-    if (!kmr_ctl_device_change_check_name(target)) {
-        return false;
-    }
     if (!kmr_domxml_is_writable(disk)) {
-        return kmr_ctl_device_change_fail(
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
             "%s has no writable disk %s; see virsh domblklist %s", change->vm,
             target, change->vm);
     }
     if (kmr_xml_prop_is(disk, "type", "network")) {
-        return kmr_ctl_device_change_fail(
-            "disk %s is on a storage server; "
-            "enlarge it there while %s is stopped",
-            target, change->vm);
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "disk %s is on a storage server; "
+                                 "enlarge it there while %s is stopped",
+                                 target, change->vm);
     }
     /* kemarid's sandbox may not write the header on another node's device. */
-    if (change->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
+    if (change->provision.replicated &&
         kmr_xml_prop_is(disk, "type", "block") &&
         kmr_xml_prop_is(kmr_xml_child(disk, "driver"), "type", "qcow2")) {
-        return kmr_ctl_device_change_fail(
-            "disk %s is a qcow2 image on a block device; "
-            "resize it while %s is stopped",
-            target, change->vm);
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "disk %s is a qcow2 image on a block device; "
+                                 "resize it while %s is stopped",
+                                 target, change->vm);
     }
-    return true;
+    return 0;
 }
 
-static bool grow(struct kmr_ctl_device_change *change)
+static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
-    const char *target = change->args->operands[1],
-               *size = change->args->operands[2];
-    uint64_t bytes = parse_size(size), capacity = 0;
-    g_autofree char *exact = g_strdup_printf("%" PRIu64 "B", bytes);
+    struct kmr_ctl_device_change *change = op->state;
+    const char *size = op->args->operands[2];
 
-    if (!check_disk(change, target) ||
-        !get_capacity(change->vm, target, &capacity)) {
-        return false;
-    }
-    if (bytes < capacity) {
-        return kmr_ctl_device_change_fail("disk %s has %" PRIu64
-                                          " MiB, and cannot shrink to %s",
-                                          target, capacity >> 20, size);
-    }
-    if (bytes > capacity) {
-        if (!kmr_ctl_device_change_provision(change, target, bytes, false) ||
-            !kmr_ctl_device_change_suspend(change)) {
-            return false;
-        }
-        kmr_ctl_device_change_print("Growing disk %s", target);
-        if (kmr_ctl_device_change_virsh(KMR_ARGV("blockresize", change->vm,
-                                                 target, exact),
-                                        NULL, NULL) != 0) {
-            return false;
-        }
-    }
-    kmr_ctl_device_change_print(
-        "Disk %s has %s; enlarge its partition and file system in the guest",
-        target, size);
-    return true;
+    change->provision.grow_bytes = parse_size(size);
+    return change->provision.grow_bytes
+               ? 0
+               : kmr_ctl_error_set(
+                     ret_error, -EINVAL,
+                     "invalid size %s: give the new total with M, G or T, such as 200G",
+                     size);
 }
 
-int kmr_ctl_grow_run(const struct kmr_ctl_args *args)
+static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
-    if (parse_size(args->operands[2]) == 0) {
-        kmr_ctl_device_change_fail(
-            "invalid size %s: give the new total with M, G or T, such as 200G",
-            args->operands[2]);
-        return KMR_CTL_USAGE;
+    const char *target = op->args->operands[1], *size = op->args->operands[2];
+    struct kmr_ctl_device_change *change = op->state;
+    struct kmr_ctl_provision *plan = &change->provision;
+    int err;
+
+    if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
+        (err = kmr_ctl_device_change_select(change, target, ret_error)) ||
+        (err = check_disk(change, target, ret_error)) ||
+        (err = get_capacity(change, target, &plan->old_bytes, ret_error))) {
+        return err;
     }
-    return kmr_ctl_device_change_run(args, grow);
+    if (plan->grow_bytes < plan->old_bytes) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "disk %s has %" PRIu64
+                                 " MiB, and cannot shrink to %s",
+                                 target, plan->old_bytes >> 20, size);
+    }
+    printf("Plan: disk %s of %s grows from %" PRIu64 " MiB to %s.\n", target,
+           change->vm, plan->old_bytes >> 20, size);
+    plan->disk = target;
+    change->done = plan->grow_bytes == plan->old_bytes;
+    return change->done
+               ? 0
+               : kmr_ctl_device_change_provision(change, false, ret_error);
 }
+
+static int grow(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_device_change *change = op->state;
+    g_autofree char *size =
+        g_strdup_printf("%" PRIu64 "B", change->provision.grow_bytes);
+    int err = 0;
+
+    if (!change->done &&
+        !(err = kmr_ctl_device_change_suspend(change, ret_error))) {
+        printf("Growing disk %s\n", change->name);
+        err = kmr_ctl_device_change_virsh(change,
+                                          KMR_ARGV("blockresize", change->vm,
+                                                   change->name, size),
+                                          NULL, NULL, ret_error);
+    }
+    if (!err) {
+        printf(
+            "Disk %s has %s; enlarge its partition and file system in the guest\n",
+            change->name, op->args->operands[2]);
+    }
+    return kmr_ctl_device_change_end(change, err, ret_error);
+}
+
+KMR_CTL_COMMAND(grow) = {
+    .name = "grow",
+    .operands = "VM DISK SIZE",
+    .summary = "Enlarge a disk",
+    .details = "DISK is a target such as vda, and SIZE a total such as 200G.",
+    KMR_CTL_DEVICE_CHANGE,
+    .parse = parse,
+    .check = check,
+    .run = grow,
+};

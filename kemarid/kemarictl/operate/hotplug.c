@@ -6,15 +6,12 @@
  * device enters the definition before it is plugged in, and leaves it only
  * after the guest has released it.
  */
-#include "kemarictl/operate/hotplug.h"
-
-#include <poll.h>
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include <jansson.h>
 
-#include "common/clock.h"
 #include "common/file.h"
 #include "core/text.h"
 #include "hypervisor/domxml_disks.h"
@@ -26,55 +23,47 @@
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/operate/protect.h"
+#include "kemarictl/util/wait.h"
 
 #define UNPLUG_TIMEOUT_MS 30000
 #define STORE_TIMEOUT_MS 30000u
-#define POLL_MS 500
 
 /* QEMU otherwise refuses to hotplug a writable disk (x-kemari-pin-disks). */
-static bool allow_disk_hotplug(const char *vm, bool allow)
+static int allow_disk_hotplug(const struct kmr_ctl_device_change *change,
+                              bool allow, char **ret_error)
 {
-    g_autofree char *out = NULL;
     g_autofree char *command = g_strdup_printf(
         "{\"execute\":\"qom-set\",\"arguments\":{\"path\":\"/machine\","
         "\"property\":\"x-kemari-disk-hotplug\",\"value\":%s}}",
         allow ? "true" : "false");
-    json_auto_t *reply = NULL;
 
-    if (kmr_ctl_device_change_virsh(KMR_ARGV("qemu-monitor-command", vm,
-                                             command),
-                                    NULL, &out) != 0) {
-        return false;
-    }
-    reply = json_loads(out, 0, NULL);
-    return json_object_get(reply, "return") ||
-           kmr_ctl_device_change_fail(
-               "the QEMU of %s is too old for disk hotplug; "
-               "run: kemarictl upgrade %s",
-               vm, vm);
+    return kmr_ctl_device_change_virsh(change,
+                                       KMR_ARGV("qemu-monitor-command",
+                                                "--return-value", change->vm,
+                                                command),
+                                       NULL, NULL, ret_error);
 }
 
-static bool check_bus(const struct kmr_ctl_device_change *change,
-                      const xmlNode *device)
+static int check_bus(const struct kmr_ctl_device_change *change,
+                     const xmlNode *device, char **ret_error)
 {
     if (!kmr_xml_is(device, "disk")) {
-        return true;
+        return 0;
     }
     if (!kmr_xml_find(device, "target[@bus='virtio' or @bus='scsi']")) {
-        return kmr_ctl_device_change_fail(
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
             "hotplug needs a disk with bus='virtio' or bus='scsi'");
     }
     /* libvirt would add a controller that cannot be protected. */
     if (kmr_xml_find(device, "target[@bus='scsi']") &&
         !kmr_xml_find(kmr_ctl_device_change_devices(change->live),
                       "controller[@type='scsi']")) {
-        return kmr_ctl_device_change_fail(
-            "%s has no SCSI controller; use bus='virtio'", change->vm);
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "%s has no SCSI controller; use bus='virtio'",
+                                 change->vm);
     }
-    /* This changes nothing, but fails on an old QEMU. */
-    return !kmr_domxml_is_writable(device) ||
-           allow_disk_hotplug(change->vm, false);
+    return 0;
 }
 
 /*
@@ -107,16 +96,14 @@ static bool pin_addresses(const struct kmr_ctl_device_change *change)
         return false;
     }
     xml = kmr_edit_serialize(doc);
-    findings = kmr_ctl_check_collect_text(xml, change->definition->storage ==
-                                                   KMR_CTL_STORAGE_REPLICATED);
+    findings = kmr_ctl_check_collect_text(xml, change->provision.replicated);
     if (kmr_finding_count_errors(findings) == 0) {
         return true;
     }
     for (unsigned i = 0; i < added->len; i++) {
         kmr_xml_drop(added->pdata[i]);
     }
-    kmr_ctl_device_change_print(
-        "The devices may get other addresses at the next boot");
+    printf("The devices may get other addresses at the next boot\n");
     return false;
 }
 
@@ -168,13 +155,14 @@ static bool has_source(const xmlNode *other, const xmlNode *device)
 }
 
 /* Refuses a device whose name or image belongs to another device of `dom`. */
-static bool check_unique(const struct kmr_domxml *dom, const xmlNode *device,
-                         const char *name)
+static int check_unique(const struct kmr_domxml *dom, const xmlNode *device,
+                        const char *name, char **ret_error)
 {
     const xmlNode *namesake = kmr_ctl_device_change_find(dom, name);
 
     if (namesake && !has_source(namesake, device)) {
-        return kmr_ctl_device_change_fail(
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
             "%s already has a device %s with another source",
             kmr_domxml_name(dom), name);
     }
@@ -182,44 +170,47 @@ static bool check_unique(const struct kmr_domxml *dom, const xmlNode *device,
          disk = kmr_domxml_next_writable(dom, disk)) {
         if (disk != namesake && kmr_xml_find(device, "source/@*") &&
             has_source(disk, device)) {
-            return kmr_ctl_device_change_fail(
+            return kmr_ctl_error_set(
+                ret_error, -EINVAL,
                 "another disk of %s already uses that image",
                 kmr_domxml_name(dom));
         }
     }
-    return true;
+    return 0;
 }
 
-static bool check_storage(const struct kmr_ctl_device_change *change,
-                          const xmlNode *disk)
+static int check_storage(const struct kmr_ctl_device_change *change,
+                         const xmlNode *disk, char **ret_error)
 {
-    if (change->definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        return kmr_ctl_device_change_fail(
-            "disks are reserved only at a boot; "
-            "add this one with: kemarictl edit %s",
-            change->vm);
+    if (change->op->vm.definition->storage == KMR_CTL_STORAGE_RESERVED) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "disks are reserved only at a boot; "
+                                 "add this one with: kemarictl edit %s",
+                                 change->vm);
     }
     if (kmr_xml_find(disk, "source[@protocol='rbd']")) {
-        return kmr_ctl_device_change_fail(
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
             "the fencing of an RBD image is set up only at a boot; "
             "add this one with: kemarictl edit %s",
             change->vm);
     }
     /* R9: an unknown base would make each other node keep its replica. */
-    if (change->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
+    if (change->provision.replicated &&
         kmr_xml_find(disk, "backingStore/source")) {
-        return kmr_ctl_device_change_fail(
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
             "an overlay cannot be attached; flatten it with qemu-img convert");
     }
-    return true;
+    return 0;
 }
 
 /*
  * Makes the local replica forget a detached disk that had this target. A boot
  * would otherwise take the new image for that disk, modified outside Kemari.
  */
-static bool forget_target(const struct kmr_ctl_device_change *change,
-                          const char *name)
+static int forget_target(const struct kmr_ctl_device_change *change,
+                         const char *name, char **ret_error)
 {
     json_auto_t *request =
         json_pack("{s:s, s:s}", "op", "forget", "disk", name);
@@ -229,154 +220,191 @@ static bool forget_target(const struct kmr_ctl_device_change *change,
 
     if (kmr_ctl_program_run(KMR_ARGV("kemarictl", "replica", change->vm), input,
                             STORE_TIMEOUT_MS, &out, &error) != 0) {
-        return kmr_ctl_device_change_fail("%s", error);
+        return kmr_ctl_error_set(ret_error, -EINVAL, "%s", error);
     }
     reply = json_loads(out, 0, NULL);
-    return json_is_true(json_object_get(reply, "done")) ||
-           kmr_ctl_device_change_fail("%s", kmr_ctl_json_str(reply, "why"));
+    return json_is_true(json_object_get(reply, "done"))
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EINVAL, "%s",
+                                   kmr_ctl_json_str(reply, "why"));
 }
 
-/* Restores the definition, if libvirt has certainly not attached the device. */
-static void undo_attach(struct kmr_ctl_device_change *change, const char *name)
+static int check_attachable(struct kmr_ctl_device_change *change,
+                            xmlNode *device, char **ret_error)
 {
-    g_autofree char *error = NULL;
+    char name[KMR_CTL_CHANGE_NAME_MAX];
+    int err;
 
-    if (!kmr_ctl_device_change_reload(change) ||
-        kmr_ctl_device_change_find(change->live, name)) {
-        return;
+    if (!kmr_ctl_device_change_name(device, name)) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "%s must contain one <interface>, "
+                                 "or one <disk> with a <target dev=>",
+                                 change->op->args->operands[1]);
     }
-    if (kmr_ctl_definition_set(change->definition, &error) == 0) {
-        kmr_ctl_device_change_fail(
-            "%s is not attached, and the definition is unchanged", name);
-    } else {
-        kmr_ctl_device_change_fail(
-            "%s; to clean up, run: kemarictl detach %s %s", error, change->vm,
-            name);
-    }
-}
-
-/* Stores the definition, and plugs in the prepared `device`. */
-static bool plug(struct kmr_ctl_device_change *change, xmlNode *device,
-                 const char *name)
-{
-    bool writable = kmr_domxml_is_writable(device);
-    int status;
-
-    /* domxml_derive.c explains why a NIC needs a user alias. */
-    if (kmr_xml_is(device, "interface") &&
-        !kmr_xml_find(device, "alias[starts-with(@name, 'ua-')]")) {
-        g_autofree char *alias =
-            g_strconcat(KMR_DOMXML_NIC_ALIAS "-", name, NULL);
-
-        xmlSetProp(kmr_xml_ensure_child(device, "alias"), BAD_CAST "name",
-                   BAD_CAST g_strdelimit(alias, ":", '-'));
-    }
-    if (!kmr_ctl_device_change_provision(change, writable ? name : "", 0,
-                                         false) ||
-        (writable && !kmr_ctl_device_change_provision(change, name, 0, true)) ||
-        !kmr_ctl_device_change_suspend(change) ||
-        (writable && !forget_target(change, name)) ||
-        !kmr_ctl_device_change_store(change, false)) {
-        return false;
-    }
-    kmr_ctl_device_change_print("Attaching %s", name);
-    if (writable && !allow_disk_hotplug(change->vm, true)) {
-        undo_attach(change, name);
-        return false;
-    }
-    status = kmr_ctl_device_change_virsh(KMR_ARGV("attach-device", "--live",
-                                                  change->vm, "/dev/stdin"),
-                                         device, NULL);
-    if (writable) {
-        allow_disk_hotplug(change->vm, false);
-    }
-    /* After a timeout, libvirt may still attach the device. */
-    if (status > 0) {
-        undo_attach(change, name);
-    }
-    return status == 0 && kmr_ctl_device_change_reload(change);
-}
-
-static bool attach_device(struct kmr_ctl_device_change *change, xmlNode *device,
-                          const char *name)
-{
-    xmlNode *prepared;
-    bool ok;
-
     /*
      * A pair needs its RAM blocks in the same order, which QEMU derives from
      * their size and age. Only a standard ROM gets the same place on a standby.
      */
     if (kmr_xml_find(device, "rom/@file")) {
-        return kmr_ctl_device_change_fail(
-            "a NIC with its own option ROM needs a "
-            "restart; add it with: kemarictl edit %s",
-            change->vm);
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "a NIC with its own option ROM needs a "
+                                 "restart; add it with: kemarictl edit %s",
+                                 change->vm);
     }
-    if (!kmr_ctl_device_change_check_name(name) ||
-        !check_unique(change->live, device, name) ||
-        !check_unique(change->defined, device, name) ||
-        (kmr_domxml_is_writable(device) && !check_storage(change, device)) ||
-        !check_bus(change, device)) {
-        return false;
+    if ((kmr_xml_is(device, "disk") &&
+         (err = kmr_ctl_vm_check_data(&change->op->vm, ret_error))) ||
+        (err = kmr_ctl_device_change_select(change, name, ret_error)) ||
+        (err = check_unique(change->live, device, name, ret_error)) ||
+        (err = check_unique(change->defined, device, name, ret_error)) ||
+        (kmr_domxml_is_writable(device) &&
+         (err = check_storage(change, device, ret_error)))) {
+        return err;
     }
-    if (!kmr_ctl_device_change_find(change->defined, name)) {
-        xmlAddChild(kmr_ctl_device_change_devices(change->defined),
-                    xmlDocCopyNode(device, kmr_domxml_doc(change->defined), 1));
-    }
-    if (!kmr_ctl_device_change_store(change, true)) {
-        return false;
-    }
-    if (kmr_ctl_device_change_find(change->live, name)) {
-        kmr_ctl_device_change_print("%s is attached already", name);
-        pin_addresses(change);
-        return kmr_ctl_device_change_provision(change, "", 0, false) &&
-               kmr_ctl_device_change_store(change, false);
-    }
-    prepared = kmr_ctl_device_change_prepare(change, name);
-    ok = prepared && plug(change, prepared, name);
-    xmlFreeNode(prepared);
-    return ok && (!pin_addresses(change) ||
-                  kmr_ctl_device_change_store(change, false));
+    return check_bus(change, device, ret_error);
 }
 
-static bool attach(struct kmr_ctl_device_change *change)
+/* Adds the device in the file `path` to `change->defined`. */
+static int read_device(struct kmr_ctl_device_change *change, const char *path,
+                       char **ret_error)
 {
     static char text[KMR_CTL_DEFINITION_XML_MAX];
-    const char *path = change->args->operands[1];
     ssize_t len = kmr_file_read(text, sizeof(text), "%s", path);
-    char name[KMR_CTL_CHANGE_NAME_MAX];
     xmlNode *device;
     xmlDoc *doc;
-    bool ok;
+    int err;
 
     if (len < 0) {
-        return kmr_ctl_device_change_fail("cannot read %s: %s", path,
-                                          strerror((int)-len));
+        return kmr_ctl_error_set(ret_error, (int)len, "cannot read %s: %s",
+                                 path, strerror((int)-len));
     }
     doc = kmr_xml_parse(text, (size_t)len);
     device = xmlDocGetRootElement(doc);
     if (kmr_xml_is(device, "interface")) {
         complete_nic(device, kmr_domxml_uuid(change->live), text);
     }
-    ok = kmr_ctl_device_change_name(device, name)
-             ? attach_device(change, device, name)
-             : kmr_ctl_device_change_fail("%s must contain one <interface>, "
-                                          "or one <disk> with a <target dev=>",
-                                          path);
+    err = check_attachable(change, device, ret_error);
+    if (!err && !kmr_ctl_device_change_find(change->defined, change->name)) {
+        xmlAddChild(kmr_ctl_device_change_devices(change->defined),
+                    xmlDocCopyNode(device, kmr_domxml_doc(change->defined), 1));
+    }
     xmlFreeDoc(doc);
-    return ok;
+    return err;
 }
 
-int kmr_ctl_hotplug_attach(const struct kmr_ctl_args *args)
+static int check_attach(struct kmr_ctl_operation *op, char **ret_error)
 {
-    return kmr_ctl_device_change_run(args, attach);
+    struct kmr_ctl_device_change *change = op->state;
+    const char *name = change->name;
+    int err;
+
+    if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
+        (err = read_device(change, op->args->operands[1], ret_error)) ||
+        (err = kmr_ctl_device_change_store(change, false, ret_error))) {
+        return err;
+    }
+    g_snprintf(op->record.undo, sizeof(op->record.undo),
+               "kemarictl detach %s %s", change->vm, name);
+    /* The file may describe another device by now. */
+    if (op->resuming && strcmp(op->record.undo, op->vm.unfinished.undo) != 0) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    change->done = kmr_ctl_device_change_find(change->live, name);
+    if (change->done) {
+        printf("%s is attached already\n", name);
+    } else if (!(err = kmr_ctl_device_change_prepare(change, ret_error))) {
+        printf("Plan: %s gets the device %s.\n", change->vm, name);
+        change->provision.disk =
+            kmr_domxml_is_writable(change->device) ? name : "";
+    }
+    return err ? err
+               : kmr_ctl_device_change_provision(change, false, ret_error);
 }
+
+/* Restores the definition, if libvirt has certainly not attached the device. */
+static int undo_attach(struct kmr_ctl_device_change *change, int err,
+                       char **error)
+{
+    struct kmr_ctl_operation *op = change->op;
+
+    if (op->resuming || kmr_ctl_device_change_reload(change, NULL) != 0 ||
+        kmr_ctl_device_change_find(change->live, change->name) ||
+        kmr_ctl_definition_set(op->vm.definition, NULL) != 0) {
+        return err;
+    }
+    op->unfinished = false;
+    return kmr_ctl_error_prefix(
+        error, err,
+        "%s is not attached, and the definition is unchanged: ", change->name);
+}
+
+/* Stores the definition, and plugs in the prepared device. */
+static int plug(struct kmr_ctl_device_change *change, char **ret_error)
+{
+    xmlNode *device = change->device;
+    bool writable = kmr_domxml_is_writable(device);
+    int err;
+
+    /* domxml_derive.c explains why a NIC needs a user alias. */
+    if (kmr_xml_is(device, "interface") &&
+        !kmr_xml_find(device, "alias[starts-with(@name, 'ua-')]")) {
+        g_autofree char *alias =
+            g_strconcat(KMR_DOMXML_NIC_ALIAS "-", change->name, NULL);
+
+        xmlSetProp(kmr_xml_ensure_child(device, "alias"), BAD_CAST "name",
+                   BAD_CAST g_strdelimit(alias, ":", '-'));
+    }
+    if ((writable &&
+         (err = kmr_ctl_device_change_provision(change, true, ret_error))) ||
+        (err = kmr_ctl_device_change_suspend(change, ret_error)) ||
+        (writable && (err = forget_target(change, change->name, ret_error))) ||
+        (err = kmr_ctl_device_change_store(change, true, ret_error))) {
+        return err;
+    }
+    printf("Attaching %s\n", change->name);
+    if (writable && (err = allow_disk_hotplug(change, true, ret_error))) {
+        return undo_attach(change, err, ret_error);
+    }
+    err = kmr_ctl_device_change_virsh(change,
+                                      KMR_ARGV("attach-device", "--live",
+                                               change->vm, "/dev/stdin"),
+                                      device, NULL, ret_error);
+    if (writable) {
+        allow_disk_hotplug(change, false, NULL);
+    }
+    /* After a timeout, libvirt may still attach the device. */
+    if (err > 0) {
+        return undo_attach(change, err, ret_error);
+    }
+    return err ? err : kmr_ctl_device_change_reload(change, ret_error);
+}
+
+static int attach(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_device_change *change = op->state;
+    int err = change->done ? 0 : plug(change, ret_error);
+
+    if (!err && (pin_addresses(change) || change->done)) {
+        err = kmr_ctl_device_change_store(change, true, ret_error);
+    }
+    return kmr_ctl_device_change_end(change, err, ret_error);
+}
+
+KMR_CTL_COMMAND(attach) = {
+    .name = "attach",
+    .operands = "VM FILE",
+    .summary = "Add a disk or a NIC",
+    .details = "FILE contains a libvirt <disk> or <interface> element.\n"
+               "Attach a disk on the primary node, which must have its image.",
+    KMR_CTL_DEVICE_CHANGE,
+    .check = check_attach,
+    .run = attach,
+};
 
 /* ---- detach ---- */
 
-static bool check_detachable(const struct kmr_ctl_device_change *change,
-                             const xmlNode *device, const char *name)
+static int check_detachable(const struct kmr_ctl_device_change *change,
+                            const xmlNode *device, const char *name,
+                            char **ret_error)
 {
     const xmlNode *other = kmr_domxml_next_writable(change->live, NULL);
 
@@ -384,88 +412,97 @@ static bool check_detachable(const struct kmr_ctl_device_change *change,
         other = kmr_domxml_next_writable(change->live, other);
     }
     if (kmr_domxml_is_writable(device) && !other) {
-        return kmr_ctl_device_change_fail("%s is the only writable disk of %s",
-                                          name, change->vm);
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "%s is the only writable disk of %s", name,
+                                 change->vm);
     }
-    /* A guest that an older kemarid has booted has no user aliases. */
-    if (kmr_xml_find(device, "self::interface[not(alias)]/"
-                             "following-sibling::interface[not(alias)]")) {
-        return kmr_ctl_device_change_fail(
-            "until %s is restarted, only its last NIC can be detached",
-            change->vm);
-    }
-    return check_bus(change, device);
+    return check_bus(change, device, ret_error);
 }
 
-/* Asks the guest to release the device, and waits until it is gone. */
-static bool unplug(struct kmr_ctl_device_change *change, xmlNode *device,
-                   const char *name)
+static int check_detach(struct kmr_ctl_operation *op, char **ret_error)
 {
-    uint64_t deadline_ms = kmr_now_ms() + UNPLUG_TIMEOUT_MS;
+    struct kmr_ctl_device_change *change = op->state;
+    const char *name = op->args->operands[1];
+    xmlNode *live, *defined;
+    int err;
 
-    kmr_ctl_device_change_print("Waiting for the guest to release %s", name);
-    if (kmr_ctl_device_change_virsh(KMR_ARGV("detach-device", "--live",
-                                             change->vm, "/dev/stdin"),
-                                    device, NULL) != 0) {
-        return false;
+    if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
+        (err = kmr_ctl_device_change_select(change, name, ret_error))) {
+        return err;
     }
-    while (kmr_ctl_device_change_reload(change)) {
-        if (!kmr_ctl_device_change_find(change->live, name)) {
-            return true;
-        }
-        if (kmr_now_ms() >= deadline_ms) {
-            return kmr_ctl_device_change_fail(
-                "the guest has not released %s in %d s; stop using it "
-                "there, and run this command again",
-                name, UNPLUG_TIMEOUT_MS / 1000);
-        }
-        poll(NULL, 0, POLL_MS);
-    }
-    return false;
-}
-
-static bool detach(struct kmr_ctl_device_change *change)
-{
-    const char *name = change->args->operands[1];
-    xmlNode *live = kmr_ctl_device_change_find(change->live, name);
-    xmlNode *defined = kmr_ctl_device_change_find(change->defined, name);
-    bool writable = kmr_domxml_is_writable(live), ok = true;
-
-    if (!kmr_ctl_device_change_check_name(name)) {
-        return false;
-    }
-    if (!live && !defined) {
-        /* A run that was killed after its last change has left a suspension. */
-        if (kmr_ctl_protect_is_suspended(change->vm)) {
-            kmr_ctl_protect_resume(change->vm);
-        }
-        return kmr_ctl_device_change_fail(
-            "%s has no disk or NIC %s; see virsh domblklist and domiflist",
-            change->vm, name);
+    live = kmr_ctl_device_change_find(change->live, name);
+    defined = kmr_ctl_device_change_find(change->defined, name);
+    if (!live && !defined && !op->resuming) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOENT,
+            "%s has no disk or NIC %s; see: kemarictl dumpxml %s", change->vm,
+            name, change->vm);
     }
     if (defined) {
         kmr_xml_drop(defined);
     }
-    if (!kmr_ctl_device_change_store(change, true) ||
-        (live && !check_detachable(change, live, name))) {
-        return false;
+    if ((err = kmr_ctl_device_change_store(change, false, ret_error)) ||
+        (live && (err = check_detachable(change, live, name, ret_error)))) {
+        return err;
     }
+    printf("Plan: %s loses the device %s. No image is deleted.\n", change->vm,
+           name);
     pin_addresses(change);
-    /* Even if the guest lacks the disk, the standby's replica may list it. */
-    if (!kmr_ctl_device_change_suspend(change)) {
-        return false;
-    }
-    if (live) {
-        ok = (!writable || allow_disk_hotplug(change->vm, true)) &&
-             unplug(change, live, name);
-    }
-    if (writable) {
-        allow_disk_hotplug(change->vm, false);
-    }
-    return ok && kmr_ctl_device_change_store(change, false);
+    return 0;
 }
 
-int kmr_ctl_hotplug_detach(const struct kmr_ctl_args *args)
+/* Asks the guest to release the device, and waits until it is gone. */
+static int unplug(struct kmr_ctl_device_change *change, xmlNode *device,
+                  char **ret_error)
 {
-    return kmr_ctl_device_change_run(args, detach);
+    struct kmr_ctl_wait wait = { .timeout_ms = UNPLUG_TIMEOUT_MS };
+    int err;
+
+    printf("Waiting for the guest to release %s\n", change->name);
+    err = kmr_ctl_device_change_virsh(change,
+                                      KMR_ARGV("detach-device", "--live",
+                                               change->vm, "/dev/stdin"),
+                                      device, NULL, ret_error);
+    /* Unless libvirt has refused, the guest may release the device at any time. */
+    change->op->unfinished |= err <= 0;
+    while (!err && kmr_ctl_wait_next(&wait) &&
+           !(err = kmr_ctl_device_change_reload(change, ret_error))) {
+        if (!kmr_ctl_device_change_find(change->live, change->name)) {
+            return 0;
+        }
+    }
+    return err ? err
+               : kmr_ctl_error_set(
+                     ret_error, -ETIMEDOUT,
+                     "the guest has not released %s in %d s; stop using it there",
+                     change->name, UNPLUG_TIMEOUT_MS / 1000);
 }
+
+static int detach(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_device_change *change = op->state;
+    xmlNode *live = kmr_ctl_device_change_find(change->live, change->name);
+    /* Even if the guest lacks the disk, the standby's replica may list it. */
+    int err = kmr_ctl_device_change_suspend(change, ret_error);
+
+    if (!err && kmr_domxml_is_writable(live)) {
+        err = allow_disk_hotplug(change, true, ret_error);
+    }
+    if (!err && live) {
+        err = unplug(change, live, ret_error);
+    }
+    /* A killed run may have left the hotplug allowed, too. */
+    allow_disk_hotplug(change, false, NULL);
+    err = err ? err : kmr_ctl_device_change_store(change, true, ret_error);
+    return kmr_ctl_device_change_end(change, err, ret_error);
+}
+
+KMR_CTL_COMMAND(detach) = {
+    .name = "detach",
+    .operands = "VM DISK|MAC",
+    .summary = "Remove a disk or a NIC",
+    .details = "A disk's images are not deleted.",
+    KMR_CTL_DEVICE_CHANGE,
+    .check = check_detach,
+    .run = detach,
+};

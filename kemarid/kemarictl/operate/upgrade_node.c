@@ -6,7 +6,6 @@
 
 #include <glib.h>
 
-#include "common/ipc.h"
 #include "core/release.h"
 #include "kemarictl/check/emulator.h"
 #include "kemarictl/vm/client.h"
@@ -101,20 +100,4 @@ json_t *kmr_ctl_upgrade_node_probe(const char *node, const json_t *request)
                                       release));
     }
     return probe_emulator(path);
-}
-
-json_t *kmr_ctl_upgrade_node_select(const char *node, const json_t *request)
-{
-    g_autofree char *out = NULL, *error = NULL;
-    int code = kmr_ipc_call(3,
-                            KMR_ARGV("upgrade", kmr_ctl_json_str(request, "vm"),
-                                     kmr_ctl_json_str(request, "release")),
-                            KMR_CTL_CLIENT_WAIT_MS, &out, &error);
-
-    (void)node;
-    if (code == 0) {
-        return json_object();
-    }
-    return json_pack("{s:s}", "error",
-                     code < 0 ? kmr_ctl_client_strerror(code) : error);
 }

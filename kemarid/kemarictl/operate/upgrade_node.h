@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_OPERATE_UPGRADE_NODE_H
 
 /*
- * Each node's part of `kemarictl upgrade`. These tasks (node_task.h) return a
+ * Each node's part of `kemarictl upgrade`. This task (node_task.c) returns a
  * new object, which has the member "error" after a failure.
  */
 
@@ -15,8 +15,5 @@
  * has no emulator. kemarid also broadcasts a fresh status.
  */
 json_t *kmr_ctl_upgrade_node_probe(const char *node, const json_t *request);
-
-/* Tells kemarid that the next standby of "vm" is to run "release". */
-json_t *kmr_ctl_upgrade_node_select(const char *node, const json_t *request);
 
 #endif

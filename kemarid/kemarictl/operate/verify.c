@@ -4,323 +4,234 @@
  * This command sends the request through the local kemarid to the primary, and
  * polls the status, so interrupting it does not stop the verification.
  *
- * The functions here return an exit status, and have printed the error if it is
- * not 0. They keep `*pair` up to date with the VM's status.
- *
  * The primary, which runs the guest, and its standby each have a copy of the
  * disks, a replica. A mismatch is a block in which the two differ. Kemari
  * cannot tell which is right, so a repair needs --keep=NODE.
  */
-#include "kemarictl/operate/verify.h"
-
-#include <poll.h>
-#include <stdarg.h>
+#include <errno.h>
 #include <stdio.h>
-#include <string.h>
 
-#include <glib.h>
-
-#include "common/clock.h"
-#include "common/ipc.h"
 #include "core/verify.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
-#define POLL_MS 300
 #define PRIMARY_TIMEOUT_MS 30000 /* for the primary to act on a request */
 
-struct options {
-    const char *keep, *mib_s; /* values of --keep and --bandwidth, or NULL */
-    bool all, here, cancel;
-};
-
-G_GNUC_PRINTF(1, 2)
-static int fail(const char *format, ...)
+static const json_t *job(const struct kmr_ctl_vm *vm)
 {
-    va_list args;
-
-    va_start(args, format);
-    vfprintf(stderr, format, args);
-    va_end(args);
-    fputc('\n', stderr);
-    return KMR_CTL_FAILED;
-}
-
-/* Sends a request to kemarid. `ret_reply` may be NULL. */
-static int call(int argc, const char *const *argv, json_t **ret_reply)
-{
-    g_autofree char *out = NULL, *err = NULL;
-    int code = kmr_ipc_call(argc, argv, KMR_CTL_CLIENT_WAIT_MS, &out, &err);
-
-    if (code < 0) {
-        return kmr_ctl_client_exit_status(code);
-    }
-    if (code > 0) {
-        return fail("%s", err ? err : "");
-    }
-    if (ret_reply) {
-        *ret_reply = json_loads(out ? out : "", 0, NULL);
-    }
-    return KMR_CTL_SUCCESS;
-}
-
-/* Replaces `*pair` with the VM's current status. */
-static int refresh(const char *vm, json_t **pair)
-{
-    json_auto_t *root = NULL;
-    int code = call(2, (const char *[]){ "status", vm }, &root);
-
-    json_decref(*pair);
-    *pair = json_deep_copy(kmr_ctl_pair_status_find(root, vm));
-    return code;
-}
-
-static const char *nested_str(const json_t *pair, const char *part,
-                              const char *key)
-{
-    return kmr_ctl_json_str(json_object_get(pair, part), key);
-}
-
-static long long verify_int(const json_t *pair, const char *key)
-{
-    return kmr_ctl_json_int(json_object_get(pair, "verify"), key);
-}
-
-/* With "" as `node`, this returns true if no node has the role. */
-static bool role_is_on(const json_t *pair, const char *role, const char *node)
-{
-    return strcmp(kmr_ctl_pair_status_node(pair, role), node) == 0;
-}
-
-static bool is_protected(const json_t *pair)
-{
-    return kmr_ctl_json_is(pair, "state", "protected");
-}
-
-static bool job_is(const json_t *pair, const char *state)
-{
-    return strcmp(nested_str(pair, "verify", "state"), state) == 0;
+    return json_object_get(vm->pair, "verify");
 }
 
 /*
  * Sends `action` to the primary, and waits until its counter of requests shows
  * that it has accepted or rejected the action.
  */
-static int request(const char *vm, json_t **pair, const char *action,
-                   const char *mib_s)
+static int request(struct kmr_ctl_operation *op, const char *action,
+                   char **ret_error)
 {
-    /* "instance" is the ID of a QEMU. Rate 0 selects the configured limit. */
-    const char *argv[] = { "verify", vm, action,
-                           nested_str(*pair, "primary", "instance"),
-                           mib_s ? mib_s : "0" };
-    long long before = verify_int(*pair, "requests");
-    uint64_t deadline_ms = kmr_now_ms() + PRIMARY_TIMEOUT_MS;
-    int code = call(G_N_ELEMENTS(argv), argv, NULL);
+    const char *mib_s = kmr_ctl_command_value(op->args, "--bandwidth");
+    struct kmr_ctl_wait wait = { .timeout_ms = PRIMARY_TIMEOUT_MS };
+    struct kmr_ctl_vm *vm = &op->vm;
+    long long before = kmr_ctl_json_int(job(vm), "requests");
+    /* Rate 0 selects the configured limit. */
+    int err = kmr_ctl_client_call(KMR_ARGV("verify", vm->name, action,
+                                           vm->instance, mib_s ? mib_s : "0"),
+                                  KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
 
-    while (code == 0 && verify_int(*pair, "requests") == before) {
-        if (kmr_now_ms() > deadline_ms) {
-            return fail(
-                "%s: the primary does not respond; see kemarictl status %s", vm,
-                vm);
+    while (!err && kmr_ctl_wait_next(&wait) &&
+           !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
+        const char *error = kmr_ctl_json_str(job(vm), "error");
+
+        if (kmr_ctl_json_int(job(vm), "requests") != before) {
+            return *error ? kmr_ctl_error_set(ret_error, -EIO, "%s: %s",
+                                              vm->name, error)
+                          : 0;
         }
-        poll(NULL, 0, POLL_MS);
-        code = refresh(vm, pair);
     }
-    if (code == 0 && *nested_str(*pair, "verify", "error")) {
-        return fail("%s: %s", vm, nested_str(*pair, "verify", "error"));
-    }
-    return code;
+    return err ? err
+               : kmr_ctl_error_set(
+                     ret_error, -ETIMEDOUT,
+                     "%s: the primary does not respond; see kemarictl status %s",
+                     vm->name, vm->name);
 }
 
-/* Prints the progress until the job ends. Fails if a mismatch remains. */
-static int wait_for_job(const char *vm, json_t **pair)
+/* Starts a job, and prints its progress. Fails if a mismatch remains. */
+static int run_job(struct kmr_ctl_operation *op, const char *action,
+                   char **ret_error)
 {
-    int shown = -1, code = 0;
+    struct kmr_ctl_wait wait = { 0 };
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = request(op, action, ret_error);
+    const char *mismatch;
 
-    while (code == 0 && job_is(*pair, "running")) {
-        int percent = kmr_ctl_pair_status_verify_percent(*pair);
-
-        if (percent != shown) {
-            printf("%s: %d %% of %lld MiB\n", vm, percent,
-                   verify_int(*pair, "total") >> 20);
-            shown = percent;
-        }
-        poll(NULL, 0, POLL_MS);
-        code = refresh(vm, pair);
+    while (!err && kmr_ctl_json_is(job(vm), "state", "running") &&
+           kmr_ctl_wait_next(&wait)) {
+        kmr_ctl_wait_progress(&wait, "%s: %d %% of %lld MiB", vm->name,
+                              kmr_ctl_pair_status_verify_percent(vm->pair),
+                              kmr_ctl_json_int(job(vm), "total") >> 20);
+        err = kmr_ctl_vm_refresh(vm, ret_error);
     }
-    if (code != 0) {
-        return code;
+    if (err) {
+        return err;
     }
-    if (!job_is(*pair, "done")) {
-        code = fail("%s: the verification was canceled or interrupted; see "
-                    "kemarictl events %s",
-                    vm, vm);
-    } else if (verify_int(*pair, "skipped") > 0) {
+    mismatch = kmr_ctl_pair_status_mismatch(vm->pair);
+    if (!kmr_ctl_json_is(job(vm), "state", "done")) {
+        return kmr_ctl_error_set(
+            ret_error, -EINTR,
+            "%s: the verification was canceled or interrupted; see "
+            "kemarictl events %s%s%s",
+            vm->name, vm->name, *mismatch ? "\n" : "", mismatch);
+    }
+    if (kmr_ctl_json_int(job(vm), "skipped") > 0) {
         printf("%s: %lld KiB were skipped, because they were being written\n",
-               vm, verify_int(*pair, "skipped") >> 10);
+               vm->name, kmr_ctl_json_int(job(vm), "skipped") >> 10);
     }
-    return *kmr_ctl_pair_status_mismatch(*pair)
-               ? fail("%s: %s", vm, kmr_ctl_pair_status_mismatch(*pair))
-               : code;
+    return *mismatch ? kmr_ctl_error_set(ret_error, -EIO, "%s: %s", vm->name,
+                                         mismatch)
+                     : 0;
 }
 
-static int compare(const char *vm, json_t **pair, const char *mib_s)
+/* Overwrites the mismatched blocks with those of `node`. */
+static int repair(struct kmr_ctl_operation *op, const char *node,
+                  char **ret_error)
 {
-    int code;
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = 0;
 
-    if (!is_protected(*pair)) {
-        return fail("%s is %s, but only a protected VM can be verified; run "
-                    "kemarictl protect %s",
-                    vm, kmr_ctl_json_str(*pair, "state"), vm);
+    if (!*kmr_ctl_pair_status_mismatch(vm->pair)) {
+        printf("%s has no known mismatch; nothing was overwritten\n", vm->name);
+        return 0;
     }
-    if ((code = request(vm, pair, "compare", mib_s)) ||
-        (code = wait_for_job(vm, pair))) {
-        return code;
+    /* A repair copies only from the primary. */
+    if (strcmp(vm->primary, node) != 0) {
+        printf("%s: handing over to %s\n", vm->name, node);
+        err = kmr_ctl_vm_hand_over(vm, ret_error);
     }
-    printf("%s: the replicas are equal\n", vm);
-    return KMR_CTL_SUCCESS;
+    if (!err && strcmp(vm->primary, node) != 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EAGAIN,
+            "%s has not moved to %s; see kemarictl events %s", vm->name, node,
+            vm->name);
+    }
+    if (!err && !(err = run_job(op, "repair", ret_error))) {
+        printf(vm->is_protected
+                   ? "%s: both replicas have the blocks of %s\n"
+                   : "%s: the other replica will get the blocks of "
+                     "%s at its next resync\n",
+               vm->name, node);
+    }
+    return err;
 }
 
-/* Makes `node` the primary, because a repair copies only from the primary. */
-static int hand_over_to(const char *vm, json_t **pair, const char *node)
+static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
-    uint64_t deadline_ms = kmr_now_ms() + PRIMARY_TIMEOUT_MS;
-    int code;
+    const struct kmr_ctl_args *args = op->args;
+    const char *keep = kmr_ctl_command_value(args, "--keep");
+    const char *mib_s = kmr_ctl_command_value(args, "--bandwidth");
+    bool all = kmr_ctl_command_flag(args, "--all");
 
-    if (!is_protected(*pair) || !role_is_on(*pair, "standby", node)) {
-        return fail("%s has no replica of %s with the guest's latest writes. "
-                    "Wait until it is the standby, or see VERIFICATION in "
-                    "kemarictl(8).",
-                    node, vm);
+    if (kmr_ctl_command_flag(args, "--here") && !all) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "--here requires --all");
     }
-    printf("%s: handing over to %s\n", vm, node);
-    code = call(2, (const char *[]){ "handover", vm }, NULL);
-    while (code == 0 && !role_is_on(*pair, "primary", node)) {
-        if (kmr_now_ms() > deadline_ms) {
-            return fail("%s has not moved to %s; see kemarictl events %s", vm,
-                        node, vm);
-        }
-        poll(NULL, 0, POLL_MS);
-        code = refresh(vm, pair);
+    if (keep && (all || !*keep || kmr_ctl_command_flag(args, "--cancel"))) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "--keep=NODE requires a VM, and cannot be combined with --cancel");
     }
-    return code;
+    if (mib_s && !g_ascii_string_to_unsigned(mib_s, 10, 1, KMR_VERIFY_MAX_MIB_S,
+                                             NULL, NULL)) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "--bandwidth must be between 1 and 100000 MiB/s");
+    }
+    op->locking = keep ? KMR_CTL_LOCK_VM : KMR_CTL_LOCK_NONE;
+    return 0;
 }
 
-/*
- * Overwrites the mismatched blocks with those of `node`: makes it the primary
- * if necessary, requests the repair, and waits. The first error ends the
- * sequence.
- */
-static int repair(const char *vm, json_t **pair, const char *node,
-                  const char *mib_s)
+static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
-    int code;
+    const char *keep = kmr_ctl_command_value(op->args, "--keep");
+    const struct kmr_ctl_vm *vm = &op->vm;
 
-    if (!*kmr_ctl_pair_status_mismatch(*pair)) {
-        printf("%s has no known mismatch; nothing was overwritten\n", vm);
-        return KMR_CTL_SUCCESS;
+    if (!vm->replicated) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s has shared disks: there are no replicas to compare", vm->name);
     }
-    if ((!role_is_on(*pair, "primary", node) &&
-         (code = hand_over_to(vm, pair, node))) ||
-        (code = request(vm, pair, "repair", mib_s)) ||
-        (code = wait_for_job(vm, pair))) {
-        return code;
+    if (!keep && !vm->is_protected &&
+        !kmr_ctl_command_flag(op->args, "--cancel")) {
+        return kmr_ctl_error_set(
+            ret_error, -EAGAIN,
+            "%s is %s, but only a protected VM can be verified; run "
+            "kemarictl protect %s",
+            vm->name, kmr_ctl_pair_status_state(vm->pair), vm->name);
     }
-    printf(is_protected(*pair) ? "%s: both replicas have the blocks of %s\n"
-                               : "%s: the other replica will get the blocks of "
-                                 "%s at its next resync\n",
-           vm, node);
-    return KMR_CTL_SUCCESS;
+    if (!keep || !*kmr_ctl_pair_status_mismatch(vm->pair)) {
+        return 0;
+    }
+    if (strcmp(keep, vm->primary) != 0 &&
+        (!vm->is_protected || strcmp(keep, vm->standby) != 0)) {
+        return kmr_ctl_error_set(
+            ret_error, -ESTALE,
+            "%s has no replica of %s with the guest's latest writes. "
+            "Wait until it is the standby, or see VERIFICATION in "
+            "kemarictl(8).",
+            keep, vm->name);
+    }
+    printf("Plan: the mismatched blocks of %s get the data of %s.\n", vm->name,
+           keep);
+    return 0;
 }
 
-static bool is_replicated(const json_t *pair)
+static int verify(struct kmr_ctl_operation *op, char **ret_error)
 {
-    return kmr_ctl_pair_status_disks(pair) != NULL;
+    const char *keep = kmr_ctl_command_value(op->args, "--keep");
+    int err;
+
+    if (kmr_ctl_command_flag(op->args, "--cancel")) {
+        return request(op, "cancel", ret_error);
+    }
+    if (keep) {
+        return repair(op, keep, ret_error);
+    }
+    if (!(err = run_job(op, "compare", ret_error))) {
+        printf("%s: the replicas are equal\n", op->vm.name);
+    }
+    return err;
 }
 
-static int verify_one(const char *vm, const struct options *options)
+static bool selects(const struct kmr_ctl_args *args,
+                    const struct kmr_ctl_vm *vm)
 {
-    json_auto_t *pair = NULL;
-    int code = refresh(vm, &pair);
-
-    if (code != 0) {
-        return code;
-    }
-    if (!is_replicated(pair)) {
-        return fail("%s has shared disks: there are no replicas to compare",
-                    vm);
-    }
-    if (role_is_on(pair, "primary", "")) {
-        return fail("%s is not running; start it first", vm);
-    }
-    if (options->cancel) {
-        return request(vm, &pair, "cancel", NULL);
-    }
-    return options->keep ? repair(vm, &pair, options->keep, options->mib_s)
-                         : compare(vm, &pair, options->mib_s);
+    return vm->replicated && vm->primary[0] &&
+           kmr_ctl_pacemaker_target(vm->pair) != KMR_CTL_TARGET_NONPROMOTABLE &&
+           (vm->runs_here || !kmr_ctl_command_flag(args, "--here"));
 }
 
-/* The VMs are verified in sequence, so the bandwidth limit is a total. */
-static int verify_all(const struct options *options)
-{
-    json_auto_t *root = NULL;
-    int code = call(1, (const char *[]){ "status" }, &root);
-    const json_t *pair;
-    size_t i;
+static const struct kmr_ctl_option options[] = {
+    { "--all", NULL, "Verify all running VMs with replicated disks", false },
+    { "--here", NULL, "With --all: only VMs that run on this node", false },
+    { "--bandwidth", "MIB_S", "Limit the rate (1 to 100000 MiB/s)", false },
+    { "--cancel", NULL, "Cancel a running verification", false },
+    { "--keep", "NODE", "Repair mismatches with the data of NODE", false },
+    { 0 },
+};
 
-    json_array_foreach(json_object_get(root, "pairs"), i, pair) {
-        /*
-         * Verify each running VM that has replicated disks and can have a
-         * standby; with --here, only if it runs on this node.
-         */
-        if (is_replicated(pair) && !role_is_on(pair, "primary", "") &&
-            kmr_ctl_pacemaker_target(pair) != KMR_CTL_TARGET_NONPROMOTABLE &&
-            (!options->here ||
-             role_is_on(pair, "primary", kmr_ctl_json_str(root, "node"))) &&
-            verify_one(kmr_ctl_json_str(pair, "name"), options) != 0) {
-            code = KMR_CTL_FAILED;
-        }
-    }
-    return code;
-}
-
-/* Returns the message for an invalid command line, or NULL. */
-static const char *validate_options(const char *vm,
-                                    const struct options *options)
-{
-    if (vm ? options->all || options->here : !options->all) {
-        return "specify either one VM or --all [--here]";
-    }
-    if (options->keep && (!vm || !options->keep[0] || options->cancel)) {
-        return "--keep=NODE requires a VM, and cannot be combined with "
-               "--cancel";
-    }
-    if (options->mib_s &&
-        !g_ascii_string_to_unsigned(options->mib_s, 10, 1, KMR_VERIFY_MAX_MIB_S,
-                                    NULL, NULL)) {
-        return "--bandwidth must be between 1 and 100000 MiB/s";
-    }
-    return NULL;
-}
-
-int kmr_ctl_verify_run(const struct kmr_ctl_args *args)
-{
-    const struct options options = {
-        .keep = kmr_ctl_command_value(args, "--keep"),
-        .mib_s = kmr_ctl_command_value(args, "--bandwidth"),
-        .all = kmr_ctl_command_flag(args, "--all"),
-        .here = kmr_ctl_command_flag(args, "--here"),
-        .cancel = kmr_ctl_command_flag(args, "--cancel"),
-    };
-    const char *vm = args->operands[0];
-    const char *error = validate_options(vm, &options);
-
-    if (error) {
-        fail("kemarictl verify: %s", error);
-        return KMR_CTL_USAGE;
-    }
-    setvbuf(stdout, NULL, _IOLBF, 0);
-    return vm ? verify_one(vm, &options) : verify_all(&options);
-}
+KMR_CTL_COMMAND(verify) = {
+    .name = "verify",
+    .operands = "VM|--all",
+    .options = options,
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Compare or repair the disk replicas of a running VM",
+    .unprivileged = true,
+    .needs = KMR_CTL_NEEDS_GUEST,
+    .selects = selects,
+    .parse = parse,
+    .check = check,
+    .run = verify,
+};

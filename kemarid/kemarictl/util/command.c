@@ -12,7 +12,46 @@
 #include <glib.h>
 
 #include "config.h"
-#include "kemarictl/vm/lock.h"
+
+static GList *commands; /* sorted by group and name */
+
+static const struct kmr_ctl_option dry_run = { "--dry-run", NULL,
+                                               "Only check, and show the plan",
+                                               false };
+static const struct kmr_ctl_option accept_loss = {
+    "--accept-data-loss", NULL,
+    "Proceed; otherwise only show what would be lost", false
+};
+
+static int compare(const void *first, const void *second)
+{
+    const struct kmr_ctl_command *a = first, *b = second;
+
+    return a->group != b->group ? (int)a->group - (int)b->group
+                                : strcmp(a->name, b->name);
+}
+
+void kmr_ctl_command_register(const struct kmr_ctl_command *command)
+{
+    commands =
+        g_list_insert_sorted(commands, g_memdup2(command, sizeof(*command)),
+                             compare);
+}
+
+/* Returns one of the declared or implied options, or NULL after the last. */
+static const struct kmr_ctl_option *option_at(
+    const struct kmr_ctl_command *command, unsigned index)
+{
+    for (const struct kmr_ctl_option *o = command->options; o && o->name; o++) {
+        if (index-- == 0) {
+            return o;
+        }
+    }
+    if (command->destructive && index-- == 0) {
+        return &accept_loss;
+    }
+    return command->run && index == 0 ? &dry_run : NULL;
+}
 
 /* ---- Help; kemarictl.bash-completion reads the indented names ---- */
 
@@ -21,44 +60,69 @@ static void print_synopsis(FILE *file, const struct kmr_ctl_command *command)
     fprintf(file, "kemarictl %s%s%s%s\n", command->name,
             command->operands ? " " : "",
             command->operands ? command->operands : "",
-            command->options ? " [OPTION...]" : "");
+            option_at(command, 0) ? " [OPTION...]" : "");
 }
 
 static void print_command_help(const struct kmr_ctl_command *command)
 {
+    const struct kmr_ctl_option *o;
+
     fputs("Usage: ", stdout);
     print_synopsis(stdout, command);
     printf("\n%s.\n", command->summary);
     if (command->details) {
         puts(command->details);
     }
-    if (!command->options) {
-        return;
+    if (command->alias) {
+        printf("Another name of this command is %s.\n", command->alias);
     }
-    puts("\nOptions:");
-    for (const struct kmr_ctl_option *o = command->options; o->name; o++) {
+    for (unsigned i = 0; (o = option_at(command, i)); i++) {
         g_autofree char *synopsis = g_strjoin("=", o->name, o->value, NULL);
 
         if (o->help) {
-            printf("  %-22s %s\n", synopsis, o->help);
+            printf("%s  %-22s %s\n", i ? "" : "\nOptions:\n", synopsis,
+                   o->help);
         }
     }
 }
 
-static void print_help(const struct kmr_ctl_command *commands)
+/* Lists the commands that begin with `prefix`, such as "site " or "". */
+static void print_help(const char *prefix, bool all)
 {
-    puts("Usage: kemarictl [--output-as=FORMAT] COMMAND [ARGUMENT...]\n\n"
-         "Monitor and control fault-tolerant virtual machines.");
-    for (const struct kmr_ctl_command *c = commands; c->name; c++) {
-        if (c->heading) {
-            printf("\n%s:\n", c->heading);
+    static const char *const headings[] = {
+        [KMR_CTL_GROUP_MONITORING] = "Monitoring",
+        [KMR_CTL_GROUP_SETUP] = "Setup",
+        [KMR_CTL_GROUP_OPERATION] = "Operation",
+        [KMR_CTL_GROUP_DEVICES] = "Changing a running VM",
+        [KMR_CTL_GROUP_BACKUP] = "Backups and the second site",
+        [KMR_CTL_GROUP_RECOVERY] = "Recovery",
+        [KMR_CTL_GROUP_INTERNAL] =
+            "Internal (used by the agents and by kemarid)",
+    };
+    const char *heading = NULL;
+
+    printf("Usage: kemarictl [--output-as=FORMAT] %sCOMMAND [ARGUMENT...]\n\n"
+           "Monitor and control fault-tolerant virtual machines.\n",
+           prefix);
+    for (const GList *link = commands; link; link = link->next) {
+        const struct kmr_ctl_command *c = link->data;
+
+        if (!g_str_has_prefix(c->name, prefix) ||
+            (c->group == KMR_CTL_GROUP_INTERNAL && !all)) {
+            continue;
         }
-        printf("  %-13s %s\n", c->name, c->summary);
+        if (heading != headings[c->group]) {
+            heading = headings[c->group];
+            printf("\n%s:\n", heading);
+        }
+        printf("  %-13s %s\n", c->name + strlen(prefix), c->summary);
     }
     puts("\nOptions:\n"
          "  --output-as=FORMAT  Output format: text (default), json or xml\n"
          "  --help, -h          Show this help\n"
+         "  --help-all          Also show the internal commands\n"
          "  --version           Show the version\n\n"
+         "Each command that changes something accepts --dry-run.\n"
          "Exit status: 0 success, 1 failure, 2 usage error, "
          "3 kemarid is not running.\n"
          "See 'kemarictl COMMAND --help' and kemarictl(8) for details.");
@@ -85,19 +149,19 @@ static int usage_error(const struct kmr_ctl_command *command,
 }
 
 /* Suggests the command that has the longest prefix in common with `name`. */
-static int unknown_command(const struct kmr_ctl_command *commands,
-                           const char *name)
+static int unknown_command(const char *name)
 {
     const char *suggestion = NULL;
     size_t longest = 2; /* Two common letters are not enough. */
 
-    for (const struct kmr_ctl_command *c = commands; c->name; c++) {
+    for (const GList *link = commands; link; link = link->next) {
+        const struct kmr_ctl_command *c = link->data;
         size_t common = 0;
 
         while (name[common] && name[common] == c->name[common]) {
             common++;
         }
-        if (common > longest) {
+        if (common > longest && c->group != KMR_CTL_GROUP_INTERNAL) {
             longest = common;
             suggestion = c->name;
         }
@@ -123,7 +187,7 @@ static const char *match_value(const char *arg, const char *option)
 
 bool kmr_ctl_command_flag(const struct kmr_ctl_args *args, const char *flag)
 {
-    return g_strv_contains(args->argv, flag);
+    return g_strv_contains(args->options, flag);
 }
 
 const char *kmr_ctl_command_value(const struct kmr_ctl_args *args,
@@ -131,8 +195,8 @@ const char *kmr_ctl_command_value(const struct kmr_ctl_args *args,
 {
     const char *value = NULL;
 
-    for (int i = 1; args->argv[i] && !value; i++) {
-        value = match_value(args->argv[i], option);
+    for (int i = 0; args->options[i] && !value; i++) {
+        value = match_value(args->options[i], option);
     }
     return value;
 }
@@ -171,25 +235,93 @@ bool kmr_ctl_command_confirm(const char *verb, const char *vm)
            g_ascii_tolower(answer[0]) == 'y';
 }
 
-/* ---- Parsing ---- */
-
-static const struct kmr_ctl_command *find_command(
-    const struct kmr_ctl_command *commands, const char *name)
+static GStrv split_synopsis(const struct kmr_ctl_command *command)
 {
-    for (const struct kmr_ctl_command *c = commands; c->name; c++) {
-        if (strcmp(c->name, name) == 0) {
-            return c;
+    return g_strsplit(command->operands ? command->operands : "", " ", -1);
+}
+
+static void append_word(GString *line, const char *word)
+{
+    g_autofree char *quoted = g_shell_quote(word);
+    bool plain =
+        g_regex_match_simple("^[[:alnum:]_/.:=+-]+\\z", word, G_REGEX_RAW, 0);
+
+    g_string_append_printf(line, " %s", plain ? word : quoted);
+}
+
+char *kmr_ctl_command_line(const struct kmr_ctl_args *args)
+{
+    g_auto(GStrv) words = split_synopsis(args->command);
+    GString *line = g_string_new("kemarictl ");
+
+    g_string_append(line, args->command->name);
+    for (int i = 0; args->operands[i] && words[i]; i++) {
+        g_autofree char *path =
+            g_canonicalize_filename(args->operands[i], NULL);
+        bool is_path = g_str_has_prefix(words[i], "FILE") ||
+                       g_str_has_prefix(words[i], "DIRECTORY");
+
+        append_word(line, is_path ? path : args->operands[i]);
+    }
+    for (const char *const *option = args->options; *option; option++) {
+        if (strcmp(*option, dry_run.name) != 0 &&
+            strcmp(*option, accept_loss.name) != 0) {
+            append_word(line, *option);
         }
     }
-    return NULL;
+    return g_string_free(line, false);
+}
+
+/* ---- Parsing ---- */
+
+/*
+ * Adds a word to the command's `name`, and sets the command if that is complete
+ * now. Returns 0 or KMR_CTL_USAGE.
+ */
+static int add_name(struct kmr_ctl_args *args, GString *name, const char *word)
+{
+    g_string_append(name, word);
+    for (const GList *link = commands; link; link = link->next) {
+        const struct kmr_ctl_command *c = link->data;
+
+        if (strcmp(c->name, name->str) == 0 ||
+            g_strcmp0(c->alias, name->str) == 0) {
+            args->command = c;
+            args->request[args->request_count++] = c->name;
+            return 0;
+        }
+        if (g_str_has_prefix(c->name, name->str) && c->name[name->len] == ' ') {
+            g_string_append_c(name, ' ');
+            return 0;
+        }
+    }
+    return unknown_command(name->str);
+}
+
+/* Gets the least and the greatest number of operands. */
+static void count_operands(const struct kmr_ctl_command *command, int *ret_min,
+                           int *ret_max)
+{
+    g_auto(GStrv) words = split_synopsis(command);
+
+    *ret_min = *ret_max = 0;
+    for (char **word = words; *word; word++) {
+        *ret_min += **word != '[' && !strstr(*word, "|--");
+        *ret_max += strstr(*word, "...") ? KMR_CTL_ARGS_MAX : 1;
+    }
 }
 
 static const struct kmr_ctl_option *find_option(
     const struct kmr_ctl_command *command, const char *arg)
 {
-    const struct kmr_ctl_option *o = command ? command->options : NULL;
+    static const struct kmr_ctl_option format = { "--output-as", "FORMAT", NULL,
+                                                  false };
+    const struct kmr_ctl_option *o;
 
-    for (; o && o->name; o++) {
+    if (match_value(arg, format.name)) {
+        return &format;
+    }
+    for (unsigned i = 0; command && (o = option_at(command, i)); i++) {
         if (o->value ? match_value(arg, o->name) != NULL
                      : strcmp(arg, o->name) == 0) {
             return o;
@@ -214,14 +346,18 @@ static bool lacks_value(const struct kmr_ctl_command *command, const char *arg)
  */
 static int add_argument(struct kmr_ctl_args *args, const char *arg)
 {
-    int index = args->request_count;
+    int index = args->request_count, min, max;
 
+    if (args->option_count + args->operand_count == KMR_CTL_ARGS_MAX - 1) {
+        return usage_error(args->command, "too many arguments");
+    }
     if (arg[0] == '-') {
         const struct kmr_ctl_option *option = find_option(args->command, arg);
 
         if (!option) {
             return usage_error(args->command, "unknown option %s", arg);
         }
+        args->options[args->option_count++] = arg;
         if (!option->forward) {
             return 0;
         }
@@ -230,12 +366,10 @@ static int add_argument(struct kmr_ctl_args *args, const char *arg)
     } else {
         args->operands[args->operand_count++] = arg;
         /* kemarid expects the required operands before all options. */
-        if (args->operand_count <= args->command->min_operands) {
+        count_operands(args->command, &min, &max);
+        if (args->operand_count <= min) {
             index = args->operand_count;
         }
-    }
-    if (args->request_count == KMR_CTL_ARGS_MAX) {
-        return usage_error(args->command, "too many arguments");
     }
     for (int i = args->request_count++; i > index; i--) {
         args->request[i] = args->request[i - 1];
@@ -244,29 +378,21 @@ static int add_argument(struct kmr_ctl_args *args, const char *arg)
     return 0;
 }
 
-static int run_locked(const struct kmr_ctl_args *args)
-{
-    struct kmr_ctl_lock *lock =
-        kmr_ctl_lock_acquire(args->operands[0], args->command->name);
-    int status = lock ? args->command->run(args) : KMR_CTL_FAILED;
-
-    kmr_ctl_lock_release(lock);
-    return status;
-}
-
-static int validate_and_run(struct kmr_ctl_args *args)
+static int validate(struct kmr_ctl_args *args)
 {
     const char *format = kmr_ctl_command_value(args, "--output-as");
     const struct kmr_ctl_command *command = args->command;
+    int min, max;
 
-    if (!command) {
-        return usage_error(NULL, "no command");
+    count_operands(command, &min, &max);
+    if (command->selects &&
+        args->operand_count + kmr_ctl_command_flag(args, "--all") != max) {
+        return usage_error(command, "%s needs either a VM or --all",
+                           command->name);
     }
-    if (args->operand_count < command->min_operands) {
-        return usage_error(command, "too few arguments");
-    }
-    if (args->operand_count > command->max_operands) {
-        return usage_error(command, "too many arguments");
+    if (args->operand_count < min || args->operand_count > max) {
+        return usage_error(command, "too %s arguments",
+                           args->operand_count < min ? "few" : "many");
     }
     if (!format || strcmp(format, "text") == 0) {
         args->format = KMR_CTL_TEXT;
@@ -277,29 +403,29 @@ static int validate_and_run(struct kmr_ctl_args *args)
     } else {
         return usage_error(command, "--output-as must be text, json or xml");
     }
-    return command->locks_vm ? run_locked(args) : command->run(args);
+    return 0;
 }
 
-int kmr_ctl_command_dispatch(const struct kmr_ctl_command *commands, int argc,
-                             char **argv)
+int kmr_ctl_command_dispatch(int argc, char **argv,
+                             int (*run)(const struct kmr_ctl_args *args))
 {
-    struct kmr_ctl_args args = { .argv = (const char *const *)argv };
     g_autoptr(GPtrArray) joined = g_ptr_array_new_with_free_func(g_free);
+    g_autoptr(GString) name = g_string_new(NULL);
+    struct kmr_ctl_args args = { 0 };
 
     for (int i = 1; i < argc; i++) {
-        const char *arg = argv[i];
+        char *arg = argv[i];
+        bool all = strcmp(arg, "--help-all") == 0;
 
-        /* "--NAME VALUE" becomes "--NAME=VALUE", in both places of `argv`. */
         if (i + 1 < argc && lacks_value(args.command, arg)) {
-            argv[i] = argv[i + 1] = g_strjoin("=", arg, argv[i + 1], NULL);
-            g_ptr_array_add(joined, argv[i]);
-            arg = argv[++i];
+            arg = g_strjoin("=", arg, argv[++i], NULL);
+            g_ptr_array_add(joined, arg);
         }
-        if (strcmp(arg, "--help") == 0 || strcmp(arg, "-h") == 0) {
+        if (all || strcmp(arg, "--help") == 0 || strcmp(arg, "-h") == 0) {
             if (args.command) {
                 print_command_help(args.command);
             } else {
-                print_help(commands);
+                print_help(name->str, all);
             }
             return KMR_CTL_SUCCESS;
         }
@@ -307,16 +433,15 @@ int kmr_ctl_command_dispatch(const struct kmr_ctl_command *commands, int argc,
             puts("kemarictl " PACKAGE_VERSION);
             return KMR_CTL_SUCCESS;
         }
-        if (!args.command && arg[0] != '-') {
-            args.command = find_command(commands, arg);
-            if (!args.command) {
-                return unknown_command(commands, arg);
-            }
-            args.request[args.request_count++] = arg;
-        } else if (!match_value(arg, "--output-as") &&
-                   add_argument(&args, arg) != 0) {
+        if (!args.command && arg[0] != '-' ? add_name(&args, name, arg)
+                                           : add_argument(&args, arg)) {
             return KMR_CTL_USAGE;
         }
     }
-    return validate_and_run(&args);
+    if (!args.command) {
+        fprintf(stderr, "kemarictl: no command; see kemarictl %s--help\n",
+                name->str);
+        return KMR_CTL_USAGE;
+    }
+    return validate(&args) == 0 ? run(&args) : KMR_CTL_USAGE;
 }

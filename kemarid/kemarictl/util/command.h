@@ -4,10 +4,11 @@
 
 /*
  * The command line of kemarictl: how a command is declared, and what its
- * handler receives. The table of commands is in main.c.
+ * handler receives. docs/develop/extending.md has an example.
  */
 
 #include <stdbool.h>
+#include <stddef.h>
 
 #define KMR_CTL_CONFIG_FILE KMR_SYSCONFDIR "/kemari/kemari.conf"
 #define KMR_CTL_RUN_DIR "/run/kemari"
@@ -30,13 +31,13 @@ struct kmr_ctl_option {
     bool forward;      /* whether it is passed on to kemarid */
 };
 
-/* A parsed command line. All strings point into main()'s argv. */
+/* A parsed command line. Its strings last as long as the command runs. */
 struct kmr_ctl_args {
     const struct kmr_ctl_command *command;
     enum kmr_ctl_format format;
-    const char *const *argv;                /* the whole command line */
+    const char *options[KMR_CTL_ARGS_MAX];  /* "--NAME[=VALUE]", then NULL */
     const char *operands[KMR_CTL_ARGS_MAX]; /* non-options, then NULL */
-    int operand_count;
+    int option_count, operand_count;
     /*
      * The request for kemarid consists of the command's name, the operands and
      * the forwarded options. "--NAME=VALUE" is sent as "NAME=VALUE".
@@ -45,24 +46,100 @@ struct kmr_ctl_args {
     int request_count;
 };
 
-struct kmr_ctl_command {
-    const char *heading; /* starts a section of --help; usually NULL */
-    const char *name;
-    const char *operands; /* synopsis of the operands, or NULL */
-    int min_operands, max_operands;
-    const struct kmr_ctl_option *options; /* ends with a NULL name; optional */
-    const char *summary; /* one line of at most 63 characters */
-    const char *details; /* further lines for COMMAND --help, or NULL */
-    bool locks_vm;       /* The first operand is a VM to lock; see lock.h. */
-    int (*run)(const struct kmr_ctl_args *args); /* returns the exit status */
+/* These are the sections of --help. Only --help-all shows the last one. */
+enum kmr_ctl_group {
+    KMR_CTL_GROUP_MONITORING,
+    KMR_CTL_GROUP_SETUP,
+    KMR_CTL_GROUP_OPERATION,
+    KMR_CTL_GROUP_DEVICES,
+    KMR_CTL_GROUP_BACKUP,
+    KMR_CTL_GROUP_RECOVERY,
+    KMR_CTL_GROUP_INTERNAL,
 };
 
+enum kmr_ctl_locking {
+    KMR_CTL_LOCK_VM,
+    KMR_CTL_LOCK_CLUSTER, /* It excludes only the commands with this lock. */
+    /*
+     * kemarid decides alone whether the request is safe. So it waits neither
+     * for Pacemaker nor for another command, and its view has only the status.
+     */
+    KMR_CTL_LOCK_NONE,
+};
+
+/* The runner refuses an operation if one of its needs is not met. */
+enum kmr_ctl_need {
+    KMR_CTL_NEEDS_DEFINITION = 1 << 0,
+    KMR_CTL_NEEDS_RESOURCE = 1 << 1, /* which Pacemaker manages now */
+    KMR_CTL_NEEDS_GUEST = 1 << 2,    /* running on any node */
+    KMR_CTL_NEEDS_DATA = 1 << 3,     /* on this node: kmr_ctl_vm_check_data() */
+};
+
+struct kmr_ctl_operation;
+struct kmr_ctl_vm;
+
+/* A phase of an operation follows the convention of error.h. */
+typedef int kmr_ctl_phase(struct kmr_ctl_operation *op, char **ret_error);
+
+struct kmr_ctl_command {
+    const char *name;  /* one word, or two as in "site sync" */
+    const char *alias; /* optional */
+    /*
+     * This synopsis, or NULL, determines the number of operands. "[WORD]" and
+     * "WORD|--flag" are optional, and "..." repeats. An operation acts on its
+     * first operand if that is "VM".
+     */
+    const char *operands;
+    const struct kmr_ctl_option *options; /* ends with a NULL name; optional */
+    enum kmr_ctl_group group;
+    const char *summary; /* one line of at most 63 characters */
+    const char *details; /* further lines for COMMAND --help, or NULL */
+    bool unprivileged;   /* It is not only for root. */
+    bool locks_vm;
+
+    /* A query or an internal command has only this. It returns the exit status. */
+    int (*main)(const struct kmr_ctl_args *args);
+
+    /* The other members declare an operation; see vm/operation.h. */
+    enum kmr_ctl_locking lock;
+    const char *waits_for; /* a command whose lock is awaited, or NULL */
+    unsigned needs;        /* of enum kmr_ctl_need */
+    bool destructive;      /* It has the option --accept-data-loss. */
+    /* These three are sets of enum kmr_ctl_unfinished_kind. */
+    unsigned leaves;    /* at most one kind, if `run` is interrupted */
+    unsigned finishes;  /* It finishes or undoes these. */
+    unsigned tolerates; /* It may run despite these. */
+    size_t state_size;  /* bytes of the operation's zeroed `state` */
+    /* With "VM|--all", this chooses the VMs by their status. */
+    bool (*selects)(const struct kmr_ctl_args *args,
+                    const struct kmr_ctl_vm *vm);
+    kmr_ctl_phase *parse, *check, *run, *resume; /* `run` is required. */
+    void (*clear)(void *state); /* frees the members of `state`; optional */
+};
+
+/* Declares a command: KMR_CTL_COMMAND(stop) = { .name = "stop", ... }; */
+#define KMR_CTL_COMMAND(id)                                      \
+    static const struct kmr_ctl_command id##_command;            \
+    __attribute__((constructor)) static void register_##id(void) \
+    {                                                            \
+        kmr_ctl_command_register(&id##_command);                 \
+    }                                                            \
+    static const struct kmr_ctl_command id##_command
+
+void kmr_ctl_command_register(const struct kmr_ctl_command *command);
+
 /*
- * Parses the command line and runs one of `commands`, which ends with a NULL
- * name. Handles --help, --version and usage errors. Returns the exit status.
+ * Parses the command line, and passes it to `run`. Handles --help, --version
+ * and usage errors. Returns the exit status.
  */
-int kmr_ctl_command_dispatch(const struct kmr_ctl_command *commands, int argc,
-                             char **argv);
+int kmr_ctl_command_dispatch(int argc, char **argv,
+                             int (*run)(const struct kmr_ctl_args *args));
+
+/*
+ * Returns a shell command, to g_free(), that repeats this one from any
+ * directory. It has neither --dry-run nor --accept-data-loss.
+ */
+char *kmr_ctl_command_line(const struct kmr_ctl_args *args);
 
 /* Returns true if `flag`, such as "--all", was given. */
 bool kmr_ctl_command_flag(const struct kmr_ctl_args *args, const char *flag);

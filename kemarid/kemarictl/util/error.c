@@ -19,6 +19,21 @@ int kmr_ctl_error_set(char **ret_error, int err, const char *format, ...)
     return err;
 }
 
+int kmr_ctl_error_prefix(char **error, int err, const char *format, ...)
+{
+    g_autofree char *prefix = NULL, *cause = NULL;
+    va_list args;
+
+    if (err && error) {
+        va_start(args, format);
+        prefix = g_strdup_vprintf(format, args);
+        va_end(args);
+        cause = *error;
+        *error = g_strconcat(prefix, cause, NULL);
+    }
+    return err;
+}
+
 int kmr_ctl_error_exit_status(const char *error)
 {
     if (!error) {

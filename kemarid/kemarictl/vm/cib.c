@@ -29,7 +29,7 @@ static int cibadmin(const char *const *argv, const char *input,
     }
     if (status == NOT_CONNECTED) {
         return kmr_ctl_error_set(
-            ret_error, -ENOTCONN,
+            ret_error, -EHOSTDOWN,
             "Pacemaker does not respond; as root, run: pcs cluster start");
     }
     /* Callers would take -ENOENT for an object that does not exist. */

@@ -10,6 +10,7 @@
 
 #include "common/ipc.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/error.h"
 
 /* Prints `text` with a final newline, unless it is NULL or empty. */
 static void print_lines(FILE *file, const char *text)
@@ -62,6 +63,29 @@ json_t *kmr_ctl_client_query(const char *command, int wait_ms, char **ret_error)
         *ret_error = g_steal_pointer(&err);
     }
     return out ? json_loads(out, 0, NULL) : NULL;
+}
+
+int kmr_ctl_client_call(const char *const *request, int wait_ms,
+                        json_t **ret_reply, char **ret_error)
+{
+    g_autofree char *out = NULL, *error = NULL;
+    int count = 0, code;
+
+    while (request[count]) {
+        count++;
+    }
+    code = kmr_ipc_call(count, request, wait_ms, &out, &error);
+    if (code != 0) {
+        return kmr_ctl_error_set(ret_error, code, "%s",
+                                 code < 0 ? kmr_ctl_client_strerror(code)
+                                 : *error ? error
+                                          : "see: kemarictl events");
+    }
+    if (ret_reply && !(*ret_reply = json_loads(out, 0, NULL))) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG,
+                                 "invalid reply from kemarid");
+    }
+    return 0;
 }
 
 const char *kmr_ctl_client_strerror(int err)

@@ -47,6 +47,14 @@ int kmr_ctl_client_request_amended(const struct kmr_ctl_args *args,
 json_t *kmr_ctl_client_query(const char *command, int wait_ms,
                              char **ret_error);
 
+/*
+ * Sends the NULL-terminated `request`, and waits up to `wait_ms`. Returns
+ * kemarid's exit status or -errno; see error.h. After a success, the optional
+ * `ret_reply` receives the JSON output as a new reference.
+ */
+int kmr_ctl_client_call(const char *const *request, int wait_ms,
+                        json_t **ret_reply, char **ret_error);
+
 /* Returns a static message for the -errno of a request. */
 const char *kmr_ctl_client_strerror(int err);
 

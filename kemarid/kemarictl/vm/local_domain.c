@@ -3,7 +3,6 @@
 #include "kemarictl/vm/local_domain.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -16,12 +15,12 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
 
 #define QUERY_TIMEOUT_MS 60000u
 #define JOB_TIMEOUT_MS 600000u
 #define SHUTDOWN_TIMEOUT_MS 300000u
 #define POWER_BUTTON_MS 5000u
-#define POLL_MS 300
 
 /* Returns -EAGAIN, without a message, while libvirt is changing the state. */
 static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
@@ -61,19 +60,18 @@ static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
 static int wait_for_state(const char *vm, enum kmr_ctl_run_state *ret_state,
                           char **ret_error)
 {
-    uint64_t deadline_ms = kmr_now_ms() + JOB_TIMEOUT_MS;
-    int err;
+    struct kmr_ctl_wait wait = { .timeout_ms = JOB_TIMEOUT_MS };
 
-    while ((err = query_state(vm, ret_state, ret_error)) == -EAGAIN) {
-        if (kmr_now_ms() >= deadline_ms) {
-            return kmr_ctl_error_set(
-                ret_error, -ETIMEDOUT,
-                "libvirt is still busy with %s; see `virsh domjobinfo %s`", vm,
-                vm);
+    while (kmr_ctl_wait_next(&wait)) {
+        int err = query_state(vm, ret_state, ret_error);
+
+        if (err != -EAGAIN) {
+            return err;
         }
-        poll(NULL, 0, POLL_MS);
     }
-    return err;
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT,
+        "libvirt is still busy with %s; see `virsh domjobinfo %s`", vm, vm);
 }
 
 int kmr_ctl_local_domain_is(const char *vm, const char *filter,
@@ -181,13 +179,14 @@ int kmr_ctl_local_domain_run(const char *const *args, const char *input,
 
 int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error)
 {
-    uint64_t deadline_ms = kmr_now_ms() + SHUTDOWN_TIMEOUT_MS, press_ms = 0;
+    struct kmr_ctl_wait wait = { .timeout_ms = SHUTDOWN_TIMEOUT_MS };
+    uint64_t press_ms = 0;
     enum kmr_ctl_run_state state = KMR_CTL_RUN_RUNNING;
     int err;
 
     while (!(err = wait_for_state(vm, &state, ret_error)) &&
            state != KMR_CTL_RUN_OFF) {
-        if (kmr_now_ms() >= deadline_ms) {
+        if (!kmr_ctl_wait_next(&wait)) {
             return kmr_ctl_error_set(
                 ret_error, -ETIMEDOUT,
                 "%s has not powered off in %u s; shut it down from inside", vm,
@@ -198,7 +197,6 @@ int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error)
             kmr_ctl_local_domain_run(KMR_ARGV("shutdown", vm), NULL, NULL);
             press_ms = kmr_now_ms() + POWER_BUTTON_MS;
         }
-        poll(NULL, 0, POLL_MS);
     }
     return err;
 }

@@ -21,7 +21,8 @@
 #include "cluster/cmap.h"
 #include "common/clock.h"
 #include "core/ownership_record.h"
-#include "core/text.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/wait.h"
 
 #define TIMEOUT_MS 30000 /* Corosync stalls while a node is failing. */
 #define RETRY_MS 50
@@ -95,11 +96,19 @@ static cs_error_t set_joined(struct membership *membership, bool joined)
     return err;
 }
 
+static struct cpg_name name_group(const char *vm, const char *suffix)
+{
+    struct cpg_name group = { 0 };
+
+    snprintf(group.value, sizeof(group.value), "kemari-lock/%s/%s", vm, suffix);
+    group.length = (uint32_t)strlen(group.value);
+    return group;
+}
+
 static cs_error_t join(struct membership *membership, const char *vm,
                        const char *suffix)
 {
     cpg_model_v1_data_t model = { .cpg_confchg_fn = on_members };
-    struct cpg_name *group = &membership->group;
     cpg_handle_t cpg;
     cs_error_t err =
         cpg_model_initialize(&cpg, CPG_MODEL_V1, (cpg_model_data_t *)&model,
@@ -109,9 +118,7 @@ static cs_error_t join(struct membership *membership, const char *vm,
         return err;
     }
     membership->cpg = cpg;
-    snprintf(group->value, sizeof(group->value), "kemari-lock/%s/%s", vm,
-             suffix);
-    group->length = (uint32_t)strlen(group->value);
+    membership->group = name_group(vm, suffix);
     return set_joined(membership, true);
 }
 
@@ -148,17 +155,39 @@ static char *find_command(const struct membership *mutex)
     return command;
 }
 
-static void report_holder(const struct membership *mutex, const char *vm)
+static int report_holder(const struct membership *mutex, const char *vm,
+                         char **ret_error)
 {
     g_autofree char *command = find_command(mutex);
     char node[KMR_NODE_MAX];
 
     kmr_cmap_member_name(mutex->earlier.nodeid, node, sizeof(node));
-    fprintf(stderr,
-            "kemarictl: %s is locked by kemarictl%s%s on %s (process %u); "
-            "try again when that has ended\n",
-            vm, command ? " " : "", command ? command : "", node,
-            mutex->earlier.pid);
+    return kmr_ctl_error_set(
+        ret_error, -EBUSY,
+        "%s is locked by kemarictl%s%s on %s (process %u); "
+        "try again when that has ended",
+        vm, command ? " " : "", command ? command : "", node,
+        mutex->earlier.pid);
+}
+
+bool kmr_ctl_lock_is_held(const char *vm, const char *command)
+{
+    struct cpg_name group = name_group(vm, command);
+    struct cpg_iteration_description_t item;
+    cpg_iteration_handle_t iteration;
+    cpg_handle_t cpg;
+    bool held = false;
+
+    if (cpg_initialize(&cpg, NULL) != CS_OK) {
+        return false;
+    }
+    if (cpg_iteration_initialize(cpg, CPG_ITERATION_ONE_GROUP, &group,
+                                 &iteration) == CS_OK) {
+        held = cpg_iteration_next(iteration, &item) == CS_OK;
+        cpg_iteration_finalize(iteration);
+    }
+    cpg_finalize(cpg);
+    return held;
 }
 
 /* Without quorum, the other partition could grant the same lock. */
@@ -194,7 +223,7 @@ static bool is_held_by(const struct membership *mutex, const char *holder)
 {
     g_autofree char *command = find_command(mutex);
 
-    return command && strcmp(command, holder) == 0;
+    return command && g_str_has_prefix(command, holder);
 }
 
 struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command)
@@ -206,43 +235,51 @@ struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
                                                 const char *command,
                                                 const char *holder)
 {
-    struct kmr_ctl_lock *lock;
-    cs_error_t err;
+    struct kmr_ctl_lock *lock = NULL;
+    g_autofree char *error = NULL;
 
-    if (!kmr_text_is_name(vm) || strlen(vm) >= KMR_VM_MAX) {
-        fprintf(stderr, "kemarictl: invalid VM name: %s\n", vm);
-        return NULL;
+    kmr_ctl_lock_take(vm, command, holder, &lock, &error);
+    kmr_ctl_error_exit_status(error);
+    return lock;
+}
+
+int kmr_ctl_lock_take(const char *vm, const char *command, const char *awaited,
+                      struct kmr_ctl_lock **ret_lock, char **ret_error)
+{
+    struct kmr_ctl_lock *lock = g_new0(struct kmr_ctl_lock, 1);
+    struct kmr_ctl_wait wait = { .interval_ms = 1000 };
+    cs_error_t result = join(&lock->label, vm, command);
+    int err;
+
+    if (result == CS_OK) {
+        result = join(&lock->mutex, vm, "");
     }
-    lock = g_new0(struct kmr_ctl_lock, 1);
-    err = join(&lock->label, vm, command);
-    if (err == CS_OK) {
-        err = join(&lock->mutex, vm, "");
-    }
-    if (err == CS_OK && holder && lock->mutex.earlier.nodeid != 0) {
-        if (is_held_by(&lock->mutex, holder)) {
-            printf("%s: waiting for kemarictl %s\n", vm, holder);
-        }
-        while (is_held_by(&lock->mutex, holder)) {
-            g_usleep(G_USEC_PER_SEC);
+    if (result == CS_OK && awaited && lock->mutex.earlier.nodeid != 0) {
+        while (kmr_ctl_wait_next(&wait) && is_held_by(&lock->mutex, awaited)) {
+            kmr_ctl_wait_progress(&wait, "%s: waiting for kemarictl %s", vm,
+                                  awaited);
         }
         leave(&lock->mutex);
         lock->mutex = (struct membership){ 0 };
-        err = join(&lock->mutex, vm, "");
+        result = join(&lock->mutex, vm, "");
     }
-    if (err != CS_OK) {
-        fprintf(stderr, "kemarictl: cannot lock %s: %s\n", vm, explain(err));
+    if (result != CS_OK) {
+        err = kmr_ctl_error_set(ret_error, -EIO, "cannot lock %s: %s", vm,
+                                explain(result));
     } else if (lock->mutex.earlier.nodeid != 0) {
-        report_holder(&lock->mutex, vm);
+        err = report_holder(&lock->mutex, vm, ret_error);
     } else if (!has_quorum()) {
-        fprintf(stderr,
-                "kemarictl: cannot lock %s: the cluster has no quorum; run: "
-                "pcs cluster start --all\n",
-                vm);
+        err =
+            kmr_ctl_error_set(ret_error, -ENOLINK,
+                              "cannot lock %s: the cluster has no quorum; run: "
+                              "pcs cluster start --all",
+                              vm);
     } else {
-        return lock;
+        *ret_lock = lock;
+        return 0;
     }
     kmr_ctl_lock_release(lock);
-    return NULL;
+    return err;
 }
 
 void kmr_ctl_lock_release(struct kmr_ctl_lock *lock)

@@ -6,45 +6,82 @@
 
 #include <glib.h>
 
-#include "common/ipc.h"
 #include "core/ownership_record.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/error.h"
 
 #define TASK_WAIT_MS 65000 /* kemarid gives up first. */
 
-json_t *kmr_ctl_nodes_run(const char *task, json_t *request)
+static int broadcast(const char *task, json_t *request, json_t **ret_results,
+                     char **ret_error)
 {
     json_auto_t *message =
         json_pack("{s:s, s:O?}", "task", task, "request", request);
     g_autofree char *text = json_dumps(message, JSON_COMPACT);
-    g_autofree char *out = NULL, *err = NULL;
-    int code =
-        kmr_ipc_call(2, KMR_ARGV("task", text), TASK_WAIT_MS, &out, &err);
-    json_auto_t *reply = code == 0 ? json_loads(out, 0, NULL) : NULL;
-    json_t *results = json_object_get(reply, "nodes"), *result;
-    bool complete = true;
-    const char *node;
+    json_auto_t *reply = NULL;
+    int err = kmr_ctl_client_call(KMR_ARGV("task", text), TASK_WAIT_MS, &reply,
+                                  ret_error);
 
-    if (!results) {
-        fprintf(stderr, "cannot ask the nodes: %s\n",
-                code < 0 ? kmr_ctl_client_strerror(code) : err);
-        return NULL;
-    }
-    json_object_foreach(results, node, result) {
-        if (json_is_null(result)) {
-            fprintf(stderr, "%s did not answer; see kemarid's log there\n",
-                    node);
-            complete = false;
-        }
-    }
-    return complete ? json_incref(results) : NULL;
+    *ret_results = json_incref(json_object_get(reply, "nodes"));
+    return kmr_ctl_error_prefix(ret_error, err, "cannot ask the nodes: ");
 }
 
-json_t *kmr_ctl_nodes_hosts(const char *vm)
+static int require_answer(const char *node, const json_t *result,
+                          char **ret_error)
+{
+    return result && !json_is_null(result)
+               ? 0
+               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
+                                   "%s did not answer; see kemarid's log there",
+                                   node);
+}
+
+int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
+                      char **ret_error)
+{
+    json_auto_t *results = NULL;
+    int err = broadcast(task, request, &results, ret_error);
+    const char *node;
+    json_t *result;
+
+    json_object_foreach(results, node, result) {
+        err = err ? err : require_answer(node, result, ret_error);
+    }
+    if (!err) {
+        *ret_results = json_incref(results);
+    }
+    return err;
+}
+
+int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
+                         char **ret_out, char **ret_error)
+{
+    json_auto_t *results = NULL;
+    const json_t *result;
+    int err;
+
+    json_object_set_new(request, "node", json_string(node));
+    err = broadcast(task, request, &results, ret_error) ? -EIO : 0;
+    result = json_object_get(results, node);
+    if (err || (err = require_answer(node, result, ret_error))) {
+        return err;
+    }
+    if (json_object_get(result, "error")) {
+        err = (int)kmr_ctl_json_int(result, "code");
+        return kmr_ctl_error_set(ret_error, err ? err : -EIO, "%s",
+                                 kmr_ctl_json_str(result, "error"));
+    }
+    if (ret_out) {
+        *ret_out = g_strdup(kmr_ctl_json_str(result, "out"));
+    }
+    return 0;
+}
+
+int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error)
 {
     /* A node on which the VM is never probed only votes. */
     g_autofree char *xpath = g_strdup_printf(
@@ -52,14 +89,13 @@ json_t *kmr_ctl_nodes_hosts(const char *vm)
         "[not(@uname=//rsc_location[@resource-discovery='never']"
         "[@rsc='%s' or @rsc='%s-clone' or @rsc-pattern='.*']/@node)]",
         vm, vm);
-    g_autofree char *error = NULL;
     char name[KMR_NODE_MAX];
     json_t *hosts;
     xmlDoc *doc;
+    int err = kmr_ctl_cib_query(xpath, &doc, ret_error);
 
-    if (kmr_ctl_cib_query(xpath, &doc, &error) != 0) {
-        fprintf(stderr, "%s\n", error);
-        return NULL;
+    if (err) {
+        return err;
     }
     hosts = json_object();
     for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
@@ -69,7 +105,8 @@ json_t *kmr_ctl_nodes_hosts(const char *vm)
         }
     }
     xmlFreeDoc(doc);
-    return hosts;
+    *ret_hosts = hosts;
+    return 0;
 }
 
 char *kmr_ctl_nodes_local(void)

@@ -4,25 +4,28 @@
 
 /*
  * Runs a task on all nodes of the cluster, through their kemarids. The tasks
- * are listed in node_task.c. The functions block, and need root.
+ * are listed in node_task.c. The functions block, need root, and follow error.h.
  */
 
 #include <jansson.h>
 
 /*
  * Runs `task` with `request` on each node whose kemarid is online, including
- * this one. Returns a new object that maps their names to their results. Prints
- * the reason and returns NULL unless all of them answer within a minute; the
- * task may then have run on some.
+ * this one. Gets a new object that maps their names to their results. Fails
+ * unless all of them answer within a minute; the task may then have run on some.
  */
-json_t *kmr_ctl_nodes_run(const char *task, json_t *request);
+int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
+                      char **ret_error);
 
 /*
- * Returns a new object whose keys are the configured nodes that may host `vm`,
- * online or not. Prints the reason and returns NULL if Pacemaker does not
- * answer.
+ * Runs a task that is for one node, and adds "node" to `request` for that.
+ * Returns the task's own result, and its output in the optional `ret_out`.
  */
-json_t *kmr_ctl_nodes_hosts(const char *vm);
+int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
+                         char **ret_out, char **ret_error);
+
+/* Gets a new object whose keys are the nodes that may host `vm`, online or not. */
+int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error);
 
 /* Returns this node's name, to g_free(), or NULL after an error message. */
 char *kmr_ctl_nodes_local(void);

@@ -27,6 +27,22 @@ bool kmr_ctl_pair_status_is_fresh(const json_t *pair, const char *state)
            !kmr_ctl_json_bool(pair, "stale");
 }
 
+const char *kmr_ctl_pair_status_state(const json_t *pair)
+{
+    return kmr_ctl_json_bool(pair, "stale") ? "unknown"
+                                            : kmr_ctl_json_str(pair, "state");
+}
+
+const char *kmr_ctl_pair_status_reason(const json_t *pair)
+{
+    const char *reason = kmr_ctl_json_str(pair, "reason");
+
+    if (!*reason && kmr_ctl_json_bool(pair, "stale")) {
+        return "kemarid does not report from one of this VM's nodes";
+    }
+    return reason;
+}
+
 const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role)
 {
     return kmr_ctl_json_str(json_object_get(pair, role), "node");

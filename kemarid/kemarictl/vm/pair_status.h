@@ -35,6 +35,10 @@ bool kmr_ctl_pair_status_is(const json_t *pair, const char *state);
 /* Also requires that the VM's nodes still report. */
 bool kmr_ctl_pair_status_is_fresh(const json_t *pair, const char *state);
 
+/* These return the state to show, which is "unknown" if stale, and why. */
+const char *kmr_ctl_pair_status_state(const json_t *pair);
+const char *kmr_ctl_pair_status_reason(const json_t *pair);
+
 /* Returns the node that has `role` ("primary" or "standby"), or "". */
 const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role);
 

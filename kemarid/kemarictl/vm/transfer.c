@@ -3,7 +3,6 @@
 #include "kemarictl/vm/transfer.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <unistd.h>
 
 #include <glib.h>
@@ -212,16 +211,4 @@ int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
     return transfer->libvirt_xml && !pinned[0]
                ? forget_if_obsolete(transfer, ret_error)
                : 0;
-}
-
-void kmr_ctl_transfer_hold_signals(bool hold)
-{
-    sigset_t signals;
-
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGINT);
-    sigaddset(&signals, SIGHUP);
-    sigaddset(&signals, SIGTERM);
-    sigaddset(&signals, SIGPIPE);
-    sigprocmask(hold ? SIG_BLOCK : SIG_UNBLOCK, &signals, NULL);
 }

@@ -53,12 +53,6 @@ int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error);
 int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
                          char **ret_error);
 
-/*
- * Holds back SIGINT, SIGHUP, SIGTERM and SIGPIPE, or lets them through again.
- * A lost terminal must not end the command while the guest is stopped.
- */
-void kmr_ctl_transfer_hold_signals(bool hold);
-
 /* Returns true if this node has a transfer, unless that is surely obsolete. */
 bool kmr_ctl_transfer_is_active(const char *vm);
 

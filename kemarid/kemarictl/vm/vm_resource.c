@@ -3,12 +3,10 @@
 #include "kemarictl/vm/vm_resource.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <string.h>
 
 #include <glib.h>
 
-#include "common/clock.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
@@ -18,9 +16,9 @@
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
+#include "kemarictl/util/wait.h"
 
 #define TOOL_TIMEOUT_MS 30000u
-#define POLL_MS 300
 
 /* ---- The configuration ---- */
 
@@ -47,16 +45,23 @@ struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
 }
 
 /* As in the agent, the name in `config` overrides the resource's ID. */
-static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
+char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource)
 {
     struct kmr_domxml *dom = NULL;
     bool has_file =
         resource->config[0] &&
         kmr_ctl_definition_file_read(resource->config, NULL, &dom, NULL) == 0;
-    bool same = strcmp(has_file ? kmr_domxml_name(dom) : resource->id, vm) == 0;
+    char *vm = g_strdup(has_file ? kmr_domxml_name(dom) : resource->id);
 
     kmr_domxml_free(dom);
-    return same;
+    return vm;
+}
+
+static bool manages(const struct kmr_ctl_vm_resource *resource, const char *vm)
+{
+    g_autofree char *name = kmr_ctl_vm_resource_vm(resource);
+
+    return strcmp(name, vm) == 0;
 }
 
 int kmr_ctl_vm_resource_find(const char *vm,
@@ -163,11 +168,12 @@ int kmr_ctl_vm_resource_get(const char *vm,
 int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
                              char **ret_error)
 {
-    uint64_t deadline_ms = kmr_now_ms() + timeout_ms;
+    struct kmr_ctl_wait wait = { .timeout_ms = timeout_ms };
     struct kmr_ctl_vm_resource resource;
     int err = kmr_ctl_vm_resource_find(vm, &resource, ret_error);
 
-    while (!err && !(err = update_state(&resource, ret_error))) {
+    while (!err && kmr_ctl_wait_next(&wait) &&
+           !(err = update_state(&resource, ret_error))) {
         if (running ? resource.running : !resource.active) {
             return 0;
         }
@@ -177,16 +183,13 @@ int kmr_ctl_vm_resource_wait(const char *vm, bool running, uint32_t timeout_ms,
                 "Pacemaker does not manage %s now; `pcs status` shows why",
                 resource.id);
         }
-        if (kmr_now_ms() >= deadline_ms) {
-            return kmr_ctl_error_set(
-                ret_error, -ETIMEDOUT,
-                "%s has not %s in %u s%s%s; see `kemarictl status %s`", vm,
-                running ? "started" : "stopped", timeout_ms / 1000,
-                resource.failure[0] ? ": " : "", resource.failure, vm);
-        }
-        poll(NULL, 0, POLL_MS);
     }
-    return err;
+    return err ? err
+               : kmr_ctl_error_set(
+                     ret_error, -ETIMEDOUT,
+                     "%s has not %s in %u s%s%s; see `kemarictl status %s`", vm,
+                     running ? "started" : "stopped", timeout_ms / 1000,
+                     resource.failure[0] ? ": " : "", resource.failure, vm);
 }
 
 /* ---- Changes ---- */

@@ -35,6 +35,9 @@ struct kmr_ctl_vm_resource {
 /* Returns the ID and the parameters in a <primitive> of the CIB. */
 struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive);
 
+/* Returns the name of the resource's VM, to g_free(). */
+char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource);
+
 /* Gets only the ID and the parameters of the VM's resource. */
 int kmr_ctl_vm_resource_find(const char *vm,
                              struct kmr_ctl_vm_resource *ret_resource,

@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Implements `handover`, `takeover` and `drill`, which move a guest to its standby. */
+#include <stdio.h>
+
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/timestamp.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/protection.h"
+
+#define MOVE_WAIT_MS 25000 /* kemarid gives up first. */
+/* A longer downtime indicates that the clocks of the nodes differ. */
+#define PLAUSIBLE_DOWNTIME_S 60
+
+/* kemarid checks a real move itself, at the last moment. */
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = 0;
+
+    if (op->dry_run &&
+        !(err = kmr_ctl_client_call(KMR_ARGV("check-move", op->vm.name,
+                                             op->args->command->name),
+                                    KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error))) {
+        printf("Plan: %s moves from %s to %s.\n", op->vm.name, op->vm.primary,
+               op->vm.standby);
+    }
+    return err;
+}
+
+static int move(struct kmr_ctl_operation *op, char **ret_error)
+{
+    return kmr_ctl_client_call(KMR_ARGV(op->args->command->name, op->vm.name),
+                               MOVE_WAIT_MS, NULL, ret_error);
+}
+
+KMR_CTL_COMMAND(handover) = {
+    .name = "handover",
+    .alias = "switchover",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Move a VM to its standby node (switchover)",
+    .unprivileged = true,
+    .lock = KMR_CTL_LOCK_NONE,
+    .check = check,
+    .run = move,
+};
+
+KMR_CTL_COMMAND(takeover) = {
+    .name = "takeover",
+    .alias = "failover",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Make the standby take over, if that is safe (failover)",
+    .lock = KMR_CTL_LOCK_NONE,
+    .check = check,
+    .run = move,
+};
+
+/*
+ * Returns the seconds from the start of the last handover until the guest
+ * resumed, or a negative value if unknown. The two timestamps are from
+ * different nodes, so the result includes their clock offset.
+ */
+static double handover_downtime_s(const char *vm)
+{
+    json_auto_t *root = NULL;
+    json_t *event;
+    double start_s = 0, seconds = -1;
+    size_t i;
+
+    kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS, &root,
+                        NULL);
+    json_array_foreach(root, i, event) {
+        double when = kmr_ctl_timestamp_parse(kmr_ctl_json_str(event, "time"));
+
+        if (kmr_ctl_json_is(event, "to", "HANDING_OVER")) {
+            start_s = when;
+            seconds = -1;
+        } else if (kmr_ctl_json_is(event, "from", "TAKING_OVER") &&
+                   start_s != 0 && seconds < 0) {
+            seconds = when - start_s;
+        }
+    }
+    return seconds;
+}
+
+static int drill(struct kmr_ctl_operation *op, char **ret_error)
+{
+    double seconds;
+    int err;
+
+    if ((err = kmr_ctl_protection_wait(&op->vm, ret_error)) ||
+        (err = kmr_ctl_vm_hand_over(&op->vm, ret_error))) {
+        return err;
+    }
+    err = kmr_ctl_protection_wait(&op->vm, ret_error);
+    seconds = handover_downtime_s(op->vm.name);
+    if (seconds >= 0 && seconds < PLAUSIBLE_DOWNTIME_S) {
+        printf("The guest was paused for %.0f ms.\n", seconds * 1e3);
+    }
+    return err;
+}
+
+KMR_CTL_COMMAND(drill) = {
+    .name = "drill",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Test a handover, and measure the downtime",
+    .unprivileged = true,
+    .lock = KMR_CTL_LOCK_NONE,
+    .check = check,
+    .run = drill,
+};

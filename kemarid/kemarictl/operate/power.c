@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Implements `start`, `stop` and `reset`. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/operation.h"
+
+#define CLEANUP_TIMEOUT_MS 90000u
+
+static int check_start(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = vm->has_resource
+                  ? kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)
+                  : kmr_ctl_vm_resource_check_id(vm->name, ret_error);
+
+    if (err || (!vm->resource.running &&
+                (err = kmr_ctl_site_record_check_boot(vm->name, ret_error)))) {
+        return err;
+    }
+    printf("Plan: %s %s.\n", vm->name,
+           !vm->has_resource      ? "gets a promotable resource, and boots"
+           : vm->resource.running ? "keeps running"
+                                  : "boots");
+    return 0;
+}
+
+static int start(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = kmr_ctl_vm_resource_create(vm->name, ret_error);
+
+    /* Pacemaker does not retry a node on which a start has failed. */
+    if (!err && vm->resource.failure[0] && !vm->primary[0]) {
+        err = kmr_ctl_program_run(KMR_ARGV("crm_resource", "--cleanup",
+                                           "--resource", vm->resource.id),
+                                  NULL, CLEANUP_TIMEOUT_MS, NULL, ret_error);
+    }
+    if (!err && !(err = kmr_ctl_vm_start(vm, ret_error))) {
+        printf("%s runs on %s\n", vm->name, vm->primary);
+    }
+    if (!err && vm->resource.clone[0] && !vm->is_protected) {
+        printf("To wait for its standby, run: kemarictl protect %s\n",
+               vm->name);
+    }
+    return err;
+}
+
+KMR_CTL_COMMAND(start) = {
+    .name = "start",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Boot a VM",
+    .details = "A defined VM gets a Pacemaker resource, if it has none.",
+    .needs = KMR_CTL_NEEDS_DEFINITION,
+    .tolerates = KMR_CTL_UNFINISHED_DEVICE,
+    .check = check_start,
+    .run = start,
+};
+
+static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+
+    if (vm->resource.enabled &&
+        kmr_ctl_vm_resource_check_dependents(&vm->resource, NULL) == -EBUSY) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "other resources depend on %s; to stop them too, run: pcs resource disable %s --wait",
+            vm->name, vm->resource.id);
+    }
+    printf("Plan: %s %s.\n", vm->name,
+           vm->resource.active ? "shuts down, and stays off" : "stays off");
+    return 0;
+}
+
+static int stop(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = kmr_ctl_vm_stop(&op->vm, ret_error);
+
+    if (!err) {
+        printf("%s is stopped\n", op->vm.name);
+    }
+    return err;
+}
+
+KMR_CTL_COMMAND(stop) = {
+    .name = "stop",
+    .alias = "shutdown",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Shut a VM down, and keep it off",
+    .needs = KMR_CTL_NEEDS_RESOURCE,
+    /* A transfer may have the guest's only memory in a paused QEMU. */
+    .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
+    .check = check_stop,
+    .run = stop,
+};
+
+/*
+ * Unlike `virsh reset`, kemarid also resumes a guest that a fault has stopped,
+ * and only while it is the owner.
+ */
+static int reset(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err = kmr_ctl_vm_ask_primary(vm, "reset", ret_error);
+
+    if (!err) {
+        printf("%s was reset, and is booting on %s\n", vm->name, vm->primary);
+    }
+    return kmr_ctl_error_prefix(ret_error, err,
+                                "cannot reset %s on %s: ", vm->name,
+                                vm->primary);
+}
+
+KMR_CTL_COMMAND(reset) = {
+    .name = "reset",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_RECOVERY,
+    .summary = "Reset a hung guest, which loses its unsaved data",
+    .lock = KMR_CTL_LOCK_NONE, /* A backup may hold the lock for hours. */
+    .needs = KMR_CTL_NEEDS_GUEST,
+    .run = reset,
+};

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Implements `force-boot` and `discard`, by which an operator chooses between
+ * replicas. kemarid decides whether they are possible (daemon/replica_admin.c).
+ */
+#include <errno.h>
+#include <stdio.h>
+
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/operation.h"
+
+#define WAIT_MS 120000 /* kemarid inspects the disk images twice. */
+
+/* Has kemarid inspect the local replica, and prints what it would do. */
+static int preview(struct kmr_ctl_operation *op, char **ret_error)
+{
+    g_autofree char *text = NULL;
+    int err =
+        kmr_ctl_client_call(KMR_ARGV(op->args->command->name, op->vm.name),
+                            WAIT_MS, NULL, &text);
+
+    if (err != KMR_CTL_USAGE) {
+        return kmr_ctl_error_set(ret_error, err, "%s", text);
+    }
+    puts(text);
+    return kmr_ctl_vm_refresh(&op->vm, ret_error);
+}
+
+static int apply(struct kmr_ctl_operation *op, char **ret_error)
+{
+    return kmr_ctl_client_call(KMR_ARGV(op->args->command->name, op->vm.name,
+                                        "--accept-data-loss"),
+                               WAIT_MS, NULL, ret_error);
+}
+
+/* The command has to work without quorum, and without Pacemaker. */
+static int lock_if_possible(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = kmr_ctl_operation_lock(op, ret_error);
+
+    if (err != -ENOLINK && err != -EHOSTDOWN) {
+        return err;
+    }
+    g_clear_pointer(ret_error, g_free);
+    kmr_ctl_unfinished_get(op->vm.name, &op->vm.unfinished, NULL);
+    return op->vm.unfinished.enforced ? kmr_ctl_operation_refuse(op, ret_error)
+                                      : 0;
+}
+
+static int check_force_boot(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    if ((err = lock_if_possible(op, ret_error)) ||
+        (err = preview(op, ret_error))) {
+        return err;
+    }
+    kmr_ctl_operation_loses(op, "Data is lost if %s still runs anywhere.",
+                            vm->name);
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        const struct kmr_ctl_replica *replica = &vm->replicas[i];
+
+        if (replica->reported && strcmp(replica->node, vm->node) != 0) {
+            kmr_ctl_operation_loses(op, "To be overwritten: %s", replica->text);
+        }
+    }
+    return 0;
+}
+
+KMR_CTL_COMMAND(force_boot) = {
+    .name = "force-boot",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_RECOVERY,
+    .summary = "Declare a VM stopped everywhere, so that it can boot here",
+    .details = "Data is lost if the VM still runs, or if the replica here "
+               "is outdated.",
+    .lock = KMR_CTL_LOCK_NONE,
+    .destructive = true,
+    .tolerates = KMR_CTL_UNFINISHED_DEVICE,
+    .check = check_force_boot,
+    .run = apply,
+};
+
+static int check_discard(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = preview(op, ret_error);
+    const struct kmr_ctl_replica *local =
+        kmr_ctl_vm_replica(&op->vm, op->vm.node);
+
+    if (!err) {
+        kmr_ctl_operation_loses(op, "To be overwritten: %s",
+                                local ? local->text : "the local replica");
+    }
+    return err;
+}
+
+static int discard(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = apply(op, ret_error);
+
+    if (!err) {
+        printf(
+            "The replica on %s may be overwritten now. To follow the resync: "
+            "kemarictl protect %s\n",
+            op->vm.node, op->vm.name);
+    }
+    return err;
+}
+
+KMR_CTL_COMMAND(discard) = {
+    .name = "discard",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_RECOVERY,
+    .summary = "Allow a resync to overwrite this node's disk replica",
+    .destructive = true,
+    .tolerates = KMR_CTL_UNFINISHED_DEVICE,
+    .check = check_discard,
+    .run = discard,
+};

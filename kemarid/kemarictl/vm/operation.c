@@ -1,0 +1,351 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Runs the phases of a command that changes something. See operation.h. */
+#include "kemarictl/vm/operation.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "core/text.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/lock.h"
+#include "kemarictl/vm/protection.h"
+
+#define CLUSTER_LOCK "standby-mode"
+#define PREVIEW_FILE KMR_CTL_RUN_DIR "/%s.preview"
+
+/* ---- Signals ---- */
+
+static char last_words[sizeof(struct kmr_ctl_unfinished)];
+
+static void on_interrupt(int number)
+{
+    G_GNUC_UNUSED ssize_t written =
+        write(STDERR_FILENO, last_words, strlen(last_words));
+
+    signal(number, SIG_DFL);
+    raise(number);
+}
+
+/* Makes Ctrl-C say what it leaves behind, or nothing for NULL. */
+static void set_last_words(const struct kmr_ctl_unfinished *record)
+{
+    if (record) {
+        g_snprintf(
+            last_words, sizeof(last_words),
+            "\nkemarictl: the %s of %s is unfinished; to finish it, run: %s\n",
+            record->command, record->vm, record->finish);
+    }
+    signal(SIGINT, record ? on_interrupt : SIG_DFL);
+}
+
+void kmr_ctl_operation_hold_signals(bool hold)
+{
+    sigset_t signals;
+
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGINT);
+    sigaddset(&signals, SIGTERM);
+    sigprocmask(hold ? SIG_BLOCK : SIG_UNBLOCK, &signals, NULL);
+}
+
+/* ---- The lock and the view ---- */
+
+int kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op,
+                             char **ret_error)
+{
+    g_autofree char *text = kmr_ctl_unfinished_describe(&op->vm.unfinished);
+
+    return kmr_ctl_error_set(ret_error, -EBUSY, "%s", text);
+}
+
+/* A dry run takes no lock, so that it cannot make another command fail. */
+static int take_lock(struct kmr_ctl_operation *op, const char *name,
+                     char **ret_error)
+{
+    const struct kmr_ctl_command *command = op->args->command;
+
+    return op->dry_run
+               ? 0
+               : kmr_ctl_lock_take(name, command->name, command->waits_for,
+                                   &op->lock, ret_error);
+}
+
+void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op)
+{
+    g_clear_pointer(&op->lock, kmr_ctl_lock_release);
+}
+
+int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_command *command = op->args->command;
+    struct kmr_ctl_unfinished *unfinished = &op->vm.unfinished;
+    int err;
+
+    if ((err = take_lock(op, op->vm.name, ret_error)) ||
+        (err = kmr_ctl_vm_load(&op->vm, ret_error))) {
+        return err;
+    }
+    unfinished->running &= !op->lock;
+    if (unfinished->running ||
+        unfinished->kind & ~(command->finishes | command->tolerates)) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    op->resuming = unfinished->kind & command->finishes;
+    return kmr_ctl_vm_require(&op->vm, command->needs, ret_error);
+}
+
+static int prepare(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *name = op->vm.name;
+    int err;
+
+    if (!name) {
+        return op->locking == KMR_CTL_LOCK_CLUSTER
+                   ? take_lock(op, CLUSTER_LOCK, ret_error)
+                   : 0;
+    }
+    /* The name becomes part of XPaths, IDs and paths. */
+    if (!kmr_text_is_name(name) || strlen(name) >= KMR_VM_MAX) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM name: %s",
+                                 name);
+    }
+    if (op->locking == KMR_CTL_LOCK_VM) {
+        return kmr_ctl_operation_lock(op, ret_error);
+    }
+    err = kmr_ctl_vm_refresh(&op->vm, ret_error);
+    return err ? err
+               : kmr_ctl_vm_require(&op->vm, op->args->command->needs,
+                                    ret_error);
+}
+
+/* ---- The consent ---- */
+
+void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
+                             ...)
+{
+    size_t start = op->losses->len;
+    va_list args;
+
+    va_start(args, format);
+    g_string_append_vprintf(op->losses, format, args);
+    va_end(args);
+    puts(op->losses->str + start);
+    g_string_append_c(op->losses, '\n');
+}
+
+/* A preview is a command line, followed by the losses. */
+static bool exceeds(const char *preview, const char *earlier)
+{
+    g_auto(GStrv) now = g_strsplit(preview, "\n", -1);
+    g_auto(GStrv) seen = g_strsplit(earlier, "\n", -1);
+
+    for (char **line = now; *line && g_strcmp0(now[0], seen[0]) == 0; line++) {
+        if (!g_strv_contains((const char *const *)seen, *line)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Remembers a preview, and fails if the user has yet to accept it. */
+static int check_consent(const struct kmr_ctl_operation *op, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(PREVIEW_FILE, op->vm.name);
+    g_autofree char *line = kmr_ctl_command_line(op->args), *earlier = NULL;
+    g_autofree char *preview = g_strconcat(line, "\n", op->losses->str, NULL);
+    bool changed = kmr_ctl_command_flag(op->args, "--accept-data-loss") &&
+                   g_file_get_contents(path, &earlier, NULL, NULL) &&
+                   exceeds(preview, earlier);
+
+    if (!op->dry_run && !changed && (op->accepted || op->losses->len == 0)) {
+        unlink(path);
+        return 0;
+    }
+    g_file_set_contents_full(path, preview, -1, G_FILE_SET_CONTENTS_NONE, 0600,
+                             NULL);
+    return op->dry_run
+               ? 0
+               : kmr_ctl_error_set(
+                     ret_error, -ECANCELED, "nothing was changed%s",
+                     changed
+                         ? ", because the last preview did not list all of this; to accept it, repeat the command"
+                         : "; to proceed, add --accept-data-loss");
+}
+
+/* ---- The phases ---- */
+
+static int call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op,
+                char **ret_error)
+{
+    return phase ? phase(op, ret_error) : 0;
+}
+
+/* Deletes the record after a failure, or else adds its advice to `error`. */
+static void end_failed(struct kmr_ctl_operation *op, char **error)
+{
+    struct kmr_ctl_unfinished left = op->record;
+    g_autofree char *cause = NULL, *advice = NULL;
+
+    if (kmr_ctl_unfinished_get(op->vm.name, &left, NULL) == 0 &&
+        !left.enforced && !op->unfinished &&
+        kmr_ctl_unfinished_forget(op->vm.name, NULL) == 0) {
+        return;
+    }
+    left.running = false;
+    advice = kmr_ctl_unfinished_describe(&left);
+    cause = *error;
+    *error = g_strdup_printf("%s\nkemarictl: %s", cause, advice);
+}
+
+static int apply(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_command *command = op->args->command;
+    struct kmr_ctl_unfinished *record = &op->record;
+    int err;
+
+    if (record->kind) {
+        g_strlcpy(record->vm, op->vm.name, sizeof(record->vm));
+        g_strlcpy(record->node, op->vm.node, sizeof(record->node));
+        g_strlcpy(record->command, command->name, sizeof(record->command));
+        if ((err = kmr_ctl_unfinished_record(record, ret_error))) {
+            return err;
+        }
+        set_last_words(record);
+    }
+    err = call(op->resuming && command->resume ? command->resume : command->run,
+               op, ret_error);
+    if (!err && (record->kind || op->resuming)) {
+        err = kmr_ctl_unfinished_forget(op->vm.name, ret_error);
+    } else if (record->kind) {
+        end_failed(op, ret_error);
+    }
+    set_last_words(NULL);
+    return err;
+}
+
+static int exit_status(int err)
+{
+    return err == 0           ? KMR_CTL_SUCCESS
+           : err == -ENOTCONN ? KMR_CTL_NO_KEMARID
+                              : KMR_CTL_FAILED;
+}
+
+/* Returns the exit status. */
+static int run_phases(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_command *command = op->args->command;
+    int err = call(command->parse, op, ret_error);
+
+    if (err) {
+        return err == -EINVAL ? KMR_CTL_USAGE : exit_status(err);
+    }
+    signal(SIGHUP, SIG_IGN);
+    signal(SIGPIPE, SIG_IGN);
+    if ((err = prepare(op, ret_error)) ||
+        (err = call(command->check, op, ret_error))) {
+        return exit_status(err);
+    }
+    if (command->destructive && check_consent(op, ret_error) != 0) {
+        return KMR_CTL_USAGE;
+    }
+    if (op->dry_run) {
+        puts("This was a dry run, which has changed nothing.");
+        return KMR_CTL_SUCCESS;
+    }
+    return exit_status(apply(op, ret_error));
+}
+
+static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
+{
+    const struct kmr_ctl_command *command = args->command;
+    g_autofree char *line = kmr_ctl_command_line(args), *error = NULL;
+    g_autofree void *state = g_malloc0(command->state_size);
+    g_autoptr(GString) losses = g_string_new(NULL);
+    struct kmr_ctl_operation op = {
+        .args = args,
+        .state = state,
+        .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
+        .vm.name = vm,
+        .locking = command->lock,
+        .accepted = kmr_ctl_command_flag(args, "--accept-data-loss"),
+        .record.kind = command->leaves,
+        .losses = losses,
+    };
+    int status;
+
+    setlinebuf(stdout);
+    g_strlcpy(op.record.finish, line, sizeof(op.record.finish));
+    status = run_phases(&op, &error);
+    /* If no standby comes, another command may have to undo the change. */
+    kmr_ctl_operation_unlock(&op);
+    if (status == KMR_CTL_SUCCESS && op.await_protection) {
+        signal(SIGHUP, SIG_DFL);
+        kmr_ctl_operation_hold_signals(false);
+        status = exit_status(kmr_ctl_protection_wait(&op.vm, &error));
+    }
+    kmr_ctl_error_exit_status(error);
+    if (command->clear) {
+        command->clear(state);
+    }
+    kmr_ctl_vm_clear(&op.vm);
+    kmr_ctl_operation_hold_signals(false);
+    *ret_halt = op.halt || status == KMR_CTL_USAGE;
+    return status;
+}
+
+int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm)
+{
+    bool halt;
+
+    return run(args, vm, &halt);
+}
+
+/* Each VM is selected at its turn, since the earlier ones may take hours. */
+static int run_all(const struct kmr_ctl_args *args)
+{
+    json_auto_t *reply = NULL;
+    g_autofree char *error = NULL;
+    int err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
+                                  &reply, &error);
+    int worst = KMR_CTL_SUCCESS;
+    bool halt = false;
+    const json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(reply, "pairs"), i, pair) {
+        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = {
+            .name = kmr_ctl_json_str(pair, "name")
+        };
+
+        if (err || (err = kmr_ctl_vm_refresh(&vm, &error)) ||
+            !args->command->selects(args, &vm)) {
+            continue;
+        }
+        if (halt) {
+            fprintf(stderr, "%s is skipped after that failure\n", vm.name);
+        } else {
+            int status = run(args, vm.name, &halt);
+
+            worst = MAX(worst, status);
+        }
+    }
+    kmr_ctl_error_exit_status(error);
+    return err ? exit_status(err) : worst;
+}
+
+int kmr_ctl_operation_main(const struct kmr_ctl_args *args)
+{
+    const char *operands = args->command->operands;
+
+    if (args->command->selects && kmr_ctl_command_flag(args, "--all")) {
+        return run_all(args);
+    }
+    return kmr_ctl_operation_run(args,
+                                 operands && g_str_has_prefix(operands, "VM")
+                                     ? args->operands[0]
+                                     : NULL);
+}

@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_OPERATION_H
+#define KMR_KEMARICTL_VM_OPERATION_H
+
+/*
+ * The runner of all commands that change something; see
+ * docs/design/operations.md. For a command's declaration (command.h), it:
+ *
+ * 1. calls `parse`, whose -EINVAL is a usage error;
+ * 2. takes the lock, and loads the view of the VM;
+ * 3. refuses an unfinished operation that the command neither finishes nor
+ *    tolerates, and then an unmet need;
+ * 4. calls `check`, which prints the plan and changes nothing;
+ * 5. ends a dry run, or one that lacks the consent to a loss of data;
+ * 6. records the operation if it `leaves` something, and calls `run`, or
+ *    `resume` if the command has that phase and finishes earlier work;
+ * 7. deletes the record, unlocks, and waits for the protection if asked to.
+ *
+ * From step 2 until it unlocks, a lost terminal has no effect. Any other signal
+ * is like a crash, so each step of `run` must be repeatable.
+ */
+
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/vm/vm.h"
+
+struct kmr_ctl_operation {
+    const struct kmr_ctl_args *args;
+    void *state; /* the command's own data */
+    bool dry_run;
+    bool resuming; /* The command finishes or undoes `vm.unfinished`. */
+
+    /* `parse` may change the VM's name and the lock. */
+    struct kmr_ctl_vm vm;
+    enum kmr_ctl_locking locking;
+
+    /* `check` may set these. */
+    bool accepted;                    /* The user consents to the losses. */
+    struct kmr_ctl_unfinished record; /* `finish` is this command line. */
+
+    /* `run` may set these. */
+    bool await_protection; /* after a success */
+    bool unfinished;       /* The failure keeps the record, as a marker does. */
+    bool halt;             /* With --all, no further VM is put at risk. */
+
+    struct kmr_ctl_lock *lock; /* private */
+    GString *losses;           /* private */
+};
+
+/* Runs the command, with --all once for each VM. Returns the exit status. */
+int kmr_ctl_operation_main(const struct kmr_ctl_args *args);
+
+/* Runs the command for `vm`, which may be NULL. Returns the exit status. */
+int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm);
+
+/*
+ * Prints one line about data that `run` will give up, and so requires
+ * --accept-data-loss. That option is refused if the user has seen a preview that
+ * lacked the line. So the line must not depend on the present time.
+ */
+void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
+                             ...) G_GNUC_PRINTF(2, 3);
+
+/* Does steps 2 and 3 for an operation that needs the VM's lock only at times. */
+int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error);
+
+/* Releases any lock. */
+void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op);
+
+/* Returns the error that refuses `op` because of `vm.unfinished`. */
+int kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op,
+                             char **ret_error);
+
+/*
+ * Defers SIGINT and SIGTERM until the end of step 7's unlock, or lets them
+ * through again. This is for steps in which the guest is stopped.
+ */
+void kmr_ctl_operation_hold_signals(bool hold);
+
+#endif

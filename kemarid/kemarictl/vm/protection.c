@@ -1,0 +1,246 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Pacemaker and kemarid protect a VM by themselves, unless that is suspended.
+ * This file polls the VM's status, and explains any delay.
+ */
+#include "kemarictl/vm/protection.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
+
+#define SUSPEND_TIMEOUT_MS 30000u
+#define NO_STANDBY_MS 90000u
+#define PACEMAKER_TIMEOUT_S 10
+
+/* ---- Checks ---- */
+
+/* The advice keeps the storage mode, and boots from a current replica. */
+static int advise_resource(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    const char *name = vm->name, *origin = "";
+    const char *disks =
+        kmr_ctl_json_bool(vm->pair, "reserved") ? " disks=reserved" : "";
+
+    if (kmr_ctl_definition_load(name, &definition, NULL) == 0) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "%s has no resource; run: kemarictl start %s",
+                                 name, name);
+    }
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        if (vm->replicas[i].current) {
+            disks = " disks=replicated origin=";
+            origin = vm->replicas[i].node;
+        }
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ENOENT,
+        "%s has no resource; run: pcs resource create %s ocf:kemari:vm "
+        "config=/etc/kemari/%s.xml%s%s promotable %s",
+        name, name, name, disks, origin,
+        *disks ? KMR_CTL_CLONE_ALL_NODES : KMR_CTL_CLONE);
+}
+
+int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
+                                      char **ret_error)
+{
+    const char *name = vm->name;
+    json_auto_t *unknown = json_pack("{s:s}", "name", name);
+
+    switch (kmr_ctl_pacemaker_target(vm->pair ? vm->pair : unknown)) {
+    case KMR_CTL_TARGET_NONE:
+        return advise_resource(vm, ret_error);
+    case KMR_CTL_TARGET_STOPPED:
+        return kmr_ctl_error_set(ret_error, -ESRCH,
+                                 "%s is disabled; run: kemarictl start %s",
+                                 name, name);
+    case KMR_CTL_TARGET_NONPROMOTABLE:
+        return kmr_ctl_error_set(
+            ret_error, -ENOTSUP,
+            "%s is not a promotable resource; run: pcs resource promotable %s " KMR_CTL_CLONE,
+            name, name);
+    case KMR_CTL_TARGET_UNKNOWN:
+        return vm->pair ? 0
+                        : kmr_ctl_error_set(ret_error, -ENOENT,
+                                            "no such VM: %s", name);
+    case KMR_CTL_TARGET_PROMOTABLE:
+        break;
+    }
+    return 0;
+}
+
+int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
+                                    const char *node, char **ret_error)
+{
+    json_auto_t *plan =
+        kmr_ctl_client_query("rebalance", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    const json_t *load =
+        kmr_ctl_json_find(json_object_get(plan, "nodes"), "node", node);
+    long long limit_mib = kmr_ctl_json_int(load, "memory_mib");
+    long long lacks_mib = kmr_ctl_json_int(load, "used_mib") - limit_mib;
+
+    if (limit_mib != 0 && lacks_mib > 0) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOMEM,
+            "%s lacks %lld MiB of memory for a new standby of %s; "
+            "raise vm_memory_mib there, or move a VM away",
+            node, lacks_mib, vm->name);
+    }
+    return 0;
+}
+
+static int check_network(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
+
+    return *fault ? kmr_ctl_error_set(ret_error, -ENETDOWN,
+                                      "%s is in sync, but %s", vm->name, fault)
+                  : 0;
+}
+
+/* ---- Waiting for a standby ---- */
+
+static bool is_settled(const struct kmr_ctl_vm *vm)
+{
+    return vm->is_protected &&
+           !kmr_ctl_pair_status_network_is_pending(vm->pair);
+}
+
+static void print_progress(struct kmr_ctl_wait *wait,
+                           const struct kmr_ctl_vm *vm)
+{
+    const char *state = kmr_ctl_pair_status_state(vm->pair);
+    const char *reason = kmr_ctl_pair_status_reason(vm->pair);
+    const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
+    long long percent = kmr_ctl_json_int(vm->pair, "progress");
+
+    if (!vm->pair) {
+        kmr_ctl_wait_progress(wait,
+                              "  stopped: Pacemaker has not started it yet");
+    } else if (strcmp(state, "syncing") == 0 && percent > 0) {
+        kmr_ctl_wait_progress(wait, "  syncing %lld%%", percent / 10 * 10);
+    } else if (vm->is_protected) {
+        kmr_ctl_wait_progress(wait, "  in sync; %s",
+                              *fault ? fault : "probing the guest's network");
+    } else {
+        kmr_ctl_wait_progress(wait, "  %s%s%s", state, *reason ? ": " : "",
+                              reason);
+    }
+}
+
+int kmr_ctl_protection_wait(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { 0 };
+    int err = 0;
+
+    /* The caller may just have enabled the resource. */
+    kmr_ctl_pacemaker_refresh(0, PACEMAKER_TIMEOUT_S);
+    while (kmr_ctl_wait_next(&wait) &&
+           !(err = kmr_ctl_vm_refresh(vm, ret_error)) && !is_settled(vm)) {
+        if (!vm->is_protected &&
+            (err = kmr_ctl_protection_check_resource(vm, ret_error))) {
+            return err;
+        }
+        print_progress(&wait, vm);
+    }
+    if (!err && !(err = check_network(vm, ret_error))) {
+        printf("%s is protected: it runs on %s, its standby is on %s\n",
+               vm->name, vm->primary, vm->standby);
+    }
+    return err;
+}
+
+int kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
+                                     long long generation, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .interval_ms = 300 };
+    uint32_t idle_ms = 0;
+
+    while (idle_ms < NO_STANDBY_MS && kmr_ctl_wait_next(&wait)) {
+        bool answers = kmr_ctl_vm_refresh(vm, NULL) == 0;
+
+        if (answers && is_settled(vm) && vm->generation > generation &&
+            *kmr_ctl_pair_status_qemu(vm->pair, "primary") &&
+            *kmr_ctl_pair_status_qemu(vm->pair, "standby")) {
+            return check_network(vm, ret_error);
+        }
+        print_progress(&wait, vm);
+        if (!answers || (!kmr_ctl_pair_status_is(vm->pair, "syncing") &&
+                         !kmr_ctl_json_is(vm->pair, "reason_code", "queued"))) {
+            idle_ms += wait.interval_ms;
+        }
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT,
+        "gave up waiting for a usable standby of %s; see kemarictl status %s",
+        vm->name, vm->name);
+}
+
+/* ---- The suspension ---- */
+
+static bool shows_suspension(const struct kmr_ctl_vm *vm, unsigned seconds)
+{
+    return seconds == 0 ? vm->suspended_s == 0
+                        : vm->suspended_s != 0 && !vm->standby[0] &&
+                              kmr_ctl_pair_status_is(vm->pair, "unprotected");
+}
+
+/*
+ * Asks for a suspension of `seconds`, or for its end with 0, and waits for the
+ * effect. The request is repeated, because the guest may be moving.
+ */
+static int set_suspension(struct kmr_ctl_vm *vm, unsigned seconds,
+                          char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = SUSPEND_TIMEOUT_MS };
+    g_autofree char *duration = g_strdup_printf("%u", seconds);
+    int err;
+
+    kmr_ctl_wait_restart(&wait);
+    while (
+        !(err = kmr_ctl_client_call(KMR_ARGV("suspend", vm->name, duration),
+                                    KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error)) &&
+        kmr_ctl_wait_next(&wait)) {
+        if (kmr_ctl_vm_refresh(vm, NULL) == 0 &&
+            shows_suspension(vm, seconds)) {
+            return 0;
+        }
+        if (kmr_ctl_pair_status_is(vm->pair, "stopped")) {
+            return kmr_ctl_error_set(ret_error, -ESRCH, "%s is not running",
+                                     vm->name);
+        }
+    }
+    return err ? err
+               : kmr_ctl_error_set(
+                     ret_error, -ETIMEDOUT,
+                     "%s stays %s; its node may be failing, draining "
+                     "or without a majority; see kemarictl status %s",
+                     vm->name, kmr_ctl_pair_status_state(vm->pair), vm->name);
+}
+
+int kmr_ctl_protection_resume(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return set_suspension(vm, 0, ret_error);
+}
+
+int kmr_ctl_protection_suspend(struct kmr_ctl_vm *vm, unsigned seconds,
+                               char **ret_error)
+{
+    int err;
+
+    printf("Suspending the protection of %s\n", vm->name);
+    err = set_suspension(vm, seconds, ret_error);
+    /* A request that has failed must not take effect later. */
+    if (err) {
+        kmr_ctl_protection_resume(vm, NULL);
+    }
+    return err;
+}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_UNFINISHED_H
+#define KMR_KEMARICTL_VM_UNFINISHED_H
+
+/*
+ * The one reader of all that an operation can leave unfinished; see
+ * docs/design/operations.md. The functions block, and follow error.h.
+ *
+ * The runner keeps a record in the CIB while an operation runs. It tells people
+ * what to do. While the VM is unsafe to boot, the operation also sets a marker
+ * that the cluster enforces.
+ */
+
+#include <stdbool.h>
+
+#include <glib.h>
+#include <jansson.h>
+
+#include "core/ownership_record.h"
+
+/* The values are stored. Of two markers, the lower one is finished first. */
+enum kmr_ctl_unfinished_kind {
+    KMR_CTL_UNFINISHED_TRANSFER = 1 << 0, /* marker: the pin (transfer.h) */
+    KMR_CTL_UNFINISHED_PROMOTE = 1 << 1,  /* marker: the site's role */
+    KMR_CTL_UNFINISHED_RESTORE = 1 << 2, /* marker: the parameter `restoring` */
+    KMR_CTL_UNFINISHED_DEMOTE = 1 << 3,  /* marker: the site's role */
+    KMR_CTL_UNFINISHED_DEVICE = 1 << 4,  /* no marker */
+    KMR_CTL_UNFINISHED_ANY = (1 << 5) - 1,
+};
+
+struct kmr_ctl_unfinished {
+    unsigned kind; /* one of the above, or 0 if nothing is unfinished */
+    char vm[KMR_VM_MAX];
+    char command[32];        /* such as "site promote" */
+    char node[KMR_NODE_MAX]; /* where it was run, or "" */
+    char finish[2048];       /* a command line */
+    char undo[256];          /* a command line, or "" */
+    bool enforced;           /* Its marker is set. */
+    bool running;            /* Its command has the VM's lock. */
+};
+
+/* Gets the unfinished operation of `vm`, which may have the kind 0. */
+int kmr_ctl_unfinished_get(const char *vm, struct kmr_ctl_unfinished *ret_found,
+                           char **ret_error);
+
+/*
+ * Returns those of all VMs (docs/reference/json.md), or NULL if Pacemaker does
+ * not answer. A cache owns the array until the next call, and lasts 5 s.
+ */
+json_t *kmr_ctl_unfinished_cached(void);
+
+/* Returns what has happened and what to do, as one line to g_free(). */
+char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished);
+
+/* These create or replace a record, and delete it. Hold the VM's lock. */
+int kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished,
+                              char **ret_error);
+int kmr_ctl_unfinished_forget(const char *vm, char **ret_error);
+
+#endif

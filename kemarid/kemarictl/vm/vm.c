@@ -1,0 +1,321 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Builds the view of a VM, and has the steps that many commands share. */
+#include "kemarictl/vm/vm.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/pair_status.h"
+
+#define RESOURCE_TIMEOUT_MS 600000u
+#define STUCK_TIMEOUT_MS 60000u
+#define HANDOVER_TIMEOUT_MS 25000 /* kemarid gives up first. */
+#define COPY(member, text) g_strlcpy(member, text, sizeof(member))
+
+/* ---- The view ---- */
+
+const struct kmr_ctl_replica *kmr_ctl_vm_replica(const struct kmr_ctl_vm *vm,
+                                                 const char *node)
+{
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        if (strcmp(vm->replicas[i].node, node) == 0) {
+            return &vm->replicas[i];
+        }
+    }
+    return NULL;
+}
+
+/* `report` is NULL for a replica that only the ownership record names. */
+static void add_replica(struct kmr_ctl_vm *vm, const json_t *node,
+                        const json_t *current, const json_t *report)
+{
+    const char *name = json_string_value(node);
+    struct kmr_ctl_replica replica = {
+        .current = kmr_ctl_json_contains(current, node),
+        .reported = report != NULL,
+        .intact = kmr_ctl_json_bool(report, "intact"),
+        .open = kmr_ctl_json_bool(report, "open"),
+        .diverged = kmr_ctl_json_bool(report, "diverged"),
+    };
+
+    if (name && *name && !kmr_ctl_vm_replica(vm, name) &&
+        vm->replica_count < G_N_ELEMENTS(vm->replicas)) {
+        COPY(replica.node, name);
+        COPY(replica.text, kmr_ctl_json_str(report, "text"));
+        vm->replicas[vm->replica_count++] = replica;
+    }
+}
+
+static void read_replicas(struct kmr_ctl_vm *vm)
+{
+    const json_t *disks = kmr_ctl_pair_status_disks(vm->pair), *item;
+    const json_t *current = json_object_get(disks, "current");
+    size_t i;
+
+    vm->replicated = disks != NULL;
+    vm->replica_count = 0;
+    json_array_foreach(json_object_get(disks, "replicas"), i, item) {
+        add_replica(vm, json_object_get(item, "node"), current, item);
+    }
+    json_array_foreach(current, i, item) {
+        add_replica(vm, item, current, NULL);
+    }
+}
+
+int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    json_auto_t *status = NULL;
+    int err = kmr_ctl_client_call(KMR_ARGV("status", vm->name),
+                                  KMR_CTL_CLIENT_WAIT_MS, &status, NULL);
+
+    if (err < 0) {
+        return kmr_ctl_error_set(ret_error, err, "%s",
+                                 kmr_ctl_client_strerror(err));
+    }
+    /* kemarid does not know a VM that Pacemaker has never started. */
+    if (err &&
+        (err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
+                                   &status, ret_error))) {
+        return err;
+    }
+    json_decref(vm->pair);
+    vm->pair = json_deep_copy(kmr_ctl_pair_status_find(status, vm->name));
+    COPY(vm->node, kmr_ctl_json_str(status, "node"));
+    COPY(vm->primary, kmr_ctl_pair_status_node(vm->pair, "primary"));
+    COPY(vm->standby, kmr_ctl_pair_status_node(vm->pair, "standby"));
+    COPY(vm->instance,
+         kmr_ctl_json_str(json_object_get(vm->pair, "primary"), "instance"));
+    vm->runs_here = vm->primary[0] && strcmp(vm->primary, vm->node) == 0;
+    vm->is_protected = kmr_ctl_pair_status_is_fresh(vm->pair, "protected");
+    vm->generation = kmr_ctl_json_int(vm->pair, "generation");
+    vm->suspended_s = kmr_ctl_json_int(vm->pair, "suspended_s");
+    read_replicas(vm);
+    return 0;
+}
+
+/* Turns the result -ENOENT of a lookup into a success. */
+static int optional(int err, bool *ret_found, char **error)
+{
+    *ret_found = err == 0;
+    if (err == -ENOENT && error) {
+        g_clear_pointer(error, g_free);
+    }
+    return err == -ENOENT ? 0 : err;
+}
+
+int kmr_ctl_vm_load(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    int err;
+
+    vm->resource = (struct kmr_ctl_vm_resource){ 0 };
+    vm->site = (struct kmr_ctl_site){ 0 };
+    g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
+    if ((err = optional(kmr_ctl_vm_resource_get(vm->name, &vm->resource,
+                                                ret_error),
+                        &vm->has_resource, ret_error)) ||
+        (err =
+             optional(kmr_ctl_site_record_load(vm->name, &vm->site, ret_error),
+                      &vm->has_site, ret_error)) ||
+        (err = kmr_ctl_unfinished_get(vm->name, &vm->unfinished, ret_error))) {
+        return err;
+    }
+    /* A damaged definition must not prevent a stop, or its own replacement. */
+    kmr_ctl_definition_get(vm->name, &vm->definition, NULL);
+    return kmr_ctl_vm_refresh(vm, ret_error);
+}
+
+void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm)
+{
+    g_clear_pointer(&vm->pair, json_decref);
+    g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
+}
+
+/* ---- What a command needs ---- */
+
+static int require_definition(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return vm->definition
+               ? 0
+               : kmr_ctl_definition_get(vm->name, &vm->definition, ret_error);
+}
+
+int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    const char *better = NULL;
+    int err;
+
+    if (vm->primary[0]) {
+        return vm->runs_here
+                   ? 0
+                   : kmr_ctl_error_set(ret_error, -EREMOTE,
+                                       "%s runs on %s; run this command on %s",
+                                       vm->name, vm->primary, vm->primary);
+    }
+    if ((err = require_definition(vm, ret_error)) ||
+        vm->definition->storage != KMR_CTL_STORAGE_REPLICATED) {
+        return err;
+    }
+    if (vm->generation == 0) {
+        better = vm->definition->origin;
+    }
+    for (unsigned i = 0;
+         g_strcmp0(better, vm->node) != 0 && i < vm->replica_count; i++) {
+        if (vm->replicas[i].current && vm->replicas[i].intact) {
+            better = vm->replicas[i].node;
+        }
+    }
+    if (!better) {
+        return kmr_ctl_error_set(
+            ret_error, -ESTALE,
+            "no online node has a replica of %s that is current and intact; see: kemarictl status %s",
+            vm->name, vm->name);
+    }
+    return strcmp(better, vm->node) == 0
+               ? 0
+               : kmr_ctl_error_set(
+                     ret_error, -ESTALE,
+                     "%s lacks the newest data of %s; run this command on %s",
+                     vm->node, vm->name, better);
+}
+
+int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
+{
+    const char *name = vm->name;
+    int err = 0;
+
+    if (needs && !vm->pair && !vm->has_resource && !vm->definition) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "no such VM: %s; see: kemarictl status --all",
+                                 name);
+    }
+    if ((needs & KMR_CTL_NEEDS_GUEST) && !vm->primary[0]) {
+        return kmr_ctl_error_set(ret_error, -ESRCH,
+                                 "%s is not running; see: kemarictl status %s",
+                                 name, name);
+    }
+    if ((needs & KMR_CTL_NEEDS_RESOURCE) && !vm->resource.managed) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            vm->has_resource
+                ? "Pacemaker does not manage %s; end the maintenance first"
+                : "%s has no Pacemaker resource; see: kemarictl start --help",
+            name);
+    }
+    if (needs & KMR_CTL_NEEDS_DEFINITION) {
+        err = require_definition(vm, ret_error);
+    }
+    return !err && (needs & KMR_CTL_NEEDS_DATA)
+               ? kmr_ctl_vm_check_data(vm, ret_error)
+               : err;
+}
+
+/* ---- Steps ---- */
+
+int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = RESOURCE_TIMEOUT_MS };
+    const char *obstacle = "";
+    int err;
+
+    printf("%s: booting\n", vm->name);
+    err = kmr_ctl_vm_resource_enable(vm->name, true, ret_error);
+    while (
+        !err && kmr_ctl_wait_next(&wait) &&
+        !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error))) {
+        kmr_ctl_vm_refresh(vm, NULL);
+        if (vm->resource.running) {
+            return 0;
+        }
+        obstacle = kmr_ctl_json_is(vm->pair, "reason_code", "blocked")
+                       ? kmr_ctl_pair_status_reason(vm->pair)
+                   : vm->resource.failure[0] ? vm->resource.failure
+                   : vm->resource.active     ? ""
+                                         : "Pacemaker has not started it yet";
+        /* A boot may take long, but a lasting obstacle needs a person. */
+        wait.timeout_ms = *obstacle && !vm->primary[0] ? STUCK_TIMEOUT_MS
+                                                       : RESOURCE_TIMEOUT_MS;
+        if (*obstacle) {
+            kmr_ctl_wait_progress(&wait, "  %s", obstacle);
+        }
+    }
+    return err ? err
+               : kmr_ctl_error_set(
+                     ret_error, -ETIMEDOUT,
+                     "%s is enabled, but has not started%s%s; see: kemarictl status %s",
+                     vm->name, *obstacle ? ": " : "", obstacle, vm->name);
+}
+
+static bool is_closed(const struct kmr_ctl_vm *vm)
+{
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        if (vm->replicas[i].open) {
+            return false;
+        }
+    }
+    return !vm->primary[0];
+}
+
+int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = STUCK_TIMEOUT_MS };
+    int err;
+
+    printf("%s: shutting down\n", vm->name);
+    if ((err = kmr_ctl_vm_resource_enable(vm->name, false, ret_error)) ||
+        (err = kmr_ctl_vm_resource_wait(vm->name, false, RESOURCE_TIMEOUT_MS,
+                                        ret_error))) {
+        return err;
+    }
+    while (kmr_ctl_wait_next(&wait)) {
+        if (kmr_ctl_vm_refresh(vm, NULL) == 0 && is_closed(vm)) {
+            return 0;
+        }
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT,
+        "a QEMU may still use the disks; see: kemarictl status %s", vm->name);
+}
+
+int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
+                           char **ret_error)
+{
+    json_auto_t *task = json_pack("{s:s}", "vm", vm->name);
+
+    /* Only root may reach another node. The local kemarid names the right one. */
+    return vm->runs_here || geteuid() != 0
+               ? kmr_ctl_client_call(KMR_ARGV(request, vm->name),
+                                     KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error)
+               : kmr_ctl_nodes_run_on(vm->primary, request, task, NULL,
+                                      ret_error);
+}
+
+int kmr_ctl_vm_hand_over(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = HANDOVER_TIMEOUT_MS,
+                                 .interval_ms = 50 };
+    g_autofree char *before = g_strdup(vm->instance);
+    int err = kmr_ctl_client_call(KMR_ARGV("handover", vm->name),
+                                  HANDOVER_TIMEOUT_MS, NULL, ret_error);
+
+    if (err) {
+        return kmr_ctl_error_prefix(ret_error, err,
+                                    "the handover of %s failed: ", vm->name);
+    }
+    while (kmr_ctl_wait_next(&wait) &&
+           !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
+        if (vm->instance[0] && strcmp(vm->instance, before) != 0) {
+            return 0;
+        }
+    }
+    return err ? err
+               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
+                                   "%s has not moved; see: kemarictl events %s",
+                                   vm->name, vm->name);
+}

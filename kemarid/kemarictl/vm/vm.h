@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_VM_H
+#define KMR_KEMARICTL_VM_VM_H
+
+/*
+ * The view that a command has of one VM. It joins kemarid's status with the
+ * resource, the definition, the site's record and any unfinished operation.
+ * The functions block, and follow error.h.
+ */
+
+#include <stdbool.h>
+
+#include <jansson.h>
+
+#include "core/group.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/site_record.h"
+#include "kemarictl/vm/unfinished.h"
+#include "kemarictl/vm/vm_resource.h"
+
+/* A replica is one node's copy of the disks. */
+struct kmr_ctl_replica {
+    char node[KMR_NODE_MAX];
+    bool current;  /* The ownership record says that it has the newest data. */
+    bool reported; /* Its node has inspected it. Otherwise the rest is unset. */
+    bool intact;   /* Its images are as the guest has left them. */
+    bool open;     /* A QEMU uses it. */
+    bool diverged; /* It is stale, and has data that the local one never had. */
+    char text[512]; /* "the replica on NODE ..." */
+};
+
+struct kmr_ctl_vm {
+    const char *name;
+
+    /* kmr_ctl_vm_refresh() sets these from kemarid's status. */
+    char node[KMR_NODE_MAX]; /* the local node */
+    json_t *pair; /* for pair_status.h; NULL if kemarid does not know the VM */
+    char primary[KMR_NODE_MAX], standby[KMR_NODE_MAX]; /* nodes, or "" */
+    char instance[KMR_UUID_MAX]; /* the primary's QEMU, or "" */
+    bool runs_here, is_protected;
+    long long generation; /* of the ownership record; 0 before the first boot */
+    long long suspended_s; /* the rest of a suspension, or 0 */
+    bool replicated;       /* kemarid tracks replicas, as after any start. */
+    struct kmr_ctl_replica replicas[KMR_GROUP_MAX];
+    unsigned replica_count;
+
+    /* kmr_ctl_vm_load() also sets these, from Pacemaker. */
+    bool has_resource, has_site;
+    struct kmr_ctl_vm_resource resource;   /* all zero without one */
+    struct kmr_ctl_site site;              /* all zero without one */
+    struct kmr_ctl_definition *definition; /* NULL if missing or unreadable */
+    struct kmr_ctl_unfinished unfinished;
+};
+
+/* Updates the status of the VM `vm->name`, which need not exist. */
+int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error);
+
+/* Updates the whole view. Its former `definition` is freed. */
+int kmr_ctl_vm_load(struct kmr_ctl_vm *vm, char **ret_error);
+
+/* Frees the members of `vm`. The attribute does so at the end of a scope. */
+void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm);
+#define KMR_CTL_VM_AUTO __attribute__((cleanup(kmr_ctl_vm_clear)))
+
+/* Returns the replica on `node`, or NULL. */
+const struct kmr_ctl_replica *kmr_ctl_vm_replica(const struct kmr_ctl_vm *vm,
+                                                 const char *node);
+
+/* Fails unless the loaded VM meets `needs`, a set of enum kmr_ctl_need. */
+int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error);
+
+/*
+ * Decides for all commands whether this node's disks of a loaded VM may run: the
+ * guest runs here, or it is stopped and could boot from them. Otherwise the
+ * message names the right node.
+ */
+int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error);
+
+/* Enables the resource, and waits until the guest runs. Prints the progress. */
+int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error);
+
+/* Disables the resource, and waits until no QEMU has the disks open. */
+int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error);
+
+/* Sends `request`, "reset" or "resync", to the kemarid of the primary's node. */
+int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
+                           char **ret_error);
+
+/* Moves the guest to its standby, and refreshes the view until it shows that. */
+int kmr_ctl_vm_hand_over(struct kmr_ctl_vm *vm, char **ret_error);
+
+#endif
