@@ -4,19 +4,24 @@ bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
 	%D%/util/command.c %D%/util/command.h \
 	%D%/util/error.c %D%/util/error.h \
+	%D%/util/fd.h \
 	%D%/util/free_space.c %D%/util/free_space.h \
 	%D%/util/json.h \
 	%D%/util/output.c %D%/util/output.h \
 	%D%/util/program.c %D%/util/program.h \
+	%D%/util/root_dir.c %D%/util/root_dir.h \
 	%D%/util/settings.c %D%/util/settings.h \
 	%D%/util/timestamp.c %D%/util/timestamp.h \
 	%D%/util/wait.c %D%/util/wait.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
+	%D%/disk/chain.c %D%/disk/chain.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
+	%D%/disk/image_tool.c %D%/disk/image_tool.h \
 	%D%/disk/rbd_source.c %D%/disk/rbd_source.h \
 	%D%/disk/replica_images.c %D%/disk/replica_images.h \
 	%D%/disk/restore_image.c %D%/disk/restore_image.h \
+	%D%/disk/sandbox.c %D%/disk/sandbox.h \
 	%D%/disk/swtpm.c %D%/disk/swtpm.h \
 	%D%/disk/tpm_image.c %D%/disk/tpm_image.h \
 	%D%/vm/cib.c %D%/vm/cib.h \

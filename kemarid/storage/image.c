@@ -20,6 +20,7 @@
 #include "common/safepath.h"
 
 #define HEADER_MS 10000u
+#define HEADER_CACHE_BYTES (2 << 20) /* the largest unit of the page cache */
 #define NOBODY 65534
 /* QEMU locks byte 100 + n for its permission n, and writing is number 1. */
 #define QEMU_WRITE_LOCK 101
@@ -170,6 +171,10 @@ static int stat_image(int fd, struct kmr_image *image)
     }
     if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
         return -ENOTBLK;
+    }
+    /* Another node may have changed the header of a shared device. */
+    if (S_ISBLK(status.st_mode)) {
+        posix_fadvise(fd, 0, HEADER_CACHE_BYTES, POSIX_FADV_DONTNEED);
     }
     image->virtual_bytes = (uint64_t)size;
     image->allocated_bytes =

@@ -6,8 +6,7 @@
  * Inspects a disk image that a compromised QEMU may have written.
  *
  * The caller only opens the image. A child process without privileges reads it
- * through that descriptor, and opens nothing else. qemu-img can't do this job:
- * it takes no descriptor, and it opens the files that an image's header names.
+ * through that descriptor, and opens nothing else.
  *
  * These calls block and fork: they are for kemarictl, not for kemarid.
  *

@@ -6,6 +6,7 @@ lint_tests = \
 	tests/lint/format \
 	tests/lint/hardening \
 	tests/lint/headers \
+	tests/lint/image-tools \
 	tests/lint/length \
 	tests/lint/markdown \
 	tests/lint/python \

@@ -19,6 +19,9 @@
 #include "kemarictl/backup/backup_job.h"
 #include "kemarictl/backup/backup_stopped.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/disk/image_tool.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/util/error.h"
@@ -67,65 +70,63 @@ static int copy_disk(const char *vm, struct kmr_ctl_disk source,
                      char **ret_error)
 {
     g_autofree char *label = g_strdup_printf("%s: copying %s", vm, target);
-    g_autofree char *file = kmr_ctl_backup_store_image(path, target);
-    g_autofree char *link =
-        parent ? kmr_ctl_backup_store_image(parent, target) : NULL;
-    g_autofree char *below = link ? g_build_filename(path, link, NULL) : NULL;
-    const struct kmr_ctl_disk image = { .path = file, .format = "qcow2" };
-    const struct kmr_ctl_disk backing = { .path = link, .format = "qcow2" };
-    struct kmr_qcow2 header;
-    /* The parent lacks a disk that was attached later. */
-    bool incremental = below && kmr_image_qcow2_header(below, &header) == 0;
-    uint64_t bytes;
-    int err = kmr_ctl_disk_copy_size(&source, &bytes, ret_error);
+    g_autofree char *name =
+        g_strconcat(target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
+    g_autofree char *file = g_build_filename(path, name, NULL);
+    g_autofree char *below =
+        parent ? g_canonicalize_filename(parent, path) : NULL;
+    int fd = kmr_ctl_root_dir_create(path, name, ret_error);
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image =
+        kmr_ctl_chain_new(fd, file, "qcow2");
+    uint64_t bytes = 0, old_bytes;
+    int err = fd < 0 ? fd : kmr_ctl_disk_copy_size(&source, &bytes, ret_error);
 
     if (err) {
         return err;
     }
-    /* A resize sets no bits, although it may uncover data. */
-    if (incremental && header.virtual_bytes == bytes) {
-        source.bitmap = KMR_CTL_BACKUP_JOB_BITMAP;
+    /* The parent lacks a disk that was attached later. */
+    if (below && kmr_ctl_backup_store_chain(below, target, &image->backing,
+                                            &old_bytes, NULL) == 0) {
+        /* With a relative name in the header, the store can be moved. */
+        g_free(image->backing->name);
+        image->backing->name = g_build_filename(parent, name, NULL);
+        /* A resize sets no bits, although it may uncover data. */
+        source.bitmap = old_bytes == bytes ? KMR_CTL_BACKUP_JOB_BITMAP : NULL;
     }
-    err = kmr_ctl_disk_copy_create(&image, bytes, incremental ? &backing : NULL,
-                                   ret_error);
-    return err ? err : kmr_ctl_disk_copy(&source, &image, label, ret_error);
+    err = kmr_ctl_image_tool_create(image, bytes, ret_error);
+    return err ? err : kmr_ctl_disk_copy(&source, image, label, ret_error);
 }
 
 /* Copies the UEFI variables and the disks. A stopped VM has no `socket`. */
 static int copy_all(const char *vm, const char *socket, const char *path,
                     const char *parent, char **ret_error)
 {
-    g_autofree char *file = g_build_filename(path, KMR_CTL_BACKUP_DOMAIN, NULL);
-    g_autofree char *saved = g_build_filename(path, KMR_CTL_BACKUP_NVRAM, NULL);
     g_autofree char *nvram = NULL;
-    struct kmr_domxml_error error;
     struct kmr_domxml *dom;
-    int err = kmr_domxml_read_file(file, &dom, &error);
+    int err = kmr_ctl_backup_store_domain(path, &dom, ret_error);
 
     if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+        return err;
     }
-    nvram = kmr_ctl_replica_images_nvram(dom);
-    err = nvram ? kmr_ctl_disk_copy_nvram(nvram, saved, ret_error) : 0;
+    if ((nvram = kmr_ctl_replica_images_nvram(dom))) {
+        KMR_CTL_FD_AUTO int fd =
+            kmr_ctl_root_dir_create(path, KMR_CTL_BACKUP_NVRAM, ret_error);
+
+        err = fd < 0 ? fd : kmr_ctl_disk_copy_nvram(nvram, fd, ret_error);
+    }
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL);
          disk && !err; disk = kmr_domxml_next_writable(dom, disk)) {
-        g_autofree char *image =
-            socket ? NULL : kmr_ctl_backup_stopped_source(disk);
+        KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
         char target[64];
-        const struct kmr_ctl_disk export = { .path = socket, .export = target };
-        const struct kmr_ctl_disk stopped = {
-            .path = image,
-            .format = kmr_ctl_backup_stopped_format(disk),
-        };
+        const struct kmr_ctl_disk export = { .socket = socket,
+                                             .export = target };
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
-        err = socket || image
-                  ? copy_disk(vm, socket ? export : stopped, target, path,
-                              parent, ret_error)
-                  : kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                      "cannot read disk %s while %s is stopped",
-                                      target, vm);
+        err = socket ? 0 : kmr_ctl_chain_open(disk, &chain, ret_error);
+        err = err ? err
+                  : copy_disk(vm, chain ? *KMR_CTL_DISK(chain) : export, target,
+                              path, parent, ret_error);
     }
     kmr_domxml_free(dom);
     return err;
@@ -138,8 +139,8 @@ static int copy_stopped(const char *vm, const char *path, const char *link,
     int err;
 
     if ((err = kmr_ctl_backup_stopped_domain(vm, &xml, ret_error)) ||
-        (err = kmr_ctl_backup_store_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
-                                          ret_error))) {
+        (err = kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
+                                      ret_error))) {
         return err;
     }
     return copy_all(vm, NULL, path, link, ret_error);
@@ -173,17 +174,19 @@ int kmr_ctl_backup_make(const char *vm, const char *store,
                         const struct kmr_ctl_backup *backup, char **ret_name,
                         char **ret_error)
 {
-    g_autofree char *scratch =
-        g_canonicalize_filename(backup->scratch ? backup->scratch
-                                                : SCRATCH_DEFAULT,
-                                NULL);
+    const char *wanted = backup->scratch ? backup->scratch : SCRATCH_DEFAULT;
     g_autofree char *parent = choose_parent(vm, store, backup);
     g_autofree char *link =
         parent ? g_build_filename("..", parent, NULL) : NULL;
-    g_autofree char *path = NULL, *final = NULL;
-    int err = kmr_ctl_backup_store_begin(store, &path, ret_error);
+    g_autofree char *path = NULL, *final = NULL, *scratch = NULL;
+    int err;
 
-    if (!err) {
+    /* libvirt creates the scratch files by name, and gives them to QEMU. */
+    if (!backup->stopped &&
+        (err = kmr_ctl_root_dir_check(wanted, &scratch, ret_error))) {
+        return kmr_ctl_error_prefix(ret_error, err, "--scratch: ");
+    }
+    if (!(err = kmr_ctl_backup_store_begin(store, &path, ret_error))) {
         printf("%s: starting %s backup\n", vm,
                parent ? "an incremental" : "a full");
         err = backup->stopped ? copy_stopped(vm, path, link, ret_error)

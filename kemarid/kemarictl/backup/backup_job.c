@@ -27,6 +27,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/root_dir.h"
 
 #define VIRSH_TIMEOUT_MS 60000u
 /* libvirtd would go on to start a job that nobody ends. */
@@ -200,27 +201,25 @@ static int read_domain(struct job *job, char **ret_error)
     kmr_xml_prop(xmlDocGetRootElement(kmr_domxml_doc(job->dom)), "id", id,
                  sizeof(id));
     snprintf(job->socket, sizeof(job->socket), SOCKET_PATH, id, job->vm);
-    return kmr_ctl_backup_store_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain,
-                                      ret_error);
+    return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain,
+                                  ret_error);
 }
 
 /* Returns the parent's checkpoint if QEMU has all its bitmaps, or else NULL. */
 static xmlDoc *redefine_parent(const struct job *job)
 {
-    g_autofree char *path = NULL, *xml = NULL;
-    size_t length;
+    g_autofree char *xml =
+        job->parent ? kmr_ctl_root_dir_read(job->parent,
+                                            KMR_CTL_BACKUP_CHECKPOINT, NULL)
+                    : NULL;
 
-    if (!job->parent) {
+    if (!xml || kmr_ctl_program_virsh(KMR_ARGV("checkpoint-create", job->vm,
+                                               "/dev/stdin", "--redefine",
+                                               "--redefine-validate"),
+                                      xml, VIRSH_TIMEOUT_MS, NULL, NULL) != 0) {
         return NULL;
     }
-    path = g_build_filename(job->parent, KMR_CTL_BACKUP_CHECKPOINT, NULL);
-    if (!g_file_get_contents(path, &xml, &length, NULL) ||
-        virsh(KMR_ARGV("checkpoint-create", job->vm, path, "--redefine",
-                       "--redefine-validate"),
-              NULL, NULL) != 0) {
-        return NULL;
-    }
-    return kmr_xml_parse(xml, length);
+    return kmr_xml_parse(xml, strlen(xml));
 }
 
 /* Adds a disk to the job's XML. `parent` is a <domaincheckpoint>, or NULL. */
@@ -233,7 +232,8 @@ static void add_disk(GString *xml, const struct job *job, const char *target,
                                                job->scratch, job->vm, target);
     g_autofree char *escaped = g_markup_escape_text(scratch, -1);
 
-    unlink(scratch); /* A crash of the host leaves this file behind. */
+    /* A crash of the host leaves this file behind. */
+    kmr_ctl_root_dir_remove(job->scratch, basename(scratch));
     g_string_append_printf(xml, "<disk name='%s' type='file'", target);
     if (since && kmr_xml_find(parent, query)) {
         g_string_append_printf(xml,
@@ -297,8 +297,8 @@ static int save_checkpoint(const struct job *job, const char *disks,
                         (long long)g_get_real_time(), g_random_int(),
                         (long long)time(NULL), disks);
 
-    return kmr_ctl_backup_store_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml,
-                                      ret_error);
+    return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml,
+                                  ret_error);
 }
 
 static int begin(const struct job *job, char **ret_error)

@@ -4,8 +4,6 @@
 
 /* Finds the disks of a stopped VM, for a backup without libvirt's job. */
 
-#include <libxml/tree.h>
-
 /*
  * Gets the domain XML of a VM that cannot start meanwhile, with checked backing
  * chains. Fails unless this node has the VM's newest data. Returns 0, or else a
@@ -13,14 +11,5 @@
  */
 int kmr_ctl_backup_stopped_domain(const char *vm, char **ret_xml,
                                   char **ret_error);
-
-/* Returns the format of a <disk> or <backingStore> of that XML. */
-const char *kmr_ctl_backup_stopped_format(const xmlNode *layer);
-
-/*
- * Returns a name with which QEMU's tools open a <disk> and its backing chain,
- * or NULL for an unknown kind of source. Free it with g_free().
- */
-char *kmr_ctl_backup_stopped_source(const xmlNode *disk);
 
 #endif

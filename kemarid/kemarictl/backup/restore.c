@@ -12,11 +12,11 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "common/file.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/util/error.h"
@@ -49,7 +49,11 @@ static int choose_backup(struct kmr_ctl_restore *restore, const char *wanted,
                          char **ret_error)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(restore->store);
+    int err = kmr_ctl_root_dir_check(restore->store, NULL, ret_error);
 
+    if (err) {
+        return err;
+    }
     if (!names[0]) {
         return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no backup",
                                  restore->store);
@@ -166,7 +170,7 @@ static int check_replicas(struct kmr_ctl_restore *restore, char **ret_error)
 static void report_unused_images(const struct kmr_ctl_restore *restore,
                                  const char *path)
 {
-    g_auto(GStrv) files = kmr_file_list("%s", path);
+    g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
 
     for (char **file = files; *file; file++) {
         g_autofree char *query =
@@ -194,14 +198,12 @@ static int plan(struct kmr_ctl_restore *restore, char **ret_error)
     for (const xmlNode *disk = kmr_domxml_next_writable(restore->dom, NULL);
          disk; disk = kmr_domxml_next_writable(restore->dom, disk)) {
         struct kmr_ctl_restore_image *image;
-        g_autofree char *source = NULL;
         char target[64];
         int err;
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
-        source = kmr_ctl_backup_store_image(path, target);
-        if (access(source, F_OK) != 0 && errno == ENOENT) {
+        if (!kmr_ctl_backup_store_has_disk(path, target)) {
             printf("  %s is NOT in the backup, and keeps its data\n", target);
             continue;
         }
@@ -209,8 +211,10 @@ static int plan(struct kmr_ctl_restore *restore, char **ret_error)
             printf("  %s is NOT restored: other VMs may be using it\n", target);
             continue;
         }
-        err = kmr_ctl_restore_image_disk(disk, restore->definition->storage,
-                                         source, &image, ret_error);
+        err = kmr_ctl_restore_image_disk(disk,
+                                         restore->definition->storage ==
+                                             KMR_CTL_STORAGE_REPLICATED,
+                                         path, &image, ret_error);
         if (err) {
             return err;
         }
@@ -426,7 +430,7 @@ int kmr_ctl_restore_check(const char *vm, char **ret_error)
     }
     for (const xmlNode *disk = kmr_domxml_next_writable(restore->dom, NULL);
          disk; disk = kmr_domxml_next_writable(restore->dom, disk)) {
-        g_autofree char *path = kmr_ctl_restore_image_location(disk);
+        g_autofree char *path = kmr_ctl_chain_location(disk);
         char target[64];
 
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
@@ -466,19 +470,17 @@ static bool has_disks_of(const struct kmr_domxml *other,
 int kmr_ctl_restore_match(const char *vm, const char *store, const char *name,
                           char **ret_error)
 {
-    g_autofree char *path =
-        g_build_filename(store, name, KMR_CTL_BACKUP_DOMAIN, NULL);
+    g_autofree char *path = g_build_filename(store, name, NULL);
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     struct kmr_domxml *dom = NULL, *saved = NULL;
     struct kmr_domxml_error error;
     int err = kmr_ctl_definition_get(vm, &definition, ret_error);
 
-    if (err) {
+    if (err || (err = kmr_ctl_backup_store_domain(path, &saved, ret_error))) {
         return err;
     }
     if ((err = kmr_domxml_read_text(definition->xml, strlen(definition->xml),
-                                    vm, &dom, &error)) ||
-        (err = kmr_domxml_read_file(path, &saved, &error))) {
+                                    vm, &dom, &error))) {
         kmr_ctl_error_set(ret_error, err, "%s", error.text);
     } else if (strcmp(kmr_domxml_uuid(dom), kmr_domxml_uuid(saved)) != 0) {
         err = kmr_ctl_error_set(

@@ -4,13 +4,12 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <glib.h>
 
-#include "common/file.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
@@ -55,13 +54,7 @@ static int set_directory(const char *directory, const char *vm, char *ret_path,
         return kmr_ctl_error_set(ret_error, -EINVAL,
                                  "the path %s is too long, or not UTF-8", path);
     }
-    if (mkdir(path, 0700) != 0 && errno != EEXIST) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "cannot create %s: %s; create or mount %s",
-                                 path, strerror(errno), directory);
-    }
-    kmr_file_sync(directory);
-    return 0;
+    return kmr_ctl_root_dir_make(path, ret_error);
 }
 
 /* Two mounts of one export have different paths and device numbers. */
@@ -71,9 +64,10 @@ static int require_two_directories(const struct kmr_ctl_site *site,
     g_autofree char *name = g_uuid_string_random();
     g_autofree char *here = g_build_filename(site->incoming, name, NULL);
     g_autofree char *there = g_build_filename(site->outgoing, name, NULL);
-    bool same = mkdir(here, 0700) == 0 && access(there, F_OK) == 0;
+    bool same =
+        kmr_ctl_root_dir_make(here, NULL) == 0 && access(there, F_OK) == 0;
 
-    rmdir(here);
+    kmr_ctl_root_dir_remove(site->incoming, name);
     return same ? kmr_ctl_error_set(
                       ret_error, -EINVAL,
                       "%s and %s are one directory; each site needs one "
@@ -153,6 +147,10 @@ static int set_up(const struct kmr_ctl_args *args, struct kmr_ctl_site *site,
     bool is_new = !site->vm[0], primary;
     int err;
 
+    if (site->unconfirmed) {
+        return kmr_ctl_site_record_confirm(site, args->operands[2],
+                                           args->operands[3], ret_error);
+    }
     g_strlcpy(site->vm, vm, sizeof(site->vm));
     if (ticket || is_new) {
         g_strlcpy(site->ticket, ticket ? ticket : vm, sizeof(site->ticket));
@@ -204,6 +202,9 @@ static int act(const struct kmr_ctl_args *args, const char *vm)
         return KMR_CTL_FAILED;
     }
     err = kmr_ctl_site_record_load(vm, &site, &error);
+    if (!err && !is_action(args, "setup")) {
+        err = kmr_ctl_site_record_require_usable(&site, &error);
+    }
     if (is_action(args, "setup") && (!err || err == -ENOENT)) {
         g_clear_pointer(&error, g_free);
         err = set_up(args, &site, &error);

@@ -4,13 +4,12 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include <glib.h>
 
-#include "common/file.h"
 #include "kemarictl/backup/backup.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
@@ -52,9 +51,9 @@ static int copy(struct kmr_ctl_site *site, struct kmr_ctl_backup backup,
 {
     g_autofree char *store =
         kmr_ctl_site_record_store(site->outgoing, site->disks);
-    g_autofree char *damaged = g_build_filename(store, DAMAGED, NULL);
+    g_autofree char *damaged = kmr_ctl_root_dir_read(store, DAMAGED, NULL);
     g_autofree char *name = NULL;
-    bool full = access(damaged, F_OK) == 0;
+    bool full = damaged;
     int err;
 
     /* A full final copy would prolong the downtime. */
@@ -64,7 +63,7 @@ static int copy(struct kmr_ctl_site *site, struct kmr_ctl_backup backup,
         return err;
     }
     if (full) {
-        unlink(damaged);
+        kmr_ctl_root_dir_remove(store, DAMAGED);
     }
     site->copied = kmr_ctl_backup_store_time(store, name);
     g_strlcpy(site->final, backup.stopped ? name : "", sizeof(site->final));
@@ -159,7 +158,7 @@ int kmr_ctl_site_copy_receive(const struct kmr_ctl_site *site, char **ret_error)
         printf("%s: no copy has arrived in %s\n", site->vm, site->incoming);
     } else if (kmr_ctl_backup_store_verify(store, name, &fault) != 0) {
         printf("%s: asking the other site for a full copy\n", site->vm);
-        kmr_file_replace(store, DAMAGED, fault);
+        kmr_ctl_root_dir_write(store, DAMAGED, fault, NULL);
     } else if (kmr_ctl_restore_match(site->vm, store, name, &fault) == 0) {
         printf("%s: the copy %s is intact\n", site->vm, name);
         copied = kmr_ctl_backup_store_time(store, name);

@@ -283,12 +283,6 @@ int kmr_ctl_site_promote(struct kmr_ctl_site *site, const char *from,
             "or use kemarictl restore",
             site->vm);
     }
-    /* An incoming directory that is not mounted would seem to have no copy. */
-    if (!g_file_test(site->incoming, G_FILE_TEST_IS_DIR)) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
-            "the incoming directory %s is missing; mount it", site->incoming);
-    }
     printf("%s: asking the other site\n", site->vm);
     promotion.reachable =
         kmr_ctl_site_record_peer(site, &promotion.peer, NULL) == 0;

@@ -22,13 +22,13 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/disk/image_tool.h"
 #include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/disk/replica_images.h"
 
-#define PROGRAM_TIMEOUT_MS 20000u
 #define SCAN_TIMEOUT_MS 5000u
 
 struct task {
@@ -220,23 +220,18 @@ static void check_room(struct task *task, const struct image *image,
     }
 }
 
-/* Returns the command that formats `file` as the image, for g_strfreev(). */
-static GStrv create_command(const struct image *image, const char *file)
+/* Returns the image with the name of its base. It takes over `fd`. */
+static struct kmr_ctl_chain *chain_of(const struct image *image, int fd)
 {
-    g_autoptr(GStrvBuilder) argv = g_strv_builder_new();
-    g_autofree char *size = g_strdup_printf("%lld", image->bytes);
-    char base[PATH_MAX], format[16];
+    struct kmr_ctl_chain *chain =
+        kmr_ctl_chain_new(fd, image->path, image->format);
+    char base[PATH_MAX];
 
-    g_strv_builder_add_many(argv, "qemu-img", "create", "-f", image->format,
-                            NULL);
     if (kmr_ctl_replica_images_source_path(image->base, base)) {
-        kmr_xml_prop(kmr_xml_child(image->base, "format"), "type", format,
-                     sizeof(format));
-        /* With -u, qemu-img does not open the base, which it must not trust. */
-        g_strv_builder_add_many(argv, "-u", "-b", base, "-F", format, NULL);
+        chain->backing =
+            kmr_ctl_chain_new(-1, base, kmr_ctl_chain_format(image->base));
     }
-    g_strv_builder_add_many(argv, file, size, NULL);
-    return g_strv_builder_end(argv);
+    return chain;
 }
 
 /*
@@ -247,8 +242,7 @@ static char *create_in(int directory, const struct image *image)
 {
     g_autofree char *name = g_path_get_basename(image->path);
     g_autofree char *draft = g_strdup_printf(".%s.kemari-new", name);
-    g_autofree char *file = NULL;
-    g_auto(GStrv) argv = NULL;
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
     char *error = NULL;
     int fd;
 
@@ -257,15 +251,11 @@ static char *create_in(int directory, const struct image *image)
     if (fd < 0) {
         return g_strdup(strerror(errno));
     }
-    /* QEMU's user may be able to replace the draft with a symbolic link. */
-    file = g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), fd);
-    argv = create_command(image, file);
-    if (kmr_ctl_program_run((const char *const *)argv, NULL, PROGRAM_TIMEOUT_MS,
-                            NULL, &error) == 0 &&
+    chain = chain_of(image, fd);
+    if (kmr_ctl_image_tool_create(chain, (uint64_t)image->bytes, &error) == 0 &&
         (fsync(fd) != 0 || linkat(directory, draft, directory, name, 0) != 0)) {
         error = g_strdup(strerror(errno));
     }
-    close(fd);
     unlinkat(directory, draft, 0);
     return error || fsync(directory) == 0 ? error : g_strdup(strerror(errno));
 }
@@ -290,13 +280,17 @@ static void provide_file(struct task *task, const struct image *image)
         close(directory);
     }
     if (error) {
-        g_auto(GStrv) argv = create_command(image, image->path);
-        g_autofree char *command = g_strjoinv(" ", argv);
+        KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = chain_of(image, -1);
+        const struct kmr_ctl_chain *base = chain->backing;
+        g_autofree char *options =
+            base ? g_strdup_printf(" -u -b %s -F %s", base->name, base->format)
+                 : g_strdup("");
 
         add(task->errors,
             "disk %s: kemarid cannot create an image in %s: %s; run on that "
-            "node: %s",
-            image->target, parent, error, command);
+            "node: qemu-img create -f %s%s %s %lld",
+            image->target, parent, error, image->format, options, image->path,
+            image->bytes);
     } else if (json_array_size(task->errors) == 0) {
         add(task->actions, "%s the empty image %s (%s)",
             apply ? "created" : "will get", image->path, size);

@@ -3,18 +3,17 @@
 #include "kemarictl/disk/backup_store.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include <gnutls/crypto.h>
 
-#include "common/file.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/root_dir.h"
+#include "storage/image.h"
 
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
 #define TIME_PATTERN "[0-9]{8}T[0-9]{6}Z"
@@ -32,12 +31,6 @@ static bool matches(const char *pattern, const char *text)
                                 0);
 }
 
-static int fail(const char *verb, const char *path, int err, char **ret_error)
-{
-    return kmr_ctl_error_set(ret_error, err, "cannot %s %s: %s", verb, path,
-                             strerror(-err));
-}
-
 char *kmr_ctl_backup_store_path(const char *directory, const char *vm)
 {
     g_autofree char *path = g_build_filename(directory, vm, NULL);
@@ -45,22 +38,11 @@ char *kmr_ctl_backup_store_path(const char *directory, const char *vm)
     return g_canonicalize_filename(path, NULL);
 }
 
-char *kmr_ctl_backup_store_image(const char *path, const char *target)
-{
-    return g_strdup_printf("%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, path, target);
-}
-
-static int compare_names(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 static GStrv list_matching(const char *directory, const char *pattern)
 {
     g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
-    g_auto(GStrv) names = kmr_file_list("%s", directory);
+    g_auto(GStrv) names = kmr_ctl_root_dir_list(directory);
 
-    qsort(names, g_strv_length(names), sizeof(*names), compare_names);
     for (char **name = names; *name; name++) {
         if (matches(pattern, *name)) {
             g_strv_builder_add(builder, *name);
@@ -83,10 +65,34 @@ char *kmr_ctl_backup_store_newest(const char *store)
 
 time_t kmr_ctl_backup_store_time(const char *store, const char *name)
 {
-    char text[24];
+    g_autofree char *path = g_build_filename(store, name, NULL);
+    g_autofree char *text = kmr_ctl_root_dir_read(path, BEGAN, NULL);
 
-    kmr_file_read(text, sizeof(text), "%s/%s/" BEGAN, store, name);
-    return (time_t)MIN(g_ascii_strtoull(text, NULL, 10), G_MAXUINT32);
+    return text ? (time_t)MIN(g_ascii_strtoull(text, NULL, 10), G_MAXUINT32)
+                : 0;
+}
+
+bool kmr_ctl_backup_store_has_disk(const char *path, const char *target)
+{
+    g_autofree char *name =
+        g_strconcat(target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
+    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, name, NULL);
+
+    return fd != -ENOENT;
+}
+
+int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
+                                char **ret_error)
+{
+    g_autofree char *xml =
+        kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN, ret_error);
+    struct kmr_domxml_error error;
+
+    if (xml &&
+        kmr_domxml_read_text(xml, strlen(xml), path, ret_dom, &error) != 0) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG, "%s", error.text);
+    }
+    return xml ? 0 : -EBADMSG;
 }
 
 bool kmr_ctl_backup_store_is_full(const char *name)
@@ -105,9 +111,8 @@ bool kmr_ctl_backup_store_is_foreign(const char *store,
     if (!names[0]) {
         return false;
     }
-    path = g_build_filename(store, names[g_strv_length(names) - 1],
-                            KMR_CTL_BACKUP_DOMAIN, NULL);
-    foreign = kmr_domxml_read_file(path, &saved, NULL) == 0 &&
+    path = g_build_filename(store, names[g_strv_length(names) - 1], NULL);
+    foreign = kmr_ctl_backup_store_domain(path, &saved, NULL) == 0 &&
               strcmp(kmr_domxml_uuid(saved), kmr_domxml_uuid(dom)) != 0;
     kmr_domxml_free(saved);
     return foreign;
@@ -121,20 +126,21 @@ static int add_sum(GString *sums, const char *directory, const char *name,
 {
     static guchar buffer[1 << 20];
     g_autofree char *path = g_canonicalize_filename(name, directory);
+    g_autofree char *above = g_path_get_dirname(path);
     guchar digest[DIGEST_LENGTH / 2];
     gnutls_hash_hd_t hash;
     int64_t report_us = g_get_monotonic_time() + PROGRESS_US;
-    int fd = open(path, O_RDONLY | O_CLOEXEC), err;
+    int fd = kmr_ctl_root_dir_open(above, basename(path), ret_error), err;
     long long done = 0;
     ssize_t bytes;
 
     if (fd < 0) {
-        return fail("open", path, -errno, ret_error);
+        return fd;
     }
     /* GLib's SHA-256 does not use the CPU's instructions for it. */
     if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
         close(fd);
-        return fail("checksum", path, -ENOTSUP, ret_error);
+        return kmr_ctl_error_file("checksum", path, -ENOTSUP, ret_error);
     }
     while ((bytes = read(fd, buffer, sizeof(buffer))) > 0) {
         gnutls_hash(hash, buffer, (size_t)bytes);
@@ -144,7 +150,7 @@ static int add_sum(GString *sums, const char *directory, const char *name,
             printf("%s: %lld MiB checksummed\n", path, done >> 20);
         }
     }
-    err = bytes < 0 ? fail("read", path, -errno, ret_error) : 0;
+    err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno, ret_error) : 0;
     close(fd);
     gnutls_hash_deinit(hash, digest);
     for (size_t i = 0; i < sizeof(digest); i++) {
@@ -155,36 +161,55 @@ static int add_sum(GString *sums, const char *directory, const char *name,
 }
 
 /*
- * Checks one backup, and gets the name of its parent, if any. The parent's line
- * comes first and the domain's last, which reveals a truncated list.
+ * Gets the lines of the backup's checksums, and its parent's path or NULL. The
+ * parent's line comes first and the domain's last, which reveals a truncation.
  */
-static int verify_one(const char *store, const char *name, char **ret_parent,
-                      char **ret_error)
+static int read_sums(const char *path, GStrv *ret_lines, char **ret_parent,
+                     char **ret_error)
 {
-    g_autofree char *directory = g_build_filename(store, name, NULL);
-    g_autofree char *path = g_build_filename(directory, SUMS, NULL);
-    bool full = kmr_ctl_backup_store_is_full(name);
+    bool full = kmr_ctl_backup_store_is_full(path);
     g_autofree char *pattern =
         g_strconcat(full ? "" : "\\w{64}  \\.\\./" NAME_PATTERN "/" SUMS "\n",
                     "(\\w{64}  [\\w.-]+\n)+\\w{64}  " KMR_CTL_BACKUP_DOMAIN
                     "\n\\z",
                     NULL);
-    g_autofree char *text = NULL;
+    g_autofree char *text = kmr_ctl_root_dir_read(path, SUMS, ret_error);
+    g_autofree char *link = NULL, *parent = NULL;
     g_auto(GStrv) lines = NULL;
 
-    printf("checking %s\n", directory);
-    if (!g_file_get_contents(path, &text, NULL, NULL) ||
-        !matches(pattern, text)) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG,
-                                 "%s is missing or damaged", path);
+    if (!text) {
+        return -EBADMSG;
     }
-    lines = g_strsplit(g_strchomp(text), "\n", 0);
+    if (matches(pattern, text)) {
+        lines = g_strsplit(g_strchomp(text), "\n", 0);
+        link = g_path_get_dirname(lines[0] + DIGEST_LENGTH + strlen("  "));
+        parent = full ? NULL : g_canonicalize_filename(link, path);
+    }
+    /* A parent is older, so a chain has no cycle. */
+    if (!lines || (parent && strcmp(basename(parent), basename(path)) >= 0)) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG, "%s/" SUMS " is damaged",
+                                 path);
+    }
+    *ret_lines = g_steal_pointer(&lines);
+    *ret_parent = g_steal_pointer(&parent);
+    return 0;
+}
+
+static int verify_chain(const char *directory, char **ret_error)
+{
+    g_autofree char *parent = NULL;
+    g_auto(GStrv) lines = NULL;
+    int err;
+
+    printf("checking %s\n", directory);
+    if ((err = read_sums(directory, &lines, &parent, ret_error))) {
+        return err;
+    }
     for (char **line = lines; *line; line++) {
         const char *file = *line + DIGEST_LENGTH + strlen("  ");
         g_autoptr(GString) sum = g_string_new("");
-        int err = add_sum(sum, directory, file, ret_error);
 
-        if (err) {
+        if ((err = add_sum(sum, directory, file, ret_error))) {
             return err;
         }
         if (!g_str_has_prefix(sum->str, *line)) {
@@ -193,22 +218,52 @@ static int verify_one(const char *store, const char *name, char **ret_parent,
                 "%s/%s is damaged: its checksum has changed", directory, file);
         }
     }
-    *ret_parent = full ? NULL : g_path_get_dirname(strchr(lines[0], '/') + 1);
-    return 0;
+    return parent ? verify_chain(parent, ret_error) : 0;
 }
 
 int kmr_ctl_backup_store_verify(const char *store, const char *name,
                                 char **ret_error)
 {
-    char *next = g_strdup(name);
-    int err = 0;
+    g_autofree char *path = g_build_filename(store, name, NULL);
 
-    while (next) {
-        g_autofree char *current = g_steal_pointer(&next);
+    return verify_chain(path, ret_error);
+}
 
-        err = verify_one(store, current, &next, ret_error);
+/* The header tells only whether there is a backing image, and not which one. */
+int kmr_ctl_backup_store_chain(const char *path, const char *target,
+                               struct kmr_ctl_chain **ret_chain,
+                               uint64_t *ret_bytes, char **ret_error)
+{
+    g_autofree char *file =
+        g_strdup_printf("%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, path, target);
+    int fd = kmr_ctl_root_dir_open(path, basename(file), ret_error), err;
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain =
+        kmr_ctl_chain_new(fd, file, "qcow2");
+    g_autofree char *parent = NULL;
+    g_auto(GStrv) lines = NULL;
+    char why[KMR_IMAGE_WHY_MAX];
+    struct kmr_image image;
+
+    if ((err = MIN(fd, 0)) ||
+        (err = read_sums(path, &lines, &parent, ret_error))) {
+        return err;
     }
-    return err;
+    if ((err = kmr_image_inspect(file, "qcow2", 0, &image, why))) {
+        return kmr_ctl_error_set(ret_error, err, "%s", why);
+    }
+    if (image.has_backing && !parent) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG,
+                                 "%s is damaged: it names a backing image",
+                                 file);
+    }
+    if (image.has_backing &&
+        (err = kmr_ctl_backup_store_chain(parent, target, &chain->backing,
+                                          ret_bytes, ret_error))) {
+        return err;
+    }
+    *ret_chain = g_steal_pointer(&chain);
+    *ret_bytes = image.virtual_bytes;
+    return 0;
 }
 
 /* ---- Creation and removal ---- */
@@ -218,16 +273,7 @@ static void remove_matching(const char *store, const char *pattern)
     g_auto(GStrv) names = list_matching(store, pattern);
 
     for (char **name = names; *name; name++) {
-        g_autofree char *directory = g_build_filename(store, *name, NULL);
-        g_autoptr(GDir) files = g_dir_open(directory, 0, NULL);
-        const char *file;
-
-        while (files && (file = g_dir_read_name(files))) {
-            g_autofree char *path = g_build_filename(directory, file, NULL);
-
-            unlink(path);
-        }
-        rmdir(directory);
+        kmr_ctl_root_dir_remove(store, *name);
     }
 }
 
@@ -236,21 +282,11 @@ void kmr_ctl_backup_store_clean(const char *store)
     remove_matching(store, TIME_PATTERN ".*\\" PARTIAL "$");
 }
 
-int kmr_ctl_backup_store_write(const char *path, const char *name,
-                               const char *text, char **ret_error)
-{
-    int err = kmr_file_replace(path, name, text);
-
-    return err ? kmr_ctl_error_set(ret_error, err, "cannot write %s/%s: %s",
-                                   path, name, strerror(-err))
-               : 0;
-}
-
 int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
                                char **ret_error)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
-    g_autofree char *above = g_path_get_dirname(store), *path = NULL;
+    g_autofree char *path = NULL;
     unsigned count = g_strv_length(names);
     time_t now = time(NULL);
     g_autofree char *began = g_strdup_printf("%lld\n", (long long)now);
@@ -265,19 +301,14 @@ int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
     strftime(name, sizeof(name), TIME_FORMAT, gmtime_r(&now, &tm));
     /* A partitioned node may still write to its own incomplete backup. */
     path = g_strdup_printf("%s/%s-%08x" PARTIAL, store, name, g_random_int());
-    if (mkdir(store, 0700) == 0) {
-        kmr_file_sync(above);
-    } else if (errno != EEXIST) {
-        return fail("create", store, -errno, ret_error);
-    }
     kmr_ctl_backup_store_clean(store);
-    if (mkdir(path, 0700) != 0) {
-        return fail("create", path, -errno, ret_error);
+    if ((err = kmr_ctl_root_dir_make(store, ret_error)) ||
+        (err = kmr_ctl_root_dir_make(path, ret_error)) ||
+        (err = kmr_ctl_root_dir_write(path, BEGAN, began, ret_error))) {
+        return err;
     }
-    if (!(err = kmr_ctl_backup_store_write(path, BEGAN, began, ret_error))) {
-        *ret_path = g_steal_pointer(&path);
-    }
-    return err;
+    *ret_path = g_steal_pointer(&path);
+    return 0;
 }
 
 static int write_sums(const char *path, const char *parent, char **ret_error)
@@ -292,17 +323,17 @@ static int write_sums(const char *path, const char *parent, char **ret_error)
         err = add_sum(sums, path, link, ret_error);
     }
     for (char **file = files; *file && !err; file++) {
-        g_autofree char *file_path = g_build_filename(path, *file, NULL);
+        KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, *file, ret_error);
 
-        err = kmr_file_sync(file_path);
-        err = err ? fail("flush", file_path, err, ret_error)
+        err = fd < 0 ? fd
+              : fsync(fd) != 0
+                  ? kmr_ctl_error_file("flush", path, -errno, ret_error)
                   : add_sum(sums, path, *file, ret_error);
     }
     if (err || (err = add_sum(sums, path, KMR_CTL_BACKUP_DOMAIN, ret_error))) {
         return err;
     }
-    err = kmr_file_replace(path, SUMS, sums->str);
-    return err ? fail("write " SUMS " in", path, err, ret_error) : 0;
+    return kmr_ctl_root_dir_write(path, SUMS, sums->str, ret_error);
 }
 
 int kmr_ctl_backup_store_commit(const char *path, const char *parent,
@@ -314,12 +345,9 @@ int kmr_ctl_backup_store_commit(const char *path, const char *parent,
                         strrchr(path, '/') + 1, parent ? "inc" : "full");
     int err = write_sums(path, parent, ret_error);
 
-    if (err) {
+    if (err || (err = kmr_ctl_root_dir_rename(store, basename(path),
+                                              basename(final), ret_error))) {
         return err;
-    }
-    err = rename(path, final) == 0 ? kmr_file_sync(store) : -errno;
-    if (err) {
-        return fail("rename", path, err, ret_error);
     }
     *ret_path = g_steal_pointer(&final);
     return 0;
@@ -350,17 +378,18 @@ int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
         return 0;
     }
     for (unsigned i = g_strv_length(names); i-- > 0;) {
-        g_autofree char *path = g_build_filename(store, names[i], NULL);
-        g_autofree char *partial = g_strconcat(path, PARTIAL, NULL);
+        g_autofree char *partial = g_strconcat(names[i], PARTIAL, NULL);
+        int err;
 
         if (keep > 0) {
             keep -= kmr_ctl_backup_store_is_full(names[i]) &&
                     is_intact(store, names[i]);
             continue;
         }
-        printf("removing %s\n", path);
-        if (rename(path, partial) != 0) {
-            return fail("remove", path, -errno, ret_error);
+        printf("removing %s/%s\n", store, names[i]);
+        if ((err = kmr_ctl_root_dir_rename(store, names[i], partial,
+                                           ret_error))) {
+            return err;
         }
     }
     /* Another site may be writing its next backup. */

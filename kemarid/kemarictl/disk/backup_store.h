@@ -11,6 +11,8 @@
  * A backup gets its name only when it is complete and durable. Its file
  * SHA256SUMS covers its other files, and the parent's SHA256SUMS.
  *
+ * All access goes through root_dir.h. A store that it refuses lists no backup.
+ *
  * The functions block. Strings that they return, and the message in
  * `ret_error` after a result of -errno, are freed with g_free().
  */
@@ -21,6 +23,7 @@
 #include <glib.h>
 
 #include "hypervisor/domxml.h"
+#include "kemarictl/disk/chain.h"
 
 /* These are the files of a backup. */
 #define KMR_CTL_BACKUP_IMAGE_SUFFIX ".qcow2"
@@ -31,8 +34,20 @@
 /* Returns the absolute path of the VM's store. */
 char *kmr_ctl_backup_store_path(const char *directory, const char *vm);
 
-/* Returns the path of the image of the disk `target` in the backup `path`. */
-char *kmr_ctl_backup_store_image(const char *path, const char *target);
+/*
+ * Opens the disk `target` of the backup `path`, with its images in the earlier
+ * backups, and gets its virtual size.
+ */
+int kmr_ctl_backup_store_chain(const char *path, const char *target,
+                               struct kmr_ctl_chain **ret_chain,
+                               uint64_t *ret_bytes, char **ret_error);
+
+/* Returns false if the backup `path` certainly lacks the disk `target`. */
+bool kmr_ctl_backup_store_has_disk(const char *path, const char *target);
+
+/* Reads the domain XML of the backup `path`, for kmr_domxml_free(). */
+int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
+                                char **ret_error);
 
 /* Lists the complete backups, oldest first. Free the list with g_strfreev(). */
 GStrv kmr_ctl_backup_store_list(const char *store);
@@ -57,10 +72,6 @@ int kmr_ctl_backup_store_verify(const char *store, const char *name,
 /* Creates the directory for a new backup, and removes any incomplete ones. */
 int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
                                char **ret_error);
-
-/* Writes the file `name` of the incomplete backup in `path`. */
-int kmr_ctl_backup_store_write(const char *path, const char *name,
-                               const char *text, char **ret_error);
 
 /*
  * Completes the backup in `path`, and gets its final path. `parent` is a name,

@@ -17,16 +17,16 @@
 #include <libnbd.h>
 
 #include "common/safepath.h"
+#include "kemarictl/disk/image_tool.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
-#include "kemarictl/util/program.h"
 
 #define CLUSTER_BYTES (64u << 10) /* the unit of comparison, as in qcow2 */
 #define READ_BYTES (4u << 20)
 #define STATUS_BYTES (1u << 30) /* the range of one block status request */
 #define STATE_DIRTY 1u          /* the flag of a qemu:dirty-bitmap context */
 #define NVRAM_MAX_BYTES (16 << 20)
-#define CREATE_TIMEOUT_MS 600000u
 #define PROGRESS_US (5 * G_USEC_PER_SEC)
 
 /* An extent is a range that has the same flags in one NBD metadata context. */
@@ -41,6 +41,7 @@ struct extent {
 
 struct side {
     const struct kmr_ctl_disk *disk;
+    struct kmr_ctl_image_tool server; /* that of a chain */
     struct nbd_handle *nbd;
     uint64_t bytes;
     char *bitmap_context;
@@ -54,12 +55,19 @@ struct side {
     char *buffer; /* READ_BYTES */
 };
 
-static void close_side(struct side *side)
+/* The image is unlocked afterward. */
+static void disconnect(struct side *side, char **ret_error)
 {
     if (side->nbd) {
         nbd_shutdown(side->nbd, 0);
-        nbd_close(side->nbd);
+        g_clear_pointer(&side->nbd, nbd_close);
     }
+    kmr_ctl_image_tool_finish(&side->server, ret_error);
+}
+
+static void close_side(struct side *side)
+{
+    disconnect(side, NULL);
     g_free(side->bitmap_context);
     g_free(side->allocation.reply);
     g_free(side->dirty.reply);
@@ -69,29 +77,28 @@ static void close_side(struct side *side)
 
 #define SIDE_AUTO __attribute__((cleanup(close_side)))
 
-static int fail(const struct side *side, const char *verb, char **ret_error)
+static const char *name_of(const struct side *side)
 {
-    if (!side->disk->format) {
-        return kmr_ctl_error_set(ret_error, -ECONNRESET,
-                                 "cannot %s the export %s: %s", verb,
-                                 side->disk->export, nbd_get_error());
-    }
-    return kmr_ctl_error_set(ret_error, -EIO, "cannot %s %s: %s", verb,
-                             side->disk->path, nbd_get_error());
+    return side->disk->chain ? side->disk->chain->name : side->disk->export;
 }
 
-static int connect_side(struct side *side, bool writable)
+/* A server that has exited knows the reason better than its client. */
+static int fail(struct side *side, const char *verb, char **ret_error)
+{
+    g_autofree char *client = g_strdup(nbd_get_error()), *server = NULL;
+    bool export = !side->disk->chain;
+
+    disconnect(side, &server);
+    return kmr_ctl_error_set(ret_error, export ? -ECONNRESET : -EIO,
+                             "cannot %s %s%s: %s", verb,
+                             export ? "the export " : "", name_of(side),
+                             server ? server : client);
+}
+
+static int connect_export(struct side *side)
 {
     const struct kmr_ctl_disk *disk = side->disk;
 
-    if (disk->format) {
-        g_auto(GStrv) argv = kmr_ctl_program_child_argv(
-            KMR_ARGV("qemu-nbd", "--format", disk->format,
-                     writable ? "--detect-zeroes=on" : "--read-only",
-                     disk->path));
-
-        return nbd_connect_systemd_socket_activation(side->nbd, argv);
-    }
     if (disk->bitmap) {
         side->bitmap_context =
             g_strconcat("qemu:dirty-bitmap:", disk->bitmap, NULL);
@@ -99,7 +106,7 @@ static int connect_side(struct side *side, bool writable)
     }
     return nbd_set_export_name(side->nbd, disk->export) < 0
                ? -1
-               : nbd_connect_unix(side->nbd, disk->path);
+               : nbd_connect_unix(side->nbd, disk->socket);
 }
 
 /* Without its context, an extent has the flags `unknown` on the whole disk. */
@@ -113,12 +120,24 @@ static struct extent first_extent(const struct side *side, const char *context,
 
 static int open_side(struct side *side, bool writable, char **ret_error)
 {
+    const struct kmr_ctl_chain *chain = side->disk->chain;
     int64_t bytes;
+    int fd = -1, err;
 
     side->nbd = nbd_create();
     if (!side->nbd ||
-        nbd_add_meta_context(side->nbd, LIBNBD_CONTEXT_BASE_ALLOCATION) < 0 ||
-        connect_side(side, writable) < 0 ||
+        nbd_add_meta_context(side->nbd, LIBNBD_CONTEXT_BASE_ALLOCATION) < 0) {
+        return fail(side, "open", ret_error);
+    }
+    /* With direct I/O, a file may end within a block. QEMU pads a request. */
+    nbd_set_strict_mode(side->nbd, nbd_get_strict_mode(side->nbd) &
+                                       ~(uint32_t)LIBNBD_STRICT_ALIGN);
+    if (chain && (err = kmr_ctl_image_tool_serve(chain, writable, &side->server,
+                                                 &fd, ret_error))) {
+        return err;
+    }
+    if ((chain ? nbd_connect_socket(side->nbd, fd) : connect_export(side)) <
+            0 ||
         (bytes = nbd_get_size(side->nbd)) < 0) {
         return fail(side, "open", ret_error);
     }
@@ -176,8 +195,7 @@ static int seek(struct side *side, struct extent *extent, uint64_t offset,
     return advance(extent, offset)
                ? 0
                : kmr_ctl_error_set(ret_error, -EPROTO,
-                                   "%s reports no block status",
-                                   side->disk->path);
+                                   "%s reports no block status", name_of(side));
 }
 
 static bool is_zero(const struct side *side)
@@ -200,6 +218,38 @@ static int fill_buffer(struct side *side, uint64_t offset, size_t bytes,
 struct progress {
     uint64_t offset, compared, written; /* bytes */
 };
+
+/* Writes each run of differing clusters at once, as direct I/O needs. */
+static int write_differences(const char *data, struct side *to, size_t bytes,
+                             struct progress *progress, char **ret_error)
+{
+    uint64_t offset = progress->offset;
+
+    for (size_t start = 0, at = 0, count; start < bytes; at += count) {
+        count = MIN(bytes - at, CLUSTER_BYTES - (offset + at) % CLUSTER_BYTES);
+        /* At the end, `count` is 0, and that ends the last run. */
+        if (memcmp(data + at, to->buffer + at, count) != 0) {
+            continue;
+        }
+        if (at > start && nbd_pwrite(to->nbd, data + start, at - start,
+                                     offset + start, 0) < 0) {
+            return fail(to, "write", ret_error);
+        }
+        progress->written += at - start;
+        start = at + count;
+    }
+    progress->compared += bytes;
+    progress->offset += bytes;
+    return 0;
+}
+
+/* Lets a disk continue with zeroes from its end to `end`. */
+static void pad(struct side *side, uint64_t end)
+{
+    side->allocation.end = side->confirmation.end = side->dirty.end = end;
+    side->allocation.flags = side->confirmation.flags = LIBNBD_STATE_ZERO;
+    side->dirty.flags = STATE_DIRTY;
+}
 
 /* Handles the next range in which no extent changes. */
 static int copy_next(struct side *from, struct side *to,
@@ -225,43 +275,35 @@ static int copy_next(struct side *from, struct side *to,
         return 0;
     }
     bytes = MIN(end - offset, READ_BYTES);
-    if ((err = kmr_ctl_free_space_check(to->disk->path, to->disk->path, bytes,
-                                        ret_error)) ||
+    if ((err = kmr_ctl_free_space_check(KMR_CTL_FD_PATH(to->disk->chain->fd),
+                                        name_of(to), bytes, ret_error)) ||
         (err = fill_buffer(from, offset, bytes, ret_error)) ||
         (err = fill_buffer(to, offset, bytes, ret_error))) {
         return err;
     }
-    for (size_t at = 0, count; at < bytes; at += count) {
-        count = MIN(bytes - at, CLUSTER_BYTES - (offset + at) % CLUSTER_BYTES);
-        if (memcmp(from->buffer + at, to->buffer + at, count) == 0) {
-            continue;
-        }
-        if (nbd_pwrite(to->nbd, from->buffer + at, count, offset + at, 0) < 0) {
-            return fail(to, "write", ret_error);
-        }
-        progress->written += count;
-    }
-    progress->compared += bytes;
-    progress->offset += bytes;
-    return 0;
+    return write_differences(from->buffer, to, bytes, progress, ret_error);
 }
 
 int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
-                      const struct kmr_ctl_disk *target, const char *label,
+                      const struct kmr_ctl_chain *target, const char *label,
                       char **ret_error)
 {
+    const struct kmr_ctl_disk result = { .chain = target };
     SIDE_AUTO struct side from = { .disk = source };
-    SIDE_AUTO struct side to = { .disk = target };
+    SIDE_AUTO struct side to = { .disk = &result };
     struct progress progress = { 0 };
     int64_t report_us = 0;
     int err = open_side(&from, false, ret_error);
 
     err = err ? err : open_side(&to, true, ret_error);
-    while (!err && progress.offset < from.bytes) {
+    while (!err && progress.offset < MAX(from.bytes, to.bytes)) {
+        if (progress.offset >= from.bytes) {
+            pad(&from, to.bytes);
+        }
         if (g_get_monotonic_time() >= report_us) {
             report_us = g_get_monotonic_time() + PROGRESS_US;
             printf("%s: %" PRIu64 " %%\n", label,
-                   progress.offset * 100 / from.bytes);
+                   progress.offset * 100 / MAX(from.bytes, to.bytes));
         }
         err = copy_next(&from, &to, &progress, ret_error);
     }
@@ -314,44 +356,19 @@ int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
     return err;
 }
 
-int kmr_ctl_disk_copy_create(const struct kmr_ctl_disk *image, uint64_t bytes,
-                             const struct kmr_ctl_disk *backing,
-                             char **ret_error)
-{
-    g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
-
-    return kmr_ctl_program_run(
-        backing
-            ? KMR_ARGV("qemu-img", "create", "-f", image->format, "-b",
-                       backing->path, "-F", backing->format, image->path, size)
-            : KMR_ARGV("qemu-img", "create", "-f", image->format, image->path,
-                       size),
-        NULL, CREATE_TIMEOUT_MS, NULL, ret_error);
-}
-
-int kmr_ctl_disk_copy_nvram(const char *source, const char *target,
-                            char **ret_error)
+int kmr_ctl_disk_copy_nvram(const char *source, int target_fd, char **ret_error)
 {
     g_autofree char *data = g_malloc(NVRAM_MAX_BYTES);
-    g_autoptr(GError) error = NULL;
-    int fd = kmr_safepath_open(source, O_RDONLY | O_NONBLOCK);
+    KMR_CTL_FD_AUTO int fd = kmr_safepath_open(source, O_RDONLY | O_NONBLOCK);
     ssize_t bytes = fd < 0 ? 0 : read(fd, data, NVRAM_MAX_BYTES);
     int err = bytes < 0                  ? -errno
               : bytes == NVRAM_MAX_BYTES ? -EFBIG
                                          : MIN(fd, 0);
 
-    if (fd >= 0) {
-        close(fd);
+    errno = ENOSPC; /* A short write sets none. */
+    if (!err && (write(target_fd, data, (size_t)bytes) != bytes ||
+                 fsync(target_fd) != 0)) {
+        err = -errno;
     }
-    if (err) {
-        return kmr_ctl_error_set(ret_error, err, "cannot read %s: %s", source,
-                                 strerror(-err));
-    }
-    if (!g_file_set_contents_full(target, data, bytes,
-                                  G_FILE_SET_CONTENTS_CONSISTENT |
-                                      G_FILE_SET_CONTENTS_DURABLE,
-                                  0600, &error)) {
-        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
-    }
-    return 0;
+    return err ? kmr_ctl_error_file("copy", source, err, ret_error) : 0;
 }

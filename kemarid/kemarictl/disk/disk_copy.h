@@ -13,17 +13,20 @@
 
 #include <stdint.h>
 
-/* A disk is either an image, or an export of a running NBD server. */
+#include "kemarictl/disk/chain.h"
+
+/* A disk is either a chain of images, or an export of a running NBD server. */
 struct kmr_ctl_disk {
-    const char *path;   /* the image's absolute path or URI, or a Unix socket */
-    const char *format; /* the image's format, or NULL for a socket */
-    const char *export; /* with a socket, the export's name */
+    const struct kmr_ctl_chain *chain;
+    const char *socket, *export; /* the server's Unix socket, and a name */
     /*
      * This optional dirty bitmap of the source's export covers all differences.
      * If the server lacks it, the whole disk is compared.
      */
     const char *bitmap;
 };
+
+#define KMR_CTL_DISK(images) (&(const struct kmr_ctl_disk){ .chain = (images) })
 
 /* Gets the size of `disk` as a guest sees it. */
 int kmr_ctl_disk_copy_size(const struct kmr_ctl_disk *disk, uint64_t *ret_bytes,
@@ -38,27 +41,20 @@ int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
                            char **ret_error);
 
 /*
- * Creates an empty image, in place of any data at its path. `backing` is NULL,
- * or the name and format of a backing image.
- */
-int kmr_ctl_disk_copy_create(const struct kmr_ctl_disk *image, uint64_t bytes,
-                             const struct kmr_ctl_disk *backing,
-                             char **ret_error);
-
-/*
- * Copies `source` to the start of `target`, and flushes that. Each line of
- * progress begins with `label`. Returns -ECONNRESET if an export has failed,
- * and -ENOSPC before the file system of `target` is full (free_space.h).
+ * Copies `source` to the start of `target`, zeroes the rest, and flushes it.
+ * Each line of progress begins with `label`. Returns -ECONNRESET if an export
+ * has failed, and -ENOSPC before the file system of `target` is full
+ * (free_space.h).
  */
 int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
-                      const struct kmr_ctl_disk *target, const char *label,
+                      const struct kmr_ctl_chain *target, const char *label,
                       char **ret_error);
 
 /*
- * Copies a file of UEFI variables. QEMU's user can write to their directory, so
- * its symbolic links are not followed.
+ * Copies a file of UEFI variables durably into the empty file `target_fd`.
+ * QEMU's user can write to their directory, so its links are not followed.
  */
-int kmr_ctl_disk_copy_nvram(const char *source, const char *target,
+int kmr_ctl_disk_copy_nvram(const char *source, int target_fd,
                             char **ret_error);
 
 #endif

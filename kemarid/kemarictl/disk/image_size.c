@@ -5,18 +5,17 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <glib.h>
 
 #include "common/safepath.h"
+#include "kemarictl/disk/image_tool.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/util/program.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
 #define KEY ",%s:size="
-#define RESIZE_TIMEOUT_MS 20000u
 
 /* Returns true if `path` leads to the regular file that `image` records. */
 static bool is_recorded_file(const json_t *image, const char *path)
@@ -57,36 +56,19 @@ char *kmr_ctl_image_size_measure(json_t *images)
     return g_string_free(sizes, false);
 }
 
-/*
- * Returns NULL, or an error to g_free(). QEMU's user may control the image's
- * name and header. So qemu-img gets the open file, and follows no backing file.
- * virtual_bytes() has ruled out an external data file.
- */
+/* Returns NULL, or an error to g_free(). */
 static char *resize(const json_t *image, uint64_t bytes)
 {
-    int fd =
-        kmr_safepath_open(kmr_ctl_json_str(image, "path"), O_RDWR | O_NONBLOCK);
-    g_autofree char *file =
-        g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), fd);
-    g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
-    g_autofree char *options = g_strdup_printf(
-        "json:{%s,\"file\":{\"driver\":\"file\",\"filename\":\"%s\"}}",
-        kmr_ctl_json_is(image, "format", "qcow2")
-            ? "\"driver\":\"qcow2\",\"backing\":null"
-            : "\"driver\":\"raw\"",
-        file);
+    const char *path = kmr_ctl_json_str(image, "path");
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *file =
+        kmr_ctl_chain_new(kmr_safepath_open(path, O_PATH), path,
+                          kmr_ctl_json_str(image, "format"));
     char *error = NULL;
 
-    if (fd < 0) {
-        return g_strdup(strerror(-fd));
+    if (!is_recorded_file(image, KMR_CTL_FD_PATH(file->fd))) {
+        return g_strdup("the file was replaced");
     }
-    if (is_recorded_file(image, file)) {
-        kmr_ctl_program_run(KMR_ARGV("qemu-img", "resize", options, size), NULL,
-                            RESIZE_TIMEOUT_MS, NULL, &error);
-    } else {
-        error = g_strdup("the file was replaced");
-    }
-    close(fd);
+    kmr_ctl_image_tool_resize(file, bytes, &error);
     return error;
 }
 

@@ -48,7 +48,7 @@ static void append_monitors(GString *name, xmlNode *source)
 }
 
 /* The key goes into an unnamed file, because a command line is public. */
-static int append_key(GString *name, const xmlNode *secret, char **ret_error)
+static int open_key(const xmlNode *secret, int *ret_key, char **ret_error)
 {
     g_autofree char *uuid = kmr_xml_text(kmr_xml_find(secret, "@uuid"));
     g_autofree char *key = NULL, *error = NULL;
@@ -67,11 +67,12 @@ static int append_key(GString *name, const xmlNode *secret, char **ret_error)
                                  "cannot store the Ceph key: %s",
                                  strerror(errno));
     }
-    g_string_append_printf(name, ":keyfile=/proc/%d/fd/%d", (int)getpid(), fd);
+    *ret_key = fd;
     return 0;
 }
 
-int kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, char **ret_error)
+int kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, int *ret_key,
+                       char **ret_error)
 {
     const xmlNode *secret = kmr_xml_find(disk, ".//auth/secret");
     g_autoptr(GString) name = g_string_new(NULL);
@@ -81,7 +82,7 @@ int kmr_ctl_rbd_source(const xmlNode *disk, char **ret_name, char **ret_error)
     append(name, ":conf=", disk, "source/config/@file");
     append(name, ":id=", disk, ".//auth/@username");
     append_monitors(name, kmr_xml_child(disk, "source"));
-    err = secret ? append_key(name, secret, ret_error) : 0;
+    err = secret ? open_key(secret, ret_key, ret_error) : 0;
     if (!err) {
         *ret_name = g_strdup(name->str);
     }

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -13,123 +12,107 @@
 
 #include <glib.h>
 
-#include "common/file.h"
 #include "common/safepath.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/disk_copy.h"
+#include "kemarictl/disk/image_tool.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/root_dir.h"
 #include "storage/image.h"
 
 #define UNPACKED_SUFFIX ".kemari-restore"
-#define MEASURE_TIMEOUT_MS 600000u
 
 struct kmr_ctl_restore_image {
-    const xmlNode *disk; /* NULL for the UEFI variables */
-    enum kmr_ctl_storage storage;
-    char target[64], format[16];
-    char *source, *path;
-    char *unpacked;    /* the new file, once it exists */
-    bool in_place;     /* `path` is overwritten, and not renamed. */
-    char *shared_file; /* the name of `fd`, or NULL */
-    int fd;            /* the file that is overwritten */
-    uint64_t bytes;    /* the virtual size after the restore */
-    uint64_t room;     /* the size of a block device or an NBD export */
+    char target[64]; /* "" for the UEFI variables */
+    char *path;
+    char *variables;              /* their file in the backup */
+    struct kmr_ctl_chain *source; /* the disk in the backup */
+    /* QEMU puts the XML's backing images under any image, so this has them. */
+    struct kmr_ctl_chain *result;
+    bool in_place; /* `path` is overwritten, and not renamed. */
+    /* Otherwise this is its directory, which QEMU's user might replace. */
+    int directory;
+    char *name, *unpacked; /* the old and the new file in it */
+    uint64_t bytes;        /* the virtual size after the restore */
 };
-
-static int fail(const char *verb, const char *path, int err, char **ret_error)
-{
-    return kmr_ctl_error_set(ret_error, err, "cannot %s %s: %s", verb, path,
-                             err == -ELOOP ? KMR_SAFEPATH_REFUSED
-                                           : strerror(-err));
-}
 
 static bool is_device(const struct kmr_ctl_restore_image *image)
 {
-    return image->in_place && !image->shared_file;
+    return image->result->kind != KMR_CTL_CHAIN_FILE;
 }
 
-static const char *in_place_path(const struct kmr_ctl_restore_image *image)
+/* Returns a view of the present image's bytes, which may be damaged. */
+static struct kmr_ctl_chain raw_view(const struct kmr_ctl_restore_image *image)
 {
-    return image->shared_file ? image->shared_file : image->path;
+    struct kmr_ctl_chain view = *image->result;
+
+    view.format = "raw";
+    view.backing = NULL;
+    return view;
 }
 
-static bool is_raw(const struct kmr_ctl_restore_image *image)
+/* Opens the present image, and reads its size. A file may be lost. */
+static int open_present(struct kmr_ctl_restore_image *image,
+                        const xmlNode *disk, bool replicated, char **ret_error)
 {
-    return strcmp(image->format, "raw") == 0;
-}
-
-char *kmr_ctl_restore_image_location(const xmlNode *layer)
-{
-    const xmlNode *source = kmr_xml_child(layer, "source");
-    const xmlNode *server = kmr_xml_child(source, "host");
-    char name[PATH_MAX], host[256], port[8];
-
-    if (kmr_ctl_replica_images_source_path(layer, name)) {
-        return g_strdup(name);
-    }
-    if (!kmr_xml_prop_is(source, "protocol", "nbd") ||
-        !kmr_xml_prop(server, "name", host, sizeof(host))) {
-        return NULL;
-    }
-    name[0] = '/';
-    kmr_xml_prop(source, "name", name + 1, sizeof(name) - 1);
-    return g_uri_join(G_URI_FLAGS_NONE, "nbd", NULL, host,
-                      kmr_xml_prop(server, "port", port, sizeof(port))
-                          ? (int)g_ascii_strtoll(port, NULL, 10)
-                          : -1,
-                      name, NULL, NULL);
-}
-
-/*
- * Returns a name of `fd` for other programs. QEMU's user might replace the
- * file's own name with a link to a file of the host.
- */
-static char *name_of(int fd)
-{
-    return g_strdup_printf("/proc/%d/fd/%d", getpid(), fd);
-}
-
-/* Resolves a local path, and reads its sizes. A file may be lost or damaged. */
-static int inspect_path(struct kmr_ctl_restore_image *image, char **ret_error)
-{
-    int fd = kmr_safepath_open(image->path, O_RDONLY | O_NONBLOCK);
-    g_autofree char *link = name_of(fd);
+    const char *format = kmr_ctl_chain_format(disk);
+    g_autofree char *error = NULL;
     char why[KMR_IMAGE_WHY_MAX];
     struct kmr_image present;
-    struct stat status;
+    int err = kmr_ctl_chain_open_top(disk, &image->result, &error);
 
-    if (fd < 0) {
-        return fd == -ENOENT && kmr_xml_find(image->disk, "source[@file]")
-                   ? 0
-                   : fail("open", image->path, fd, ret_error);
+    if (err == -ENOENT && kmr_xml_find(disk, "source[@file]")) {
+        image->result = kmr_ctl_chain_new(-1, image->path, format);
+        return 0;
     }
-    image->in_place = fstat(fd, &status) == 0 && S_ISBLK(status.st_mode);
-    image->room = (uint64_t)lseek(fd, 0, SEEK_END);
+    if (err) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error);
+    }
+    image->in_place = !replicated || is_device(image);
+    if (image->result->kind == KMR_CTL_CHAIN_NBD) {
+        return 0;
+    }
     g_free(image->path);
-    image->path = g_file_read_link(link, NULL);
-    if (image->in_place || image->storage == KMR_CTL_STORAGE_REPLICATED) {
-        close(fd);
-    } else {
-        image->in_place = true;
-        image->shared_file = g_steal_pointer(&link);
-        image->fd = fd;
-    }
+    image->path = g_file_read_link(KMR_CTL_FD_PATH(image->result->fd), NULL);
     /* A disk that has grown keeps its size, which the other replicas have. */
-    if (kmr_image_inspect(image->path, image->format, 0, &present, why) == 0) {
+    if (kmr_image_inspect(image->path, format, 0, &present, why) == 0) {
         image->bytes = MAX(image->bytes, present.virtual_bytes);
     }
     return 0;
 }
 
-static int inspect(struct kmr_ctl_restore_image *image, char **ret_error)
+static int check_device(const struct kmr_ctl_restore_image *image,
+                        char **ret_error)
 {
-    const struct kmr_ctl_disk source = { .path = image->source,
-                                         .format = "qcow2" };
-    const struct kmr_ctl_disk export = { .path = image->path, .format = "raw" };
+    const struct kmr_ctl_chain device = raw_view(image);
+    char why[KMR_IMAGE_WHY_MAX];
+    struct kmr_image room = { 0 };
+    int err;
+
+    /* The running QEMU has locked a local device against the tools. */
+    if (device.kind == KMR_CTL_CHAIN_NBD) {
+        err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(&device), &room.virtual_bytes,
+                                     ret_error);
+    } else if ((err = kmr_image_inspect(image->path, "raw", 0, &room, why))) {
+        kmr_ctl_error_set(ret_error, err, "%s", why);
+    }
+    if (!err && room.virtual_bytes < image->bytes) {
+        return kmr_ctl_error_set(ret_error, -ENOSPC,
+                                 "disk %s needs %" PRIu64
+                                 " bytes, but %s has only %" PRIu64
+                                 "; enlarge it",
+                                 image->target, image->bytes, image->path,
+                                 room.virtual_bytes);
+    }
+    return err;
+}
+
+static int inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
+                   bool replicated, const char *backup, char **ret_error)
+{
     int err;
 
     if (!image->path) {
@@ -138,26 +121,18 @@ static int inspect(struct kmr_ctl_restore_image *image, char **ret_error)
             "disk %s is not a file, a block device or an NBD export",
             image->target);
     }
-    if ((err = kmr_ctl_disk_copy_size(&source, &image->bytes, ret_error))) {
+    if ((err = kmr_ctl_backup_store_chain(backup, image->target, &image->source,
+                                          &image->bytes, ret_error)) ||
+        (err = open_present(image, disk, replicated, ret_error)) ||
+        (err = kmr_ctl_chain_open(kmr_xml_child(disk, "backingStore"),
+                                  &image->result->backing, ret_error))) {
         return err;
     }
-    image->in_place = image->path[0] != '/';
-    err = image->in_place
-              ? kmr_ctl_disk_copy_size(&export, &image->room, ret_error)
-              : inspect_path(image, ret_error);
-    if (!err && is_device(image) && image->room < image->bytes) {
-        return kmr_ctl_error_set(ret_error, -ENOSPC,
-                                 "disk %s needs %" PRIu64
-                                 " bytes, but %s has only %" PRIu64
-                                 "; enlarge it",
-                                 image->target, image->bytes, image->path,
-                                 image->room);
-    }
-    return err;
+    return is_device(image) ? check_device(image, ret_error) : 0;
 }
 
-int kmr_ctl_restore_image_disk(const xmlNode *disk,
-                               enum kmr_ctl_storage storage, const char *source,
+int kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
+                               const char *backup,
                                struct kmr_ctl_restore_image **ret_image,
                                char **ret_error)
 {
@@ -165,17 +140,10 @@ int kmr_ctl_restore_image_disk(const xmlNode *disk,
         g_new0(struct kmr_ctl_restore_image, 1);
     int err;
 
-    image->disk = disk;
-    image->storage = storage;
-    image->source = g_strdup(source);
-    image->path = kmr_ctl_restore_image_location(disk);
+    image->path = kmr_ctl_chain_location(disk);
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image->target,
                  sizeof(image->target));
-    if (!kmr_xml_prop(kmr_xml_child(disk, "driver"), "type", image->format,
-                      sizeof(image->format))) {
-        strcpy(image->format, "raw");
-    }
-    if ((err = inspect(image, ret_error))) {
+    if ((err = inspect(image, disk, replicated, backup, ret_error))) {
         kmr_ctl_restore_image_free(image);
         return err;
     }
@@ -186,8 +154,11 @@ int kmr_ctl_restore_image_disk(const xmlNode *disk,
 struct kmr_ctl_restore_image *kmr_ctl_restore_image_nvram(const char *path,
                                                           const char *source)
 {
-    struct kmr_ctl_restore_image image = { .source = g_strdup(source),
-                                           .path = g_strdup(path) };
+    struct kmr_ctl_restore_image image = {
+        .path = g_strdup(path),
+        .variables = g_strdup(source),
+        .result = kmr_ctl_chain_new(-1, path, "raw"),
+    };
 
     return g_memdup2(&image, sizeof(image));
 }
@@ -198,161 +169,163 @@ const char *kmr_ctl_restore_image_path(
     return image->path;
 }
 
-/*
- * Writes the backup's data to `path`. QEMU puts the backing image of the XML
- * under any image, so the result must be an overlay on it.
- */
 static int write_disk(const struct kmr_ctl_restore_image *image,
-                      const char *path, char **ret_error)
+                      char **ret_error)
 {
-    const xmlNode *below = kmr_xml_child(image->disk, "backingStore");
     g_autofree char *label = g_strconcat("unpacking ", image->target, NULL);
-    g_autofree char *base = kmr_ctl_restore_image_location(below),
-                    *error = NULL;
-    char format[16];
-    const struct kmr_ctl_disk source = { .path = image->source,
-                                         .format = "qcow2" };
-    const struct kmr_ctl_disk backing = { .path = base, .format = format };
-    const struct kmr_ctl_disk target = { .path = path,
-                                         .format = image->format };
+    g_autofree char *error = NULL;
     int err = 0;
 
-    kmr_xml_prop(kmr_xml_child(below, "format"), "type", format,
-                 sizeof(format));
-    if (!is_device(image) || !is_raw(image)) {
-        err = kmr_ctl_disk_copy_create(&target, image->bytes,
-                                       base ? &backing : NULL, &error);
+    if (!is_device(image) || strcmp(image->result->format, "raw") != 0) {
+        err = kmr_ctl_image_tool_create(image->result, image->bytes, &error);
     }
-    err = err ? err : kmr_ctl_disk_copy(&source, &target, label, &error);
+    err = err ? err
+              : kmr_ctl_disk_copy(KMR_CTL_DISK(image->source), image->result,
+                                  label, &error);
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "cannot unpack the new %s: %s", image->path,
                                    error)
                : 0;
 }
 
-/* Checks that the data fits into the file `path`, in place of its content. */
+/* Checks that the data fits into the resulting file, in place of its content. */
 static int check_space(const struct kmr_ctl_restore_image *image,
-                       const char *path, char **ret_error)
+                       char **ret_error)
 {
-    g_autofree char *out = NULL;
-    json_auto_t *sizes = NULL;
     uint64_t needed;
     struct stat old;
-    int err = kmr_ctl_program_run(KMR_ARGV("qemu-img", "measure",
-                                           "--output=json", "-f", "qcow2", "-O",
-                                           "qcow2", image->source),
-                                  NULL, MEASURE_TIMEOUT_MS, &out, ret_error);
+    int err = kmr_ctl_image_tool_measure(image->source, &needed, ret_error);
 
-    if (err || stat(path, &old) != 0) {
+    if (err || fstat(image->result->fd, &old) != 0) {
         return err;
     }
-    sizes = json_loads(out, 0, NULL);
-    needed = (uint64_t)kmr_ctl_json_int(sizes, "required");
     needed -= MIN(needed, (uint64_t)old.st_blocks * S_BLKSIZE);
-    return kmr_ctl_free_space_check(path, image->path, needed, ret_error);
+    return kmr_ctl_free_space_check(KMR_CTL_FD_PATH(image->result->fd),
+                                    image->path, needed, ret_error);
+}
+
+/* Makes the result a new file beside the old one. */
+static int create_beside(struct kmr_ctl_restore_image *image, char **ret_error)
+{
+    g_autofree char *parent = g_path_get_dirname(image->path);
+    struct kmr_ctl_chain *file = image->result;
+
+    image->directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+    if (image->directory < 0) {
+        return kmr_ctl_error_file("open", parent, image->directory, ret_error);
+    }
+    image->name = g_path_get_basename(image->path);
+    image->unpacked = g_strconcat(image->name, UNPACKED_SUFFIX, NULL);
+    unlinkat(image->directory, image->unpacked, 0);
+    kmr_ctl_fd_close(&file->fd);
+    file->direct = false;
+    file->fd = openat(image->directory, image->unpacked,
+                      O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    return file->fd < 0 ? kmr_ctl_error_file("create a file in", parent, -errno,
+                                             ret_error)
+                        : 0;
+}
+
+static int fill_file(const struct kmr_ctl_restore_image *image,
+                     char **ret_error)
+{
+    int fd = image->result->fd, err;
+    struct stat old;
+
+    if (image->variables) {
+        return kmr_ctl_disk_copy_nvram(image->variables, fd, ret_error);
+    }
+    if ((err = check_space(image, ret_error)) ||
+        (err = write_disk(image, ret_error))) {
+        return err;
+    }
+    if (fstatat(image->directory, image->name, &old, AT_SYMLINK_NOFOLLOW) ==
+            0 &&
+        S_ISREG(old.st_mode) &&
+        (fchown(fd, old.st_uid, old.st_gid) != 0 ||
+         fchmod(fd, old.st_mode & 0666) != 0)) {
+        return kmr_ctl_error_file("set the owner of the new", image->path,
+                                  -errno, ret_error);
+    }
+    return 0;
 }
 
 int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
                                  char **ret_error)
 {
-    g_autofree char *opened = NULL;
-    struct stat old;
-    int fd, err;
+    int err;
 
     if (image->in_place) {
-        return is_device(image)
-                   ? 0
-                   : check_space(image, image->shared_file, ret_error);
+        return is_device(image) ? 0 : check_space(image, ret_error);
     }
-    image->unpacked = g_strconcat(image->path, UNPACKED_SUFFIX, NULL);
-    unlink(image->unpacked);
-    if (!image->disk) {
-        return kmr_ctl_disk_copy_nvram(image->source, image->unpacked,
-                                       ret_error);
-    }
-    fd = open(image->unpacked, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        return fail("create", image->unpacked, -errno, ret_error);
-    }
-    opened = name_of(fd);
-    err = check_space(image, opened, ret_error);
-    err = err ? err : write_disk(image, opened, ret_error);
-    if (!err && stat(image->path, &old) == 0 &&
-        (fchown(fd, old.st_uid, old.st_gid) != 0 ||
-         fchmod(fd, old.st_mode & 0666) != 0)) {
-        err = fail("set the owner of", image->unpacked, -errno, ret_error);
-    }
-    close(fd);
-    return err;
+    err = create_beside(image, ret_error);
+    return err ? err : fill_file(image, ret_error);
 }
 
-static int sync_directory_of(const char *path)
-{
-    g_autofree char *directory = g_path_get_dirname(path);
-
-    return kmr_file_sync(directory);
-}
-
-/* Saves the bytes of a disk as they are, because its image may be damaged. */
 static int save_disk(const struct kmr_ctl_restore_image *image,
-                     const char *kept, char **ret_error)
+                     const char *store, const char *suffix, char **ret_error)
 {
     g_autofree char *label = g_strconcat("saving ", image->path, NULL);
-    g_autofree char *store = g_path_get_dirname(kept);
     g_autofree char *partial =
-        g_strdup_printf("%s/%s" UNPACKED_SUFFIX, store, image->target);
-    const struct kmr_ctl_disk disk = { .path = in_place_path(image),
-                                       .format = "raw" };
-    const struct kmr_ctl_disk file = { .path = partial, .format = "raw" };
+        g_strconcat(image->target, UNPACKED_SUFFIX, NULL);
+    g_autofree char *kept = g_strdup_printf("%s.%s%s", image->target,
+                                            image->result->format, suffix);
+    g_autofree char *path = g_build_filename(store, kept, NULL);
+    const struct kmr_ctl_chain disk = raw_view(image);
+    int fd = kmr_ctl_root_dir_create(store, partial, ret_error), err;
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *file =
+        kmr_ctl_chain_new(fd, path, "raw");
     uint64_t bytes;
-    int err = kmr_ctl_disk_copy_size(&disk, &bytes, ret_error);
 
-    err = err ? err : kmr_ctl_disk_copy_create(&file, bytes, NULL, ret_error);
-    err = err ? err : kmr_ctl_disk_copy(&disk, &file, label, ret_error);
-    if (!err && rename(partial, kept) != 0) {
-        err = fail("create", kept, -errno, ret_error);
+    if ((err = MIN(fd, 0)) ||
+        (err =
+             kmr_ctl_disk_copy_size(KMR_CTL_DISK(&disk), &bytes, ret_error)) ||
+        (err = kmr_ctl_image_tool_create(file, bytes, ret_error)) ||
+        (err =
+             kmr_ctl_disk_copy(KMR_CTL_DISK(&disk), file, label, ret_error)) ||
+        (err = kmr_ctl_root_dir_rename(store, partial, kept, ret_error))) {
+        kmr_ctl_root_dir_remove(store, partial);
+        return err;
     }
-    unlink(partial);
-    return err;
+    printf("the old data is kept in %s\n", path);
+    return 0;
 }
 
 int kmr_ctl_restore_image_keep(const struct kmr_ctl_restore_image *image,
                                const char *store, const char *suffix,
                                char **ret_error)
 {
-    g_autofree char *kept =
-        image->in_place ? g_strdup_printf("%s/%s.%s%s", store, image->target,
-                                          image->format, suffix)
-                        : g_strconcat(image->path, suffix, NULL);
-    int err;
+    g_autofree char *kept = NULL;
+    int dir = image->directory;
 
-    if (image->in_place && (err = save_disk(image, kept, ret_error))) {
-        return err;
+    if (image->in_place) {
+        return save_disk(image, store, suffix, ret_error);
     }
     /* With a link, the path has a complete image at all times. */
-    if (!image->in_place && link(image->path, kept) != 0) {
-        return errno == ENOENT ? 0 : fail("create", kept, -errno, ret_error);
+    kept = g_strconcat(image->name, suffix, NULL);
+    if (linkat(dir, image->name, dir, kept, 0) != 0 || fsync(dir) != 0) {
+        return errno == ENOENT
+                   ? 0
+                   : kmr_ctl_error_file("keep", image->path, -errno, ret_error);
     }
-    if ((err = sync_directory_of(kept))) {
-        return fail("flush", kept, err, ret_error);
-    }
-    printf("the old data is kept in %s\n", kept);
+    printf("the old data is kept in %s%s\n", image->path, suffix);
     return 0;
 }
 
 int kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image,
                                   char **ret_error)
 {
-    int err;
+    int dir = image->directory;
 
     printf("replacing %s\n", image->path);
     if (image->in_place) {
-        return write_disk(image, in_place_path(image), ret_error);
+        return write_disk(image, ret_error);
     }
-    err = rename(image->unpacked, image->path) == 0
-              ? sync_directory_of(image->path)
-              : -errno;
-    return err ? fail("replace", image->path, err, ret_error) : 0;
+    if (renameat(dir, image->unpacked, dir, image->name) != 0 ||
+        fsync(dir) != 0) {
+        return kmr_ctl_error_file("replace", image->path, -errno, ret_error);
+    }
+    return 0;
 }
 
 void kmr_ctl_restore_image_free(void *data)
@@ -360,14 +333,14 @@ void kmr_ctl_restore_image_free(void *data)
     struct kmr_ctl_restore_image *image = data;
 
     if (image->unpacked) {
-        unlink(image->unpacked);
+        unlinkat(image->directory, image->unpacked, 0);
+        close(image->directory);
     }
-    if (image->shared_file) {
-        close(image->fd);
-    }
-    g_free(image->shared_file);
+    kmr_ctl_chain_cleanup(&image->source);
+    kmr_ctl_chain_cleanup(&image->result);
+    g_free(image->variables);
     g_free(image->unpacked);
-    g_free(image->source);
+    g_free(image->name);
     g_free(image->path);
     g_free(image);
 }

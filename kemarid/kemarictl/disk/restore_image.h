@@ -15,21 +15,18 @@
  * message to g_free() in `ret_error` and a value that is not 0.
  */
 
-#include <libxml/tree.h>
+#include <stdbool.h>
 
-#include "kemarictl/vm/definition.h"
+#include <libxml/tree.h>
 
 struct kmr_ctl_restore_image;
 
-/* Returns the new path or NBD URI of a <disk> or <backingStore>, or NULL. */
-char *kmr_ctl_restore_image_location(const xmlNode *layer);
-
 /*
- * Checks that the image `source` of a backup can replace the <disk> element
- * `disk`, which must outlive the result. This changes nothing.
+ * Checks that the backup in the directory `backup` can replace the <disk>
+ * element `disk`. This changes nothing.
  */
-int kmr_ctl_restore_image_disk(const xmlNode *disk,
-                               enum kmr_ctl_storage storage, const char *source,
+int kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
+                               const char *backup,
                                struct kmr_ctl_restore_image **ret_image,
                                char **ret_error);
 
@@ -41,7 +38,7 @@ struct kmr_ctl_restore_image *kmr_ctl_restore_image_nvram(const char *path,
 const char *kmr_ctl_restore_image_path(
     const struct kmr_ctl_restore_image *image);
 
-/* Does the work that is possible while the guest runs. */
+/* Does the work that is possible while the guest runs. Call this first. */
 int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
                                  char **ret_error);
 

@@ -3,19 +3,19 @@
 #include "kemarictl/disk/tpm_image.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
 
 #include <gnutls/crypto.h>
 
-#include "common/file.h"
+#include "common/safepath.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/backup/backup_stopped.h"
 #include "kemarictl/disk/disk_copy.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/disk/rbd_source.h"
 #include "kemarictl/disk/swtpm.h"
+#include "kemarictl/util/fd.h"
 
 #define MAGIC "QEMUTPM1"
 #define SLOTS 2
@@ -60,40 +60,21 @@ static char *file_of(const xmlNode *disk)
         kmr_xml_find(disk, "source/@file[not(starts-with(., '/dev/'))]"));
 }
 
-/* Gets the name with which qemu-nbd opens the image. */
-static int find_source(const xmlNode *disk, char **ret_source, char **ret_error)
-{
-    g_autofree char *error = NULL;
-
-    if (kmr_xml_find(disk, "source[@protocol='rbd']")) {
-        kmr_ctl_rbd_source(disk, ret_source, &error);
-    } else if (!(*ret_source = kmr_ctl_backup_stopped_source(disk))) {
-        error = g_strdup("use a file, a block device, NBD or RBD");
-    }
-    return error ? kmr_ctl_error_set(ret_error, -EIO,
-                                     "cannot open disk " KMR_DOMXML_TPM_TARGET
-                                     ": %s",
-                                     error)
-                 : 0;
-}
-
 int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
                            char **ret_error)
 {
     g_autofree char *file = file_of(disk);
-    g_autofree char *source = NULL;
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
     g_autofree struct slot *slots = g_new0(struct slot, SLOTS);
-    struct kmr_ctl_disk image = { .format = "raw" };
     const struct slot *newest;
     GBytes *state = NULL;
-    int err = find_source(disk, &source, ret_error);
+    int err;
 
-    image.path = source;
-    if (!err && (!file || access(file, F_OK) == 0 || errno != ENOENT)) {
-        err = kmr_ctl_disk_copy_read(&image, KMR_DOMXML_TPM_BYTES, slots,
-                                     ret_error);
-    }
-    if (err) {
+    if ((!file || access(file, F_OK) == 0 || errno != ENOENT) &&
+        ((err = kmr_ctl_chain_open_top(disk, &image, ret_error)) ||
+         (err =
+              kmr_ctl_disk_copy_read(KMR_CTL_DISK(image), KMR_DOMXML_TPM_BYTES,
+                                     slots, ret_error)))) {
         return err;
     }
     newest = &slots[sequence_of(&slots[1]) > sequence_of(&slots[0])];
@@ -115,20 +96,21 @@ int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
 int kmr_ctl_tpm_image_erase(const xmlNode *disk, char **ret_error)
 {
     g_autofree char *file = file_of(disk), *directory = NULL;
-    g_autofree char *source = NULL;
-    struct kmr_ctl_disk image = { .format = "raw" };
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
+    KMR_CTL_FD_AUTO int dir = -1;
     int err;
 
     if (!file) {
-        err = find_source(disk, &source, ret_error);
-        image.path = source;
+        err = kmr_ctl_chain_open_top(disk, &image, ret_error);
         return err ? err
-                   : kmr_ctl_disk_copy_zero(&image, KMR_DOMXML_TPM_BYTES,
-                                            ret_error);
+                   : kmr_ctl_disk_copy_zero(KMR_CTL_DISK(image),
+                                            KMR_DOMXML_TPM_BYTES, ret_error);
     }
     directory = g_path_get_dirname(file);
-    err = unlink(file) == 0 ? kmr_file_sync(directory) : -errno;
-    return err ? kmr_ctl_error_set(ret_error, err, "cannot delete %s: %s", file,
-                                   strerror(-err))
-               : 0;
+    dir = kmr_safepath_open(directory, O_RDONLY | O_DIRECTORY);
+    if (dir < 0 || unlinkat(dir, basename(file), 0) != 0 || fsync(dir) != 0) {
+        return kmr_ctl_error_file("delete", file, dir < 0 ? dir : -errno,
+                                  ret_error);
+    }
+    return 0;
 }

@@ -53,9 +53,12 @@ static void print_sites(const char *vm)
 
         kmr_ctl_timestamp_age(copied, age, sizeof(age));
         if (!vm || kmr_ctl_json_is(record, "vm", vm)) {
-            printf("%s: this site is %s; last copy between the sites: %s\n",
+            printf("%s: this site is %s; last copy between the sites: %s%s\n",
                    kmr_ctl_json_str(record, "vm"),
-                   kmr_ctl_json_str(record, "role"), copied ? age : "NONE");
+                   kmr_ctl_json_str(record, "role"), copied ? age : "NONE",
+                   json_is_true(json_object_get(record, "unconfirmed"))
+                       ? "; NO COPIES until you repeat `kemarictl site setup`"
+                       : "");
         }
     }
 }

@@ -2,9 +2,11 @@
 /* Builds and prints the error messages of kemarictl's functions. */
 #include "kemarictl/util/error.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "common/safepath.h"
 #include "kemarictl/util/command.h"
 
 int kmr_ctl_error_set(char **ret_error, int err, const char *format, ...)
@@ -32,6 +34,14 @@ int kmr_ctl_error_prefix(char **error, int err, const char *format, ...)
         *error = g_strconcat(prefix, cause, NULL);
     }
     return err;
+}
+
+int kmr_ctl_error_file(const char *verb, const char *path, int err,
+                       char **ret_error)
+{
+    return kmr_ctl_error_set(ret_error, err, "cannot %s %s: %s", verb, path,
+                             err == -ELOOP ? KMR_SAFEPATH_REFUSED
+                                           : strerror(-err));
 }
 
 int kmr_ctl_error_exit_status(const char *error)

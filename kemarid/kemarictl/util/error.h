@@ -22,6 +22,10 @@ int kmr_ctl_error_set(char **ret_error, int err, const char *format, ...)
 int kmr_ctl_error_prefix(char **error, int err, const char *format, ...)
     G_GNUC_PRINTF(3, 4);
 
+/* Stores "cannot VERB PATH: REASON" for the -errno `err`. */
+int kmr_ctl_error_file(const char *verb, const char *path, int err,
+                       char **ret_error);
+
 /* Prints `error` and returns KMR_CTL_FAILED, or returns 0 if it is NULL. */
 int kmr_ctl_error_exit_status(const char *error);
 

@@ -39,11 +39,6 @@ static GStrv join(const char *const *first, const char *const *second)
     return g_strv_builder_end(builder);
 }
 
-char **kmr_ctl_program_child_argv(const char *const *argv)
-{
-    return join(DIE_WITH_PARENT, argv);
-}
-
 static int require_program(const char *name, char **ret_error)
 {
     g_autofree char *path = g_find_program_in_path(name);

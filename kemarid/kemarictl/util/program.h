@@ -42,12 +42,6 @@ int kmr_ctl_program_foreground(const char *const *argv, char **ret_error);
 int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
                                 char **ret_error);
 
-/*
- * Returns a command line that runs `argv` and dies with kemarictl, for a
- * library that starts the program. Free it with g_strfreev().
- */
-char **kmr_ctl_program_child_argv(const char *const *argv);
-
 /* Returns the libvirt URI in kemari.conf, or the default, as a static text. */
 const char *kmr_ctl_program_libvirt_uri(void);
 

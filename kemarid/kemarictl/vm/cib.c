@@ -85,6 +85,26 @@ int kmr_ctl_cib_merge(const char *xml, char **ret_error)
                   xml, ret_error);
 }
 
+int kmr_ctl_cib_exchange(const xmlNode *old, const char *xml, char **ret_error)
+{
+    g_autoptr(GString) path = g_string_new("");
+    g_autofree char *patch = NULL;
+
+    for (; !kmr_xml_is(old, MATCHES); old = old->parent) {
+        g_autofree char *id = kmr_xml_text(kmr_xml_find(old, "@id"));
+        g_autofree char *step =
+            g_markup_printf_escaped("/%s[@id='%s']", old->name, id);
+
+        g_string_prepend(path, step);
+    }
+    patch = g_strdup_printf(
+        "<diff format='2'><change operation='delete' path=\"%s%s\"/>"
+        "<change operation='create' path='%s' position='0'>%s</change></diff>",
+        KMR_CTL_CIB_RESOURCES, path->str, KMR_CTL_CIB_RESOURCES, xml);
+    return change(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"), patch,
+                  ret_error);
+}
+
 int kmr_ctl_cib_delete(const char *xpath, char **ret_error)
 {
     return change(KMR_ARGV("cibadmin", "--delete-all", "--force", "--xpath",

@@ -12,6 +12,8 @@
 #include <libxml/tree.h>
 
 #define KMR_CTL_CIB_RESOURCES "/cib/configuration/resources"
+/* This template has the record of the VM %s; see site_record.h. */
+#define KMR_CTL_CIB_SITES "template[@id='kemari-sites-%s']"
 #define KMR_CTL_CIB_VM "primitive[@provider='kemari'][@type='vm']"
 
 /*
@@ -25,6 +27,12 @@ int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error);
  * refused without quorum, where the change could be lost or undo another.
  */
 int kmr_ctl_cib_merge(const char *xml, char **ret_error);
+
+/*
+ * In one step, deletes `old` and adds the element `xml` to the resources
+ * section. `old` lies within a queried child of that section.
+ */
+int kmr_ctl_cib_exchange(const xmlNode *old, const char *xml, char **ret_error);
 
 /* Deletes the elements that match `xpath`, if any. This needs quorum, too. */
 int kmr_ctl_cib_delete(const char *xpath, char **ret_error);

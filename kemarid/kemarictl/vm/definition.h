@@ -90,7 +90,7 @@ int kmr_ctl_definition_load(const char *vm,
 /* Gets the names of the VMs that are defined in the CIB, for g_strfreev(). */
 int kmr_ctl_definition_list(char ***ret_vms, char **ret_error);
 
-/* Removes the definition of `vm`, if any. Delete its resource first. */
+/* Removes the definition and site record of `vm`. Delete its resource first. */
 int kmr_ctl_definition_remove(const char *vm, char **ret_error);
 
 #endif

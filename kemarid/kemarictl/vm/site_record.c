@@ -3,20 +3,26 @@
 #include "kemarictl/vm/site_record.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include <glib.h>
 
-#include "common/file.h"
+#include "core/text.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/vm/vm_resource.h"
 
 #define ATTRIBUTE "kemari-site"
+/* A node with release 0.1.0 also finds this pair in the template. */
+#define PAIR "nvpair[@name='" ATTRIBUTE "'][@id='" ATTRIBUTE "-%s']"
 #define BOOTH_CONFIG "/etc/booth/booth.conf"
 #define FORMAT "{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:s}"
 #define PEER_TIMEOUT_MS 5000u
@@ -67,44 +73,70 @@ static bool parse(const char *text, struct kmr_ctl_site *ret_site)
     return false;
 }
 
-/* Gets the text of each record whose <nvpair> meets an XPath `condition`. */
-static int query(const char *condition, GStrv *ret_texts, char **ret_error)
+static json_t *pack(const struct kmr_ctl_site *site,
+                    enum kmr_ctl_site_role role)
 {
-    g_autoptr(GStrvBuilder) texts = g_strv_builder_new();
-    g_autofree char *path =
-        g_strdup_printf(KMR_CTL_CIB_RESOURCES "//nvpair[@name='" ATTRIBUTE
-                                              "'][%s]",
-                        condition);
-    xmlDoc *doc;
-    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+    return json_pack(FORMAT, "vm", site->vm, "ticket", site->ticket, "incoming",
+                     site->incoming, "outgoing", site->outgoing, "role",
+                     roles[role], "generation", site->generation, "disks",
+                     site->disks, "copied", site->copied, "final", site->final);
+}
 
-    if (err) {
-        return err;
-    }
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
-         n = xmlNextElementSibling(n)) {
-        char text[2 * sizeof(struct kmr_ctl_site)];
+/* ---- Reading the CIB ---- */
 
-        kmr_xml_prop(n, "value", text, sizeof(text));
-        g_strv_builder_add(texts, text);
+/* Gets the resources and templates that have a record. */
+static int query(xmlDoc **ret_doc, char **ret_error)
+{
+    return kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                             "/*[.//nvpair/@name='" ATTRIBUTE "']",
+                             ret_doc, ret_error);
+}
+
+static const xmlNode *find_pair(const xmlDoc *doc, const char *vm)
+{
+    g_autofree char *path = g_strdup_printf("//" PAIR, vm);
+
+    return kmr_xml_find(xmlDocGetRootElement(doc), path);
+}
+
+/* The template always has the pair, and so no other can have the pair's ID. */
+static bool parse_pair(const xmlNode *pair, struct kmr_ctl_site *site)
+{
+    g_autofree char *text = kmr_xml_text(kmr_xml_find(pair, "@value"));
+    g_autofree char *place = NULL;
+
+    if (!parse(text, site) || !kmr_text_is_name(site->vm)) {
+        return false;
     }
-    xmlFreeDoc(doc);
-    *ret_texts = g_strv_builder_end(texts);
-    return 0;
+    place = g_strdup_printf(
+        "parent::instance_attributes/parent::" KMR_CTL_CIB_SITES, site->vm);
+    site->unconfirmed = !kmr_xml_find(pair, place);
+    return find_pair(pair->doc, site->vm) == pair;
 }
 
 int kmr_ctl_site_record_list(json_t **ret_records, char **ret_error)
 {
-    g_auto(GStrv) texts = NULL;
-    int err = query("@value", &texts, ret_error);
+    struct kmr_ctl_site site;
+    xmlNode *pair;
+    xmlDoc *doc;
+    int err = query(&doc, ret_error);
 
     if (err) {
         return err;
     }
     *ret_records = json_array();
-    for (char **text = texts; *text; text++) {
-        json_array_append_new(*ret_records, json_loads(*text, 0, NULL));
+    while ((pair = kmr_xml_find(xmlDocGetRootElement(doc),
+                                "//nvpair[@name='" ATTRIBUTE "']"))) {
+        if (parse_pair(pair, &site)) {
+            json_t *record = pack(&site, site.role);
+
+            json_object_set_new(record, "unconfirmed",
+                                json_boolean(site.unconfirmed));
+            json_array_append_new(*ret_records, record);
+        }
+        kmr_xml_drop(pair);
     }
+    xmlFreeDoc(doc);
     return 0;
 }
 
@@ -126,67 +158,194 @@ json_t *kmr_ctl_site_record_cached(void)
 int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
                              char **ret_error)
 {
-    g_autofree char *condition = g_strdup_printf("@id='" ATTRIBUTE "-%s'", vm);
-    g_auto(GStrv) texts = NULL;
-    int err = query(condition, &texts, ret_error);
+    struct kmr_ctl_site site;
+    const xmlNode *pair;
+    xmlDoc *doc;
+    int err = query(&doc, ret_error);
 
-    if (err || parse(texts[0], ret_site)) {
+    if (err) {
         return err;
     }
-    if (texts[0]) {
-        return kmr_ctl_error_set(
-            ret_error, -EBADMSG,
-            "the meta attribute " ATTRIBUTE
-            " of %s is damaged; copy it from " KMR_CTL_SITE_FILE
-            " in the incoming directory",
-            vm);
+    if (!(pair = find_pair(doc, vm))) {
+        err = kmr_ctl_error_set(
+            ret_error, -ENOENT,
+            "%s has no second site; see: kemarictl site --help", vm);
+    } else if (!parse_pair(pair, &site)) {
+        err = kmr_ctl_error_set(ret_error, -EBADMSG,
+                                "the nvpair " ATTRIBUTE
+                                "-%s in the CIB is damaged; copy its value "
+                                "from " KMR_CTL_SITE_FILE
+                                " in the incoming directory",
+                                vm);
+    } else {
+        *ret_site = site;
     }
-    return kmr_ctl_error_set(
-        ret_error, -ENOENT, "%s has no second site; see: kemarictl site --help",
-        vm);
+    xmlFreeDoc(doc);
+    return err;
+}
+
+/* ---- Changes ---- */
+
+/* The message must not suggest the directories of a forged record. */
+static int require_confirmed(const struct kmr_ctl_site *site, char **ret_error)
+{
+    if (site->unconfirmed) {
+        return kmr_ctl_error_set(
+            ret_error, -EPERM,
+            "the site record of %s is a meta attribute, which is not trusted; "
+            "confirm its directories with: kemarictl site setup %s IN OUT",
+            site->vm, site->vm);
+    }
+    return 0;
+}
+
+int kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site,
+                                       char **ret_error)
+{
+    g_auto(GStrv) names = NULL;
+    int err;
+
+    if ((err = require_confirmed(site, ret_error)) ||
+        (err = kmr_ctl_root_dir_check(site->incoming, NULL, ret_error))) {
+        return err;
+    }
+    names = kmr_ctl_root_dir_list(site->incoming);
+    for (char **name = names; *name && !err; name++) {
+        g_autofree char *store = g_build_filename(site->incoming, *name, NULL);
+
+        if (g_ascii_string_to_signed(*name, 10, 1, G_MAXINT64, NULL, NULL)) {
+            err = kmr_ctl_root_dir_check(store, NULL, ret_error);
+        }
+    }
+    return err;
+}
+
+static char *template_xml(const char *vm, const char *text)
+{
+    return g_markup_printf_escaped(
+        "<template id='kemari-sites-%s' class='ocf' provider='kemari' "
+        "type='vm' description='Maintained by kemarictl; do not refer to it'>"
+        "<instance_attributes id='kemari-record-%s'>"
+        "<nvpair id='" ATTRIBUTE "-%s' name='" ATTRIBUTE "' value='%s'/>"
+        "</instance_attributes></template>",
+        vm, vm, vm, text);
+}
+
+int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
+                                const char *incoming, const char *outgoing,
+                                char **ret_error)
+{
+    g_autofree char *in = kmr_ctl_backup_store_path(incoming, site->vm);
+    g_autofree char *out = kmr_ctl_backup_store_path(outgoing, site->vm);
+    g_autofree char *why = NULL, *xml = NULL;
+    g_autofree char *text = kmr_ctl_root_dir_read(in, KMR_CTL_SITE_FILE, &why);
+    json_auto_t *published = json_loads(text ? text : "", 0, NULL);
+    json_auto_t *record = pack(site, site->role);
+    const xmlNode *pair;
+    xmlDoc *doc;
+    int err;
+
+    if (strcmp(in, site->incoming) != 0 || strcmp(out, site->outgoing) != 0 ||
+        !json_equal(record, published)) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "the meta attribute " ATTRIBUTE " of %s does not match these "
+            "directories (%s); name those of the first setup, and compare it "
+            "with %s/" KMR_CTL_SITE_FILE ". If there was no setup, run: pcs "
+            "resource meta %s " ATTRIBUTE "=",
+            site->vm, why ? why : "it differs", in, site->vm);
+    }
+    if ((err = query(&doc, ret_error))) {
+        return err;
+    }
+    xml = template_xml(site->vm, text);
+    pair = find_pair(doc, site->vm);
+    err = pair ? kmr_ctl_cib_exchange(pair, xml, ret_error)
+               : kmr_ctl_cib_merge(xml, ret_error);
+    xmlFreeDoc(doc);
+    if (!err) {
+        printf("%s: the record is confirmed; this site is %s\n", site->vm,
+               roles[site->role]);
+    }
+    return err;
 }
 
 int kmr_ctl_site_record_save(struct kmr_ctl_site *site,
                              enum kmr_ctl_site_role role, char **ret_error)
 {
-    json_auto_t *record =
-        json_pack(FORMAT, "vm", site->vm, "ticket", site->ticket, "incoming",
-                  site->incoming, "outgoing", site->outgoing, "role",
-                  roles[role], "generation", site->generation, "disks",
-                  site->disks, "copied", site->copied, "final", site->final);
-    g_autofree char *text = json_dumps(record, JSON_COMPACT);
-    int err =
-        kmr_ctl_vm_resource_set_meta(site->vm, ATTRIBUTE, text, ret_error);
+    json_auto_t *record = pack(site, role);
+    g_autofree char *text = json_dumps(record, JSON_COMPACT), *why = NULL;
+    g_autofree char *xml = template_xml(site->vm, text);
+    int err;
 
-    if (err) {
+    if ((err = require_confirmed(site, ret_error)) ||
+        (err = kmr_ctl_cib_merge(xml, ret_error))) {
         return err;
     }
     site->role = role;
-    err = kmr_file_replace(site->incoming, KMR_CTL_SITE_FILE, text);
+    err = kmr_ctl_root_dir_write(site->incoming, KMR_CTL_SITE_FILE, text, &why);
     return err ? kmr_ctl_error_set(ret_error, err,
-                                   "cannot write %s/" KMR_CTL_SITE_FILE
-                                   ": %s; check the incoming directory, and "
+                                   "%s; check the incoming directory, and "
                                    "repeat the command",
-                                   site->incoming, strerror(-err))
+                                   why)
                : 0;
+}
+
+/* ---- The peer ---- */
+
+/*
+ * Returns the record's text, or else a message. A child reads it, because that
+ * can be killed if the file server has gone with its site.
+ */
+static char *read_published(const char *directory)
+{
+    char text[PIPE_BUF] = "", *error = NULL;
+    struct pollfd reply = { .events = POLLIN };
+    int ends[2];
+    bool answered;
+    pid_t pid;
+
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return g_strdup(strerror(errno));
+    }
+    if ((pid = fork()) == 0) {
+        const char *record;
+
+        /* A child that hangs must hold neither the VM's lock nor an output. */
+        dup2(ends[1], STDIN_FILENO);
+        closefrom(STDOUT_FILENO);
+        record = kmr_ctl_root_dir_read(directory, KMR_CTL_SITE_FILE, &error);
+        g_strlcpy(text,
+                  !record ? error
+                  : parse(record, &(struct kmr_ctl_site){ 0 })
+                      ? record
+                      : "it is damaged",
+                  sizeof(text));
+        _exit(write(STDIN_FILENO, text, sizeof(text)) < 0);
+    }
+    close(ends[1]);
+    reply.fd = ends[0];
+    answered = TEMP_FAILURE_RETRY(poll(&reply, 1, PEER_TIMEOUT_MS)) > 0 &&
+               read(ends[0], text, sizeof(text)) > 0;
+    close(ends[0]);
+    if (pid > 0) {
+        kill(pid, SIGKILL);
+        waitpid(pid, NULL, answered ? 0 : WNOHANG);
+    }
+    return g_strdup(answered ? text : "its file server does not answer");
 }
 
 int kmr_ctl_site_record_peer(const struct kmr_ctl_site *site,
                              struct kmr_ctl_site *ret_peer, char **ret_error)
 {
-    g_autofree char *path =
-        g_build_filename(site->outgoing, KMR_CTL_SITE_FILE, NULL);
-    g_autofree char *text = NULL, *error = NULL;
+    g_autofree char *text = read_published(site->outgoing);
 
-    /* A child can be killed if the file server has gone with its site. */
-    kmr_ctl_program_run(KMR_ARGV("cat", path), NULL, PEER_TIMEOUT_MS, &text,
-                        &error);
     if (!parse(text, ret_peer)) {
         return kmr_ctl_error_set(
             ret_error, -ENOLINK,
             "cannot read the other site's record of %s (%s); check that %s is "
             "mounted, and that `kemarictl site setup` has run there",
-            site->vm, error ? error : "it is damaged", site->outgoing);
+            site->vm, text, site->outgoing);
     }
     return 0;
 }
@@ -234,7 +393,7 @@ char *kmr_ctl_site_record_store(const char *path, json_int_t generation)
 
 json_int_t kmr_ctl_site_record_newest(const char *path, json_int_t limit)
 {
-    g_auto(GStrv) names = kmr_file_list("%s", path);
+    g_auto(GStrv) names = kmr_ctl_root_dir_list(path);
     json_int_t newest = 0;
 
     for (char **name = names; *name; name++) {

@@ -5,9 +5,14 @@
 /*
  * A site's record of a VM that two clusters share; see docs/design/sites.md.
  *
- * The record is a meta attribute of the VM's resource. A site also publishes it
- * in its incoming directory, which is the outgoing directory of the other site,
+ * The record directs root's timer, so it has a resource template of its own, for
+ * the same reasons as a definition (definition.c). A site also publishes it in
+ * its incoming directory, which is the outgoing directory of the other site,
  * its peer.
+ *
+ * Release 0.1.0 has kept the record in a meta attribute, which an operator can
+ * forge. A record outside its template is therefore `unconfirmed`. It can
+ * refuse a boot and stop the VM, as that operator can, and do nothing else.
  *
  * The functions block, and return 0, or else a message to g_free() in the
  * optional `ret_error` and a value that is not 0.
@@ -35,6 +40,7 @@ struct kmr_ctl_site {
     json_int_t disks;      /* the generation that last ran on its disks, or 0 */
     json_int_t copied;     /* the Unix time of the newest good copy, or 0 */
     char final[32];        /* the copy that equals its stopped disks, or "" */
+    bool unconfirmed;
 };
 
 /* Returns the name of the site's role. */
@@ -52,6 +58,21 @@ json_t *kmr_ctl_site_record_cached(void);
 /* Gets the record of `vm`. Returns -ENOENT only if there certainly is none. */
 int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
                              char **ret_error);
+
+/*
+ * Fails if the record is unconfirmed, or if a missing or refused directory would
+ * hide the copies that have arrived. Call this before using its directories.
+ */
+int kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site,
+                                       char **ret_error);
+
+/*
+ * Confirms the record, if it has the directories that root has named, and equals
+ * the published one. This does not need the peer. Hold the VM's lock.
+ */
+int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
+                                const char *incoming, const char *outgoing,
+                                char **ret_error);
 
 /* Stores the record with `role`, and publishes it. Hold the VM's lock. */
 int kmr_ctl_site_record_save(struct kmr_ctl_site *site,

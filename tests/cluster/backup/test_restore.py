@@ -6,8 +6,8 @@ import os
 import pytest
 
 from kmrtest.lab import base, cluster, ledger, pacemaker, pair
-from kmrtest.lab.backups import (MIB, Backup, assert_same, fill, intercept,
-                                 outside, restore, snapshot)
+from kmrtest.lab.backups import (MIB, Backup, assert_same, edit_xml, fill,
+                                 intercept, outside, restore, snapshot)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.protected import create_command
 
@@ -15,12 +15,6 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
 
 HOSTS = ledger.NODES[:2]
-
-
-def edit_xml(guest, old, new, nodes=ledger.NODES):
-    for node in nodes:
-        path = live_path(node, guest.xml)
-        path.write_text(path.read_text().replace(old, new))
 
 
 def test_killed_restore_can_be_repeated(guest):

@@ -139,13 +139,14 @@ def test_copies_for_a_second_site(sites):
     a.run("promote", VM, status=2, text="the other site is unreachable")
 
     a.pair.shell("node1", f"pcs constraint ticket remove {VM} {VM}-clone\n"
-                          f"pcs resource meta {VM} kemari-site=")
+                          "cibadmin --delete --xml-text "
+                          f"'<template id=\"kemari-sites-{VM}\"/>'")
     a.run("sync", VM, status=1, text="has no second site")
 
 
 def test_interrupted_switch_of_sites(sites):
     a, b = sites
-    kill_at(a, "demote", "qemu-nbd", "json:")
+    kill_at(a, "demote", "qemu-nbd", "read-only")
     assert_refused(b, FORCE, 1, "site demote")
     a.run("promote", VM)
     assert_runs(a, a.guest.ledger)

@@ -5,7 +5,8 @@ import re
 import uuid
 from pathlib import Path
 
-from kmrtest.lab import base, cluster, pair
+from kmrtest.lab import base, cluster, ledger, pair
+from kmrtest.lab.disks import live_path
 
 MIB = 1 << 20
 
@@ -13,6 +14,12 @@ MIB = 1 << 20
 def outside(path):
     """Returns the test's path of a file that all nodes share."""
     return Path(str(path).replace(base.SHARED, f"{base.DATA}/shared"))
+
+
+def edit_xml(guest, old, new, nodes=ledger.NODES):
+    for node in nodes:
+        path = live_path(node, guest.xml)
+        path.write_text(path.read_text().replace(old, new))
 
 
 def fill(guest, byte, offset_mib, mib, disk=0):
@@ -60,6 +67,8 @@ def intercept(node, command, program, word, action="kill -9 $KEMARICTL"):
     The shell command `action` precedes each call of `program` that has `word`
     in its arguments.
     """
+    if program.startswith("qemu-"):  # The action needs root's privileges.
+        program, word = "setpriv", f"{program}*{word}"
     directory = f"{base.SHARED}/{uuid.uuid4()}"
     outside(directory).mkdir()
     wrapper = outside(directory) / program

@@ -1,0 +1,325 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Gives chains of open images to qemu-img and qemu-nbd; see image_tool.h. */
+#include "kemarictl/disk/image_tool.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <netdb.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include <jansson.h>
+
+#include "kemarictl/disk/sandbox.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/program.h"
+
+#define TIMEOUT_MS 600000u
+#define IMAGES_MAX 256
+#define OUTPUT_MAX_BYTES 1024
+#define NBD_PORT 10809
+
+/* A call collects the descriptors for a tool, by their numbers there. */
+struct call {
+    int fds[KMR_CTL_SANDBOX_IMAGES + IMAGES_MAX], count;
+    char *name; /* the tool's name for the chain */
+};
+
+static void end_call(struct call *call)
+{
+    while (call->count > 0) {
+        kmr_ctl_fd_close(&call->fds[--call->count]);
+    }
+    g_free(call->name);
+}
+
+#define CALL_AUTO __attribute__((cleanup(end_call)))
+#define CALL_INIT                                                  \
+    {                                                              \
+        .fds = { -1, -1, -1, -1 }, .count = KMR_CTL_SANDBOX_IMAGES \
+    }
+
+/* ---- Passing a chain ---- */
+
+static int connect_to(GUri *uri)
+{
+    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
+    int port = g_uri_get_port(uri), result = -EHOSTUNREACH;
+    g_autofree char *service =
+        g_strdup_printf("%d", port < 0 ? NBD_PORT : port);
+    struct addrinfo *all;
+
+    if (getaddrinfo(g_uri_get_host(uri), service, &hints, &all) != 0) {
+        return result;
+    }
+    for (struct addrinfo *at = all; at && result < 0; at = at->ai_next) {
+        KMR_CTL_FD_AUTO int fd =
+            socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+        result = fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) == 0
+                     ? kmr_ctl_fd_steal(&fd)
+                     : -errno;
+    }
+    freeaddrinfo(all);
+    return result;
+}
+
+/* Each tool gets its own open file description, which holds its locks. */
+static int reopen(int fd, int flags)
+{
+    int copy = open(KMR_CTL_FD_PATH(fd), flags | O_CLOEXEC);
+
+    /* A file system without direct I/O, such as ramfs, cannot be shared. */
+    if (copy < 0 && errno == EINVAL && (flags & O_DIRECT)) {
+        return reopen(fd, flags & ~O_DIRECT);
+    }
+    return copy < 0 ? -errno : copy;
+}
+
+/* Adds a descriptor of one image. Returns its protocol's options, or NULL. */
+static json_t *add_image(struct call *call, const struct kmr_ctl_chain *image,
+                         int flags, char **ret_error)
+{
+    g_autoptr(GUri) uri = image->kind == KMR_CTL_CHAIN_NBD
+                              ? g_uri_parse(image->name, G_URI_FLAGS_NONE, NULL)
+                              : NULL;
+    int number = call->count;
+    int fd = number == G_N_ELEMENTS(call->fds) ? -EMFILE
+             : uri                             ? connect_to(uri)
+                                               : reopen(image->fd, flags);
+
+    if (fd < 0) {
+        kmr_ctl_error_file("open", image->name, fd, ret_error);
+        return NULL;
+    }
+    call->fds[call->count++] = fd;
+    if (uri) {
+        return json_pack("{s:s, s:s, s:{s:s, s:o}}", "driver", "nbd", "export",
+                         g_uri_get_path(uri) + 1, "server", "type", "fd", "str",
+                         json_sprintf("%d", number));
+    }
+    return json_pack("{s:s, s:s, s:{s:b}}", "driver",
+                     image->kind == KMR_CTL_CHAIN_DEVICE ? "host_device"
+                                                         : "file",
+                     "filename", KMR_CTL_FD_PATH(number), "cache", "direct",
+                     fcntl(fd, F_GETFL) & O_DIRECT);
+}
+
+/* Returns the chain's options, or NULL. They override each backing name. */
+static json_t *add_layers(struct call *call, const struct kmr_ctl_chain *chain,
+                          int mode, char **ret_error)
+{
+    json_auto_t *file =
+        add_image(call, chain, mode | (chain->direct ? O_DIRECT : 0),
+                  ret_error);
+    json_auto_t *backing =
+        file && chain->backing
+            ? add_layers(call, chain->backing, O_RDONLY, ret_error)
+            : json_null();
+
+    return json_pack("{s:s, s:O, s:O}", "driver", chain->format, "file", file,
+                     "backing", backing);
+}
+
+static int add_chain(struct call *call, const struct kmr_ctl_chain *chain,
+                     int mode, char **ret_error)
+{
+    json_auto_t *options = NULL;
+    g_autofree char *text = NULL;
+
+    /* librbd makes its own connections. The image is raw, and has no header. */
+    if (chain->kind == KMR_CTL_CHAIN_RBD) {
+        call->fds[STDIN_FILENO] = reopen(chain->fd, O_RDONLY);
+        call->name =
+            g_strconcat(chain->name, chain->fd < 0 ? "" : ":keyfile=/dev/stdin",
+                        NULL);
+        return 0;
+    }
+    if (!(options = add_layers(call, chain, mode, ret_error))) {
+        return -EIO;
+    }
+    text = json_dumps(options, JSON_COMPACT);
+    call->name = g_strconcat("json:", text, NULL);
+    return 0;
+}
+
+/* ---- Running a tool ---- */
+
+static int start(struct call *call, const char *const *argv,
+                 struct kmr_ctl_image_tool *ret_tool, char **ret_error)
+{
+    pid_t pid;
+
+    /* These files take the outputs, and stand in for unused descriptors. */
+    for (int i = 0; i < KMR_CTL_SANDBOX_IMAGES; i++) {
+        if (call->fds[i] < 0 &&
+            (call->fds[i] = memfd_create(argv[0], MFD_CLOEXEC)) < 0) {
+            return kmr_ctl_error_file("run", argv[0], -errno, ret_error);
+        }
+    }
+    if ((pid = kmr_ctl_sandbox_start(argv, call->fds, call->count)) < 0) {
+        return kmr_ctl_error_file("run", argv[0], pid, ret_error);
+    }
+    *ret_tool = (struct kmr_ctl_image_tool){
+        .program = argv[0],
+        .pid = pid,
+        .output = kmr_ctl_fd_steal(&call->fds[STDERR_FILENO]),
+    };
+    return 0;
+}
+
+/* Returns the end of an output, as one line that is safe for a terminal. */
+static char *read_output(int fd)
+{
+    char *text = g_malloc0(OUTPUT_MAX_BYTES + 1);
+    off_t offset = lseek(fd, 0, SEEK_END) - OUTPUT_MAX_BYTES;
+    ssize_t bytes = pread(fd, text, OUTPUT_MAX_BYTES, MAX(offset, 0));
+
+    while (bytes-- > 0) {
+        text[bytes] = g_ascii_isprint(text[bytes]) ? text[bytes] : ' ';
+    }
+    return g_strchomp(text);
+}
+
+int kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool, char **ret_error)
+{
+    g_autofree char *text = NULL;
+    const char *options_end;
+    int status;
+
+    if (tool->pid == 0) {
+        return 0;
+    }
+    status = kmr_ctl_sandbox_wait(tool->pid, TIMEOUT_MS);
+    tool->pid = 0;
+    text = read_output(tool->output);
+    close(tool->output);
+    if (status <= 0) {
+        return status ? kmr_ctl_error_file("wait for", tool->program, status,
+                                           ret_error)
+                      : 0;
+    }
+    /* A message that quotes the chain's options is too long to read. */
+    options_end = strstr(text, "}': ");
+    return kmr_ctl_error_set(ret_error, -EIO, "%s has failed: %s",
+                             tool->program,
+                             options_end ? strchr(options_end, ' ') + 1
+                             : *text     ? text
+                                         : "it gave no reason");
+}
+
+static int run(struct call *call, const char *const *argv, char **ret_error)
+{
+    struct kmr_ctl_image_tool tool = { 0 };
+    int err = start(call, argv, &tool, ret_error);
+
+    return err ? err : kmr_ctl_image_tool_finish(&tool, ret_error);
+}
+
+/* This command takes only a plain name. With -u, it reads no old header. */
+int kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain, uint64_t bytes,
+                              char **ret_error)
+{
+    CALL_AUTO struct call call = CALL_INIT;
+    g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
+    const struct kmr_ctl_chain *base = chain->backing;
+    bool local = chain->kind != KMR_CTL_CHAIN_NBD;
+    const char *name = local ? KMR_CTL_FD_PATH(call.count) : chain->name;
+    json_auto_t *file =
+        local ? add_image(&call, chain, O_RDWR, ret_error) : json_null();
+
+    if (!file) {
+        return -EIO;
+    }
+    return run(&call,
+               base ? KMR_ARGV("qemu-img", "create", "-f", chain->format, "-u",
+                               "-b", base->name, "-F", base->format, name, size)
+                    : KMR_ARGV("qemu-img", "create", "-f", chain->format, name,
+                               size),
+               ret_error);
+}
+
+int kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain, uint64_t bytes,
+                              char **ret_error)
+{
+    CALL_AUTO struct call call = CALL_INIT;
+    g_autofree char *size = g_strdup_printf("%" PRIu64, bytes);
+    int err = add_chain(&call, chain, O_RDWR, ret_error);
+
+    return err ? err
+               : run(&call,
+                     KMR_ARGV("qemu-img", "resize", "-f", chain->format,
+                              call.name, size),
+                     ret_error);
+}
+
+int kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,
+                               uint64_t *ret_bytes, char **ret_error)
+{
+    CALL_AUTO struct call call = CALL_INIT;
+    g_autofree char *text = NULL;
+    json_auto_t *sizes = NULL;
+    int err;
+
+    if ((err = add_chain(&call, chain, O_RDONLY, ret_error)) ||
+        (err = run(&call,
+                   KMR_ARGV("qemu-img", "measure", "--output=json", "-f",
+                            chain->format, "-O", "qcow2", call.name),
+                   ret_error))) {
+        return err;
+    }
+    text = read_output(call.fds[STDOUT_FILENO]);
+    sizes = json_loads(text, 0, NULL);
+    *ret_bytes =
+        (uint64_t)json_integer_value(json_object_get(sizes, "required"));
+    return 0;
+}
+
+/* Queues `client` at `listener`, which nobody else can reach. */
+static int connect_privately(int listener, int client)
+{
+    char directory[] = "/run/kemari-nbd-XXXXXX";
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+    int err = 0;
+
+    if (listener < 0 || client < 0 || !mkdtemp(directory)) {
+        return -errno;
+    }
+    snprintf(address.sun_path, sizeof(address.sun_path), "%s/nbd", directory);
+    if (bind(listener, (struct sockaddr *)&address, sizeof(address)) != 0 ||
+        listen(listener, 1) != 0 ||
+        connect(client, (struct sockaddr *)&address, sizeof(address)) != 0) {
+        err = -errno;
+    }
+    unlink(address.sun_path);
+    rmdir(directory);
+    return err;
+}
+
+int kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain, bool writable,
+                             struct kmr_ctl_image_tool *ret_tool,
+                             int *ret_socket, char **ret_error)
+{
+    CALL_AUTO struct call call = CALL_INIT;
+    KMR_CTL_FD_AUTO int client = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0), err;
+
+    call.fds[KMR_CTL_SANDBOX_LISTENER] = listener;
+    if ((err = connect_privately(listener, client))) {
+        return kmr_ctl_error_file("create a socket in", "/run", err, ret_error);
+    }
+    if ((err = add_chain(&call, chain, writable ? O_RDWR : O_RDONLY,
+                         ret_error)) ||
+        (err = start(&call,
+                     KMR_ARGV("qemu-nbd", "--format", chain->format,
+                              writable ? "--detect-zeroes=on" : "--read-only",
+                              call.name),
+                     ret_tool, ret_error))) {
+        return err;
+    }
+    *ret_socket = kmr_ctl_fd_steal(&client);
+    return 0;
+}

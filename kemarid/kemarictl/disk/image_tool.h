@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DISK_IMAGE_TOOL_H
+#define KMR_KEMARICTL_DISK_IMAGE_TOOL_H
+
+/*
+ * Runs qemu-img and qemu-nbd, which no other file may do. A compromised QEMU
+ * controls its images. So a tool runs in a sandbox (sandbox.h), and gets the
+ * whole chain as descriptors, of which at most the first is writable.
+ *
+ * The functions block, and return 0, or else -errno and a message to g_free().
+ * Sizes are virtual, unless noted.
+ */
+
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "kemarictl/disk/chain.h"
+
+/* This is a running tool. A `pid` of 0 stands for none. */
+struct kmr_ctl_image_tool {
+    const char *program;
+    pid_t pid;
+    int output;
+};
+
+/*
+ * Formats the top image as an empty one. For other programs, its header gets
+ * the name and format of `chain->backing`, which need not be open.
+ */
+int kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain, uint64_t bytes,
+                              char **ret_error);
+
+/* Grows the top image. */
+int kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain, uint64_t bytes,
+                              char **ret_error);
+
+/* Gets the size of a qcow2 file that would hold the chain's data. */
+int kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,
+                               uint64_t *ret_bytes, char **ret_error);
+
+/*
+ * Starts an NBD server for the chain, and gets its only connection. Close that,
+ * and then call kmr_ctl_image_tool_finish().
+ */
+int kmr_ctl_image_tool_serve(const struct kmr_ctl_chain *chain, bool writable,
+                             struct kmr_ctl_image_tool *ret_tool,
+                             int *ret_socket, char **ret_error);
+
+/* Waits for the end of the tool, if any. `ret_error` is optional. */
+int kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool,
+                              char **ret_error);
+
+#endif
