@@ -2,6 +2,7 @@
 # Checks of the text of the sources; included by Makefile.am.
 lint_tests = \
 	tests/lint/core-includes \
+	tests/lint/engine-includes \
 	tests/lint/layers \
 	tests/lint/format \
 	tests/lint/hardening \
@@ -15,4 +16,4 @@ lint_tests = \
 	tests/lint/words
 TESTS += $(lint_tests)
 EXTRA_DIST += $(lint_tests) tests/lint/check_markdown.py \
-	tests/lint/check_terms.py tests/lint/lib.sh
+	tests/lint/check_terms.py tests/lint/cycles.py tests/lint/lib.sh

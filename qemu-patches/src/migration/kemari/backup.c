@@ -53,22 +53,6 @@ typedef struct KemariBitmapNames {
 /* Protected by BQL */
 static KemariBitmapNames names;
 
-BlockDriverState *kemari_backup_skip_filter(BlockDriverState *bs)
-{
-    GRAPH_RDLOCK_GUARD_MAINLOOP();
-
-    while (bs && bs->drv &&
-           !strcmp(bs->drv->format_name, "copy-before-write")) {
-        bs = bs->file->bs;
-    }
-    return bs;
-}
-
-BlockDriverState *kemari_blk_bs(BlockBackend *blk)
-{
-    return kemari_backup_skip_filter(blk_bs(blk));
-}
-
 bool migration_backup_is_managed(void)
 {
     return kemari.state != KEMARI_STATE_NONE ||

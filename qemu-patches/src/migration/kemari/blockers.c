@@ -23,7 +23,7 @@
 #include "qemu/main-loop.h"
 #include "system/block-backend.h"
 #include "system/system.h"
-#include "backup.h"
+#include "backup-filter.h"
 #include "blockers.h"
 #include "shared-images.h"
 

@@ -27,7 +27,7 @@
 #include "system/runstate.h"
 #include "system/tpm_store.h"
 #include "compat.h"
-#include "backup.h"
+#include "backup-filter.h"
 #include "devices.h"
 
 /* More vCPUs have not been tested. */

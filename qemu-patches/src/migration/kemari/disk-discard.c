@@ -22,7 +22,7 @@
 #include "qemu/error-report.h"
 #include "qemu/lockable.h"
 #include "system/block-backend.h"
-#include "backup.h"
+#include "backup-filter.h"
 #include "channel.h"
 #include "disk-discard.h"
 #include "disks.h"

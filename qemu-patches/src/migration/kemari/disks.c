@@ -21,6 +21,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "backup-filter.h"
 #include "backup.h"
 #include "channel.h"
 #include "devices.h"

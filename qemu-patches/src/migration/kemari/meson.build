@@ -2,6 +2,7 @@
 
 system_ss.add(files(
   'activate.c',
+  'backup-filter.c',
   'backup.c',
   'bitmap-file.c',
   'blockers.c',
