@@ -181,24 +181,8 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
         run_sequence(vm);
         return;
     }
-    /* A QEMU from before an upgrade needs an argument's old name: retry. */
-    if (!passed && reply->err == -EREMOTEIO &&
-        kmr_qmp_use_old_argument(sequence->text[sequence->current],
-                                 reply->error)) {
-        run_sequence(vm);
-        return;
-    }
-    /* An older standby has only one channel. Its READY tells the primary. */
-    if (reply->err == -EREMOTEIO && sequence->command == KMR_COMMAND_PREPARE &&
-        kmr_qmp_drop_sync_channels(sequence->text[0], reply->error)) {
-        vm->sync_channels = 1;
-        run_sequence(vm);
-        return;
-    }
     kmr_guest_watch_on_command_done(vm, sequence->command);
-    /* If only a later command is unknown, the engine is merely too old. */
-    if (reply->err == -EREMOTEIO && sequence->current == 0 &&
-        strstr(reply->error, "CommandNotFound")) {
+    if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",
                  vm->daemon->config.emulator[0] ? vm->daemon->config.emulator
                                                 : "the domain's <emulator>");

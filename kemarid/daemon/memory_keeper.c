@@ -97,8 +97,7 @@ static void open_memory(struct kmr_vm *vm)
         vm->keeper->fd = fd;
     } else if (fd == -ENOENT) {
         report(vm, vm->pair.node, "unavailable",
-               "QEMU is too old, or its log names a memory or disk option that "
-               "rules this out");
+               "QEMU's log names a memory or disk option that rules this out");
     } else if (fd != -ESRCH) {
         report(vm, vm->pair.node, "unavailable", strerror(-fd));
     }

@@ -35,16 +35,6 @@ static const char *const postcopy_text[] = {
 #undef X
 };
 
-/*
- * Engines before stream version 18 use these names. Their guests keep running
- * through a package upgrade, and must still be able to fail over.
- */
-#define OLD_DIRTY "marked"
-static const char *const old_state_text[] = {
-    [KMR_ENGINE_IN_SYNC] = "in-step",
-    [KMR_ENGINE_SYNCHRONIZED] = "synchronised",
-};
-
 static json_t *parse_object(const char *json)
 {
     json_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
@@ -141,10 +131,6 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
     int postcopy = lookup(json_object_get(obj, "postcopy"), postcopy_text,
                           G_N_ELEMENTS(postcopy_text));
 
-    if (state < 0) {
-        state = lookup(json_object_get(obj, "state"), old_state_text,
-                       G_N_ELEMENTS(old_state_text));
-    }
     if (role < 0 || state < 0 || get_u64(obj, "generation", &st->generation) ||
         get_uuid(obj, "instance", st->instance) ||
         get_uuid(obj, "peer", st->peer) || get_reason(obj, st->reason)) {
@@ -152,7 +138,7 @@ static int get_common(const json_t *obj, struct kmr_qmp_status *st)
     }
     st->role = (enum kmr_engine_role)role;
     st->state = (enum kmr_engine)state;
-    /* An older engine reports no cause, and a newer one may know more. */
+    /* The cause is optional, and a newer engine may know more of them. */
     st->cause =
         cause < 0 ? KMR_ENGINE_CAUSE_OTHER : (enum kmr_engine_cause)cause;
     st->postcopy =
@@ -223,8 +209,7 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
         if (!name || state < 0 || get_u64(obj, "total", &disk->total) ||
             get_u64(obj, "done", &disk->done) ||
             get_u64(obj, "copied", &disk->copied) ||
-            (get_u64(obj, "dirty", &disk->dirty) &&
-             get_u64(obj, OLD_DIRTY, &disk->dirty))) {
+            get_u64(obj, "dirty", &disk->dirty)) {
             return -EBADMSG;
         }
         get_u64(obj, "left-ms", &disk->left_ms); /* optional */
@@ -387,7 +372,6 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
         json_object_set_new(args, "interval-ms",
                             json_integer(settings->interval_ms));
     }
-    /* Older engines reject these arguments, so the defaults are not sent. */
     if (settings->min_interval_ms) {
         json_object_set_new(args, "min-interval-ms",
                             json_integer(settings->min_interval_ms));
@@ -403,43 +387,6 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
     /* The engine must hold all output until x-kemari-confirm (R1). */
     json_object_set_new(args, "confirm", json_true());
     return format_command("x-kemari-prepare", args, ret_text, size);
-}
-
-/* If `error` rejects the argument `name`, renames it, or with NULL drops it. */
-static bool replace_argument(char command[KMR_QMP_COMMAND_MAX],
-                             const char *error, const char *name,
-                             const char *old_name)
-{
-    json_auto_t *root = parse_object(command);
-    const char *execute = json_string_value(json_object_get(root, "execute"));
-    json_t *args = json_object_get(root, "arguments");
-    json_t *value = json_object_get(args, name);
-    /* QMP has no error class for this; the text is upstream QEMU's. */
-    g_autofree char *rejection =
-        g_strdup_printf("Parameter '%s' is unexpected", name);
-
-    if (!value || !strstr(error, rejection)) {
-        return false;
-    }
-    if (old_name) {
-        json_object_set(args, old_name, value);
-    }
-    json_object_del(args, name);
-    return format_command(execute, json_incref(args), command,
-                          KMR_QMP_COMMAND_MAX) == 0;
-}
-
-bool kmr_qmp_use_old_argument(char command[KMR_QMP_COMMAND_MAX],
-                              const char *error)
-{
-    return replace_argument(command, error, "data-id", "copy") ||
-           replace_argument(command, error, "heartbeat-ms", "beat-ms");
-}
-
-bool kmr_qmp_drop_sync_channels(char command[KMR_QMP_COMMAND_MAX],
-                                const char *error)
-{
-    return replace_argument(command, error, "sync-channels", NULL);
 }
 
 int kmr_qmp_set_capability(char *ret_text, size_t size)

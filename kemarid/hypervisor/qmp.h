@@ -104,18 +104,6 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
                     const struct kmr_qmp_settings *settings, char *ret_text,
                     size_t size);
 
-/*
- * Engines before stream version 18 have other names for two arguments of
- * x-kemari-prepare. If QEMU's `error` rejects either one, this function renames
- * it in `command`, and returns true: the caller should send the command again.
- */
-bool kmr_qmp_use_old_argument(char command[KMR_QMP_COMMAND_MAX],
-                              const char *error);
-
-/* Likewise removes sync-channels, if the engine has rejected that argument. */
-bool kmr_qmp_drop_sync_channels(char command[KMR_QMP_COMMAND_MAX],
-                                const char *error);
-
 /* Builds the command that enables the migration capability x-kemari. */
 int kmr_qmp_set_capability(char *ret_text, size_t size);
 

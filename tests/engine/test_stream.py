@@ -23,7 +23,7 @@ pytestmark = pytest.mark.parallel
 
 MEMORY_MIB = 16
 STALL_MS = 2000  # the stream's timeout in the tests that wait for it
-OLD, WITHOUT_DELTAS, NEW = 7, 10, 99  # protocol versions
+OLD, NEW = 21, 99  # protocol versions
 # The magic numbers of the handshake messages, and the offsets of their fields
 HELLO, READY, REFUSED = b"KMRH", b"KMRY", b"KMRN"
 VERSION, RELEASE, RESERVED, OLDEST, EXTRA_LEN, HELLO_END = 4, 8, 60, 68, 72, 76
@@ -225,13 +225,15 @@ def test_accepts_a_newer_peer_that_supports_our_version(peers):
         *((magic, *edit) for edit in edits for magic in (HELLO, READY))))
 
 
-@pytest.mark.parametrize("deltas", [
-    pytest.param(True, id="deltas", marks=pytest.mark.quick),
-    pytest.param(False, id="whole_pages_for_an_older_peer")])
-def test_memory_reaches_the_standby(peers, deltas, record_property):
-    edits = [] if deltas else [(magic, VERSION, WITHOUT_DELTAS)
-                               for magic in (HELLO, READY)]
-    peers.protect(peers.listen_behind_proxy(*edits))
+def test_accepts_the_hello_of_release_0_1_0(peers):
+    peers.protect(peers.listen_behind_proxy(
+        *((magic, *edit) for edit in ((VERSION, 22), (OLDEST, 8))
+          for magic in (HELLO, READY))))
+
+
+@pytest.mark.quick
+def test_memory_reaches_the_standby(peers, record_property):
+    peers.protect(peers.listen_behind_proxy())
     before = peers.primary.kemari()
     peers.primary.command("system_reset")  # The BIOS writes the same again.
     peers.primary.wait_checkpoints(10)
@@ -239,7 +241,7 @@ def test_memory_reaches_the_standby(peers, deltas, record_property):
     pages, size = (after[name] - before[name] for name in ("pages", "bytes"))
     assert pages > 0
     record_property("bytes_per_page", size // pages)
-    assert (size < pages * PAGE) == deltas
+    assert size < pages * PAGE
     peers.primary.command("stop")
     peers.primary.wait_checkpoints(3)
     assert_same_memory(peers.primary, peers.standby, MEMORY_MIB)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Fuzz target: the receiving side of the engine's stream, with whole pages.
+ * Fuzz target: the receiving side of the engine's stream. whole_pages.c
+ * replaces the delta encoder.
  *
  * An accepted message must encode to the same bytes again. Guest RAM must
  * match a simple model. The receiver must not allocate much more than it has
@@ -22,7 +23,7 @@
 #define PAGE 64
 #define BLOCK0 40 /* pages */
 #define BLOCK1 24
-#define ALLOC_SLACK (1024 * 1024)   /* bytes that may be allocated in advance */
+#define ALLOC_SLACK (2 << 20)       /* bytes that may be allocated in advance */
 #define ZEROS (3 * ALLOC_SLACK / 2) /* bytes that FUZZ_ENDLESS appends */
 
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);

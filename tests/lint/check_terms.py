@@ -59,7 +59,6 @@ EXEMPT = [
     (r"incident\.c", '"(IN_STEP|SOLO|SYNCHRONISED)"'),
     # An older kemarid or QEMU may still be running after an upgrade.
     (r"kemarictl/vm/pair_status\.c", '"(own_disks|solo)"'),
-    (r"qmp\.c", '"(in-step|synchronised|beat-ms)'),
 ]
 
 TERMS = re.compile("(?<![a-z])(?:%s)(?![a-z])" % "|".join(

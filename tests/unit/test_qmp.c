@@ -35,12 +35,12 @@ static void test_cause(void **state)
     assert_int_equal(parse_cause("unknown"), KMR_ENGINE_CAUSE_OTHER);
 }
 
-static void test_old_engine(void **state)
+static void test_standby_with_disk(void **state)
 {
     static const char reply[] =
-        "{\"return\":{\"role\":\"standby\",\"state\":\"synchronised\","
+        "{\"return\":{\"role\":\"standby\",\"state\":\"synchronized\","
         "\"generation\":3,\"disks\":[{\"name\":\"vda\",\"state\":\"equal\","
-        "\"total\":1,\"done\":1,\"copied\":1,\"marked\":7}]}}";
+        "\"total\":1,\"done\":1,\"copied\":1,\"dirty\":7}]}}";
     struct kmr_qmp_status st;
 
     (void)state;
@@ -380,38 +380,20 @@ static void test_commands(void **state)
     assert_int_equal(kmr_qmp_set_capability(text, 20), -ENOSPC);
 }
 
-static void test_old_arguments(void **state)
-{
-    const char *no_id = "GenericError: Parameter 'data-id' is unexpected";
-    const char *no_ms = "GenericError: Parameter 'heartbeat-ms' is unexpected";
-    char text[KMR_QMP_COMMAND_MAX] =
-        "{\"execute\":\"x-kemari-prepare\",\"arguments\":"
-        "{\"data-id\":\"a\",\"heartbeat-ms\":15,\"confirm\":true,"
-        "\"sync-channels\":2}}";
-
-    (void)state;
-    assert_false(kmr_qmp_drop_sync_channels(text, no_id));
-    assert_true(
-        kmr_qmp_drop_sync_channels(text,
-                                   "Parameter 'sync-channels' is unexpected"));
-    assert_false(kmr_qmp_use_old_argument(text, "invalid 'data-id'"));
-    assert_true(kmr_qmp_use_old_argument(text, no_id));
-    assert_false(kmr_qmp_use_old_argument(text, no_id));
-    assert_true(kmr_qmp_use_old_argument(text, no_ms));
-    assert_string_equal(text,
-                        "{\"execute\":\"x-kemari-prepare\",\"arguments\":"
-                        "{\"confirm\":true,\"copy\":\"a\",\"beat-ms\":15}}");
-}
-
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_event),         cmocka_unit_test(test_cause),
-        cmocka_unit_test(test_old_engine),    cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_query),         cmocka_unit_test(test_migrate),
-        cmocka_unit_test(test_overload),      cmocka_unit_test(test_run_state),
-        cmocka_unit_test(test_qemu_events),   cmocka_unit_test(test_commands),
-        cmocka_unit_test(test_old_arguments),
+        cmocka_unit_test(test_event),
+        cmocka_unit_test(test_cause),
+        cmocka_unit_test(test_standby_with_disk),
+        cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_query),
+        cmocka_unit_test(test_migrate),
+        cmocka_unit_test(test_overload),
+        cmocka_unit_test(test_run_state),
+        cmocka_unit_test(test_qemu_events),
+        cmocka_unit_test(test_commands),
+
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

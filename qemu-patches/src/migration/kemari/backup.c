@@ -32,9 +32,6 @@
 #include "state.h"
 #include "trigger.h"
 
-/* Since this stream version, checkpoints carry the names of the bitmaps. */
-#define BITMAPS_VERSION 19
-
 /* A takeover loses the bitmaps whose names exceed this total size. */
 #define NAMES_MAX (1 * MiB)
 
@@ -142,8 +139,7 @@ static int names_pre_save(void *opaque)
 
 static bool names_needed(void *opaque)
 {
-    return kemari_postcopy_enabled() ||
-           (migration_in_checkpoint() && kemari.version >= BITMAPS_VERSION);
+    return kemari_postcopy_enabled() || migration_in_checkpoint();
 }
 
 static bool names_fit(void *opaque, int version_id)

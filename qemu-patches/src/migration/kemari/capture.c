@@ -51,11 +51,6 @@
 #include "wire.h"
 
 /*
- * Since this stream version, checkpoints during a resync may omit dirty pages.
- */
-#define KEMARI_PARTIAL_VERSION 17
-
-/*
  * The polling interval while the main loop handles a reset or a similar
  * request
  */
@@ -392,7 +387,7 @@ static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
  */
 static bool may_be_partial(void)
 {
-    return kemari_primary.resync && kemari.version >= KEMARI_PARTIAL_VERSION;
+    return kemari_primary.resync;
 }
 
 void kemari_capture_unthrottle(void)
@@ -427,7 +422,7 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     ok = !c->full && save_devices(c, bioc, f);
     fz->saved_us = g_get_monotonic_time();
     if (c->full) {
-        /* The standby is too old to accept parts. */
+        /* needs_part() prevents this, but a page must never be dropped. */
         error_setg(errp,
                    "overload: the guest's dirty pages overflowed the staging "
                    "buffer of %" PRIu64 " MiB",
@@ -483,8 +478,7 @@ static void unquiesce(KemariFreeze *fz)
  */
 static bool needs_part(const KemariCheckpoint *c, uint64_t dirty)
 {
-    return kemari.version >= KEMARI_PARTS_VERSION &&
-           !(c->seq && may_be_partial()) &&
+    return !(c->seq && may_be_partial()) &&
            c->max_pages < c->slots &&
            (dirty > c->max_pages - c->n_pages ||
             (c->split && dirty > KEMARI_FREEZE_PAGES));

@@ -21,7 +21,6 @@
 #include "compat.h"
 #include "delta.h"
 #include "state.h"
-#include "wire.h"
 
 /* Returns the maximum number of pages in all migrated RAM blocks. */
 static uint64_t total_pages(void)
@@ -58,8 +57,7 @@ void kemari_checkpoint_init(KemariCheckpoint *c)
     c->table = kemari_alloc_lazy(c->max_pages * sizeof(uint64_t));
     c->pages = kemari_alloc_lazy(c->max_pages * qemu_target_page_size());
     c->held = g_byte_array_new();
-    c->delta = kemari.version >= KEMARI_DELTA_VERSION ? kemari_delta_new() :
-                                                        NULL;
+    c->delta = kemari_delta_new();
     /* Fault the resident part in now, rather than during a checkpoint. */
     memset(c->pages, 0,
            MIN(RESIDENT_BYTES, c->max_pages * qemu_target_page_size()));

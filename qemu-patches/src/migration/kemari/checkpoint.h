@@ -16,16 +16,16 @@ enum {
     KEMARI_CKPT_RUNNING = 1,    /* The guest was running. */
     KEMARI_CKPT_FINAL = 2,      /* This is the last checkpoint of a handover. */
 
-    /* Only with replicated disks, since stream version 9: */
+    /* Only with replicated disks: */
     KEMARI_CKPT_RECORDS = 4,    /* Journal records follow; see records.h. */
     KEMARI_CKPT_UNSYNCED = 8,   /* The disks are not in sync: no takeover. */
     KEMARI_CKPT_RESYNC = 16,    /* There are only records; see resync.c. */
 
-    /* Only with replicated disks that are in sync, since stream version 17: */
+    /* Only with replicated disks that are in sync: */
     KEMARI_CKPT_MISMATCHES = 32, /* A list of differing blocks follows. */
     KEMARI_CKPT_SCAN = 64,      /* Digests are requested; see disk-scan.c. */
 
-    /* Without any other flag, since stream version 20: */
+    /* Without any other flag: */
     KEMARI_CKPT_PART = 128,     /* There are only pages; see parts.h. */
 };
 
@@ -49,7 +49,7 @@ typedef struct KemariCheckpoint {
     uint32_t device_alloc;      /* receiver: allocated size of @device */
     uint32_t packets_len;
     uint8_t *packets;           /* receiver: points behind the device state */
-    KemariDelta *delta;         /* NULL if pages are sent whole */
+    KemariDelta *delta;         /* NULL in a stored part, or without pages */
     uint64_t bytes; /* size on the wire, without header and trailer */
     /* Only the sender uses the remaining fields. */
     GByteArray *held;           /* storage for @packets */

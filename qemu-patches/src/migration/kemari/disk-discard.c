@@ -21,16 +21,13 @@
 #include "qemu/bswap.h"
 #include "qemu/error-report.h"
 #include "qemu/lockable.h"
+#include "qemu/units.h"
 #include "system/block-backend.h"
 #include "backup-filter.h"
 #include "channel.h"
 #include "disk-discard.h"
 #include "disks.h"
 #include "records.h"
-#include "state.h"
-
-/* Since this stream version, the standby reports its limits. */
-#define DISCARD_VERSION 17
 
 /* A block device behind the page cache does not show its sector size. */
 #define MIN_ALIGN (4 * KiB)
@@ -111,8 +108,7 @@ bool kemari_disk_discard_send_limits(QIOChannel *ioc,
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         uint32_t align;
 
-        if (kemari.version < DISCARD_VERSION ||
-            (records && !has_discard(records, i))) {
+        if (records && !has_discard(records, i)) {
             continue;
         }
         WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
@@ -130,17 +126,12 @@ bool kemari_disk_discard_recv_limits(QIOChannel *ioc,
 {
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];
-        uint32_t align = 0;
+        uint32_t align;
 
         if (records && !has_discard(records, i)) {
             continue;
         }
-        /*
-         * An older standby sends nothing; @align stays 0, which disables
-         * discards.
-         */
-        if (kemari.version >= DISCARD_VERSION &&
-            !kemari_channel_recv(ioc, &align, sizeof(align), errp)) {
+        if (!kemari_channel_recv(ioc, &align, sizeof(align), errp)) {
             return false;
         }
         WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {

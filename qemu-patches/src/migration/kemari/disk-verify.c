@@ -258,9 +258,6 @@ static bool start_scan(void)
 bool kemari_disk_verify_step(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (is_running() && kemari.version < KEMARI_REPLICA_VERSION) {
-        set_state(KEMARI_VERIFY_STATE_ABORTED);
-    }
     /*
      * When both sides are done, compare, unless that run has ended meanwhile.
      */
@@ -366,11 +363,6 @@ void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
     }
     if (action == KEMARI_VERIFY_ACTION_COMPARE && !paired) {
         error_setg(errp, "the VM is not protected");
-        return;
-    }
-    if (paired && kemari.version < KEMARI_REPLICA_VERSION) {
-        error_setg(errp, "the standby's QEMU is too old for disk verification: "
-                         "upgrade it");
         return;
     }
 

@@ -44,9 +44,6 @@ typedef enum KemariRegion {
     KEMARI_REGION_CLEARING,     /* Writes wait; clean after both sides flush. */
 } KemariRegion;
 
-/* This stream version adds clean shutdowns, holes and online verification. */
-#define KEMARI_REPLICA_VERSION 17
-
 /* A resync also compares this many recently cleared regions. */
 #define KEMARI_LAST_CLEANED 8
 

@@ -21,9 +21,6 @@
 #include "extents.h"
 #include "state.h"
 
-/* This stream version adds the handshake below, and the REVOKE record. */
-#define BITMAP_FILE_VERSION 21
-
 /*
  * Each new mark costs a synchronous write, and each mark costs a resync the
  * reading of its extent.  A disk has about USUAL_EXTENTS, unless they would
@@ -253,9 +250,6 @@ bool kemari_extents_handshake(QIOChannel *ioc, Error **errp)
         ours = (KemariWireBitmap) {
             kemari_bitmap.pairing, kemari_bitmap.open, kemari_bitmap.doubt,
         };
-    }
-    if (kemari.version < BITMAP_FILE_VERSION) {
-        return true;
     }
     swap_pairing(&ours.pairing);
     if (!kemari_channel_send(ioc, &ours, sizeof(ours), errp) ||

@@ -21,7 +21,6 @@
 #include "machine.h"
 #include "shared-images.h"
 #include "state.h"
-#include "wire.h"
 
 /* KVM treats TSC frequencies as equal if NTP can correct their difference. */
 #define TSC_TOLERANCE_PPM 250
@@ -172,14 +171,14 @@ static int add_device(Object *obj, void *machine)
     return 0;
 }
 
-GHashTable *kemari_machine_describe(uint32_t version)
+GHashTable *kemari_machine_describe(void)
 {
     GHashTable *machine = g_hash_table_new_full(g_str_hash, g_str_equal,
                                                 g_free, g_free);
 
     g_assert(bql_locked());
     object_child_foreach_recursive(qdev_get_machine(), add_device, machine);
-    if (first_cpu && version >= KEMARI_CPU_VERSION) {
+    if (first_cpu) {
         add_cpu_properties(machine, OBJECT(first_cpu));
     }
     if (kemari.replicated_disks) {
@@ -265,7 +264,7 @@ static bool check_cpu_property(const char *name, const char *theirs,
 
 bool kemari_machine_compare(GHashTable *theirs, Error **errp)
 {
-    g_autoptr(GHashTable) ours = kemari_machine_describe(KEMARI_VERSION);
+    g_autoptr(GHashTable) ours = kemari_machine_describe();
     GHashTableIter iter;
     const char *name, *value, *other;
 
@@ -298,7 +297,7 @@ bool kemari_machine_compare(GHashTable *theirs, Error **errp)
     }
     /*
      * An extra CPU feature is harmless, because the guest does not know about
-     * it.  An older peer describes no CPU properties.
+     * it.  In post-copy, a source of version 22 describes no CPU properties.
      */
     g_hash_table_iter_init(&iter, ours);
     while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {

@@ -21,10 +21,9 @@
  * kemari_machine_describe:
  *
  * Returns a new string table of the devices, their properties, the CPU and the
- * replicated disks, for a peer with the stream version @version.  The caller
- * frees it.  Called with the BQL held.
+ * replicated disks.  The caller frees it.  Called with the BQL held.
  */
-GHashTable *kemari_machine_describe(uint32_t version);
+GHashTable *kemari_machine_describe(void);
 
 /**
  * kemari_machine_compare:

@@ -75,22 +75,16 @@ static const QemuUUID *local_replica(void)
 
 bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp)
 {
-    QemuUUID ours, theirs = kemari_disks.peer_data_id;
+    QemuUUID ours, theirs;
 
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
         ours = *local_replica();
     }
-    if (kemari.version >= KEMARI_REPLICA_VERSION &&
-        (!kemari_channel_send(ioc, &ours, sizeof(ours), errp) ||
-         !kemari_channel_recv(ioc, &theirs, sizeof(theirs), errp))) {
+    if (!kemari_channel_send(ioc, &ours, sizeof(ours), errp) ||
+        !kemari_channel_recv(ioc, &theirs, sizeof(theirs), errp)) {
         return false;
     }
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (kemari.version < KEMARI_REPLICA_VERSION && table.n) {
-        error_setg(errp, "the standby's QEMU is too old to track disk "
-                         "mismatches: upgrade it");
-        return false;
-    }
     peer_replica = theirs;
     return true;
 }
@@ -318,7 +312,7 @@ static void swap_in_transit(void)
 bool kemari_mismatch_pack(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (!is_unsent || kemari.version < KEMARI_REPLICA_VERSION) {
+    if (!is_unsent) {
         return false;
     }
     is_unsent = false;

@@ -27,8 +27,7 @@
 /**
  * kemari_mismatch_handshake:
  *
- * Exchange the replicas' names with the peer.  Fails if there are mismatches
- * and the peer is too old to keep them.  Takes the lock itself.
+ * Exchange the replicas' names with the peer.  Takes the lock itself.
  */
 bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp);
 

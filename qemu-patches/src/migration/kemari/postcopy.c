@@ -53,9 +53,8 @@ static bool hello_needed(void *opaque)
 
 static int hello_pre_save(void *opaque)
 {
-    /* No version is negotiated, and an older target refuses unknown keys. */
-    g_autoptr(GHashTable) machine =
-        kemari_machine_describe(KEMARI_OLDEST_VERSION);
+    /* No version is negotiated, so the oldest target must accept each key. */
+    g_autoptr(GHashTable) machine = kemari_machine_describe();
     GByteArray *text;
 
     bql_unlock();

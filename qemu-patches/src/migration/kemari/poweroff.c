@@ -146,14 +146,10 @@ static void poll_commit(void *opaque)
     kemari_poweroff_end();
 }
 
-/*
- * Returns true if a standby has a complete replica.  An older standby lacks the
- * UEFI variables.
- */
+/* Returns true if a standby has a complete replica. */
 static bool has_replica(void)
 {
-    return kemari.replicated_disks && kemari.state == KEMARI_STATE_PROTECTED &&
-           kemari.version >= KEMARI_REPLICA_VERSION;
+    return kemari.replicated_disks && kemari.state == KEMARI_STATE_PROTECTED;
 }
 
 bool migration_defer_shutdown(void)

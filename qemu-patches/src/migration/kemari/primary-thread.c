@@ -205,7 +205,7 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
     }
     bql_lock();
     kemari_sync_channels_end_send();
-    machine = kemari_machine_describe(kemari.version);
+    machine = kemari_machine_describe();
     images = kemari_shared_images_list();
     bql_unlock();
     /* This also adds the images' identities to @machine, and may block. */

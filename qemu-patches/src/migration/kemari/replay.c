@@ -476,6 +476,5 @@ bool kemari_replay_send_digests(KemariReplay *r, QIOChannel *ioc, Error **errp)
     uint64_t hole = cpu_to_be64(r->hole);
 
     return kemari_channel_send(ioc, r->digests, sizeof(r->digests), errp) &&
-           (kemari.version < KEMARI_REPLICA_VERSION ||
-            kemari_channel_send(ioc, &hole, sizeof(hole), errp));
+           kemari_channel_send(ioc, &hole, sizeof(hole), errp);
 }

@@ -230,8 +230,7 @@ static bool recv_digests(KemariResync *resync, Error **errp)
     got = kemari_stream_recv_ack(resync->ioc, *resync->seq, errp) &&
           kemari_channel_recv(resync->ioc, resync->theirs,
                               sizeof(resync->theirs), errp) &&
-          (kemari.version < KEMARI_REPLICA_VERSION ||
-           kemari_channel_recv(resync->ioc, &hole, sizeof(hole), errp));
+          kemari_channel_recv(resync->ioc, &hole, sizeof(hole), errp);
     kemari_heartbeat_unlock_channel();
     resync->their_hole = be64_to_cpu(hole);
     return got;

@@ -85,18 +85,12 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
 /* Returns how many whole pages of the device state are delta-encoded. */
 static uint32_t device_pages(const KemariCheckpoint *c)
 {
-    uint32_t max = kemari.version >= KEMARI_DEVICE_DELTA_VERSION ?
-                   DEVICE_DELTA_MAX : DEVICE_BUFFER_SIZE;
-
-    return c->delta ? MIN(c->device_len, max) / qemu_target_page_size() : 0;
+    return MIN(c->device_len, DEVICE_DELTA_MAX) / qemu_target_page_size();
 }
 
 KemariDelta *kemari_stream_records_delta(const KemariCheckpoint *c)
 {
-    return kemari.version < KEMARI_DATA_DELTA_VERSION ||
-                   c->flags & KEMARI_CKPT_RESYNC ?
-               NULL :
-               c->delta;
+    return c->flags & KEMARI_CKPT_RESYNC ? NULL : c->delta;
 }
 
 /*
@@ -114,25 +108,13 @@ static uint8_t *page_at(KemariCheckpoint *c, uint32_t i, uint64_t *page_id)
     return c->device + (i - c->n_pages) * page_size;
 }
 
-/*
- * Whole pages are sent in chunks, so that overload.c can follow the progress.
- */
-#define KEMARI_SEND_PAGES 64
-
 /* Returns the next chunk to send, starting at page *@i, and advances *@i. */
 static struct iovec next_pages(KemariCheckpoint *c, uint32_t *i, uint32_t end)
 {
-    size_t page_size = qemu_target_page_size();
-    uint32_t first = *i;
     bool room = true;
 
-    if (first == end) {
+    if (*i == end) {
         return (struct iovec) {};
-    }
-    if (!c->delta) {
-        *i = MIN(end, first + KEMARI_SEND_PAGES);
-        return (struct iovec) { c->pages + first * page_size,
-                                (*i - first) * page_size };
     }
     while (room && *i < end) {
         uint64_t page_id;
@@ -238,9 +220,9 @@ static bool report_progress(QIOChannel *ioc, uint32_t done, Error **errp)
 }
 
 /*
- * Receives the page IDs and the pages.  With delta encoding, RAM pages stay in
- * the delta cache until they are applied, which saves a copy.  The pages of the
- * device state follow them, and are copied to c->device.
+ * Receives the page IDs and the pages.  RAM pages stay in the delta cache until
+ * they are applied, which saves a copy.  The pages of the device state follow
+ * them, and are copied to c->device.
  */
 static bool recv_pages(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 {
@@ -249,10 +231,6 @@ static bool recv_pages(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
     c->bytes = c->n_pages * sizeof(uint64_t);
     if (!kemari_channel_recv(ioc, c->table, c->bytes, errp)) {
         return false;
-    }
-    if (!c->delta) {
-        c->bytes += c->n_pages * page_size;
-        return kemari_channel_recv(ioc, c->pages, c->n_pages * page_size, errp);
     }
     grow_device(c, device_pages(c) * page_size);
     for (uint32_t i = 0; i < c->n_pages + device_pages(c); i++) {
@@ -344,7 +322,7 @@ static bool check_flags(uint32_t flags)
                               0;
 
     if (flags == KEMARI_CKPT_PART) {
-        return kemari.version >= KEMARI_PARTS_VERSION;
+        return true;
     }
     if (disk_flags && flags == (disk_flags | KEMARI_CKPT_RESYNC)) {
         return true;

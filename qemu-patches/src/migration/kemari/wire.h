@@ -32,14 +32,12 @@
  * each change of the stream, or of the state that a device saves only in a
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
+ *
+ * Kemari 0.1.0 has version 22.  Version 23 differs only in its oldest version,
+ * which is part of the hello: peers of one version must agree on it.
  */
-#define KEMARI_VERSION 22
-#define KEMARI_OLDEST_VERSION 8
-#define KEMARI_DELTA_VERSION 11 /* adds delta encoding of pages */
-#define KEMARI_DATA_DELTA_VERSION 13 /* adds it for journal data */
-#define KEMARI_PARTS_VERSION 20 /* adds checkpoints in parts */
-#define KEMARI_CPU_VERSION 22 /* adds CPU properties to the description */
-#define KEMARI_DEVICE_DELTA_VERSION 22 /* delta-encodes large device state */
+#define KEMARI_VERSION 23
+#define KEMARI_OLDEST_VERSION 22
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
@@ -81,7 +79,7 @@ typedef struct QEMU_PACKED {
 typedef struct QEMU_PACKED {
     KemariWireHeader header;
     char why[255];
-    uint8_t disk_failed;        /* boolean; always 0 before version 18 */
+    uint8_t disk_failed;        /* boolean */
 } KemariWireRefusal;
 
 /* HELLO and READY */
@@ -93,7 +91,7 @@ typedef struct QEMU_PACKED {
     uint32_t page_size;
     uint32_t n_blocks;          /* number of KemariWireBlock after a HELLO */
     uint64_t staging;           /* checkpoint buffer size; the smaller wins */
-    uint64_t reserved;          /* 0 since version 18 */
+    uint64_t reserved;          /* 0 */
     uint32_t oldest_version;
     uint32_t extra_len;         /* bytes that later versions append */
 } KemariWireHello;
