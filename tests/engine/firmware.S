@@ -3,8 +3,8 @@
  * The firmware of test_kvm.py, which defines the names in capitals.
  *
  * The boot processor polls COMMAND_PORT, and counts the commands it has done.
- * A command is CMD_WRITE, or bits 8 to 15 of an IPI for the second processor.
- * That one counts its starts. Both count their SMIs.
+ * A command is CMD_WRITE, CMD_COALESCED, or bits 8 to 15 of an IPI for the
+ * second processor. That one counts its starts. Both count their SMIs.
  */
 
 #define MSR_APIC_BASE 0x1b
@@ -56,11 +56,20 @@ done:
     jz 1b
     cmpb $CMD_WRITE, %al
     je write
+    cmpb $CMD_COALESCED, %al
+    je coalesced
     movb %al, %ah
     movb $ROM_SEGMENT >> 8, %al         /* Only a SIPI uses the vector. */
     movl $1, %edx
     movl $MSR_X2APIC_ICR, %ecx
     wrmsr
+    jmp done
+
+    /* KVM queues both writes, which store the number of the command. */
+coalesced:
+    outb %al, $RTC_INDEX_PORT
+    movl $E1000_RDT, %edi
+    movl %eax, %fs:(%edi)
     jmp done
 
     /* It writes slowly, so that no second write hides a lost one. */

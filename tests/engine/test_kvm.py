@@ -23,6 +23,9 @@ COUNTERS = {"COMMANDS": 0x1000, "STARTS": 0x1004, "SMIS": 0x1008,
             "WRITES": 0x100c}
 COMMAND_PORT, STAY_IN_SMM_PORT = 0x81, 0x82
 CMD_WRITE, CMD_SMI, CMD_INIT, CMD_SIPI = 1, 0x42, 0x45, 0x46
+CMD_COALESCED = 0x40  # It is also the index of a spare CMOS register.
+RTC_INDEX_PORT, RTC_DATA_PORT = 0x70, 0x71
+E1000_BAR, E1000_RDT = 0xe0000000, 0xe0002818
 WRITER_MIB = 32
 KVM_GET_REGS, IOC_WRITE = 0x8090ae81, 1  # from <linux/kvm.h> and <asm/ioctl.h>
 # With chunks of 256 KiB, a small guest has as many as a large one.
@@ -36,7 +39,8 @@ def assemble(directory, writer_mib):
         Path(__file__).with_name("firmware.S"), directory / "firmware",
         bare_metal.ROM, COMMAND_PORT=COMMAND_PORT,
         STAY_IN_SMM_PORT=STAY_IN_SMM_PORT, CMD_WRITE=CMD_WRITE,
-        WRITER_MIB=writer_mib, **COUNTERS)
+        CMD_COALESCED=CMD_COALESCED, RTC_INDEX_PORT=RTC_INDEX_PORT,
+        E1000_RDT=E1000_RDT, WRITER_MIB=writer_mib, **COUNTERS)
 
 
 @pytest.fixture(scope="module")
@@ -78,6 +82,29 @@ class Guest:
         synchronize(self.qemu, self.primary, self.standby, **settings)
         self.primary.command("x-kemari-confirm", generation=2,
                              instance=self.primary.instance)
+
+    def start_postcopy(self):
+        self.standby = self.qemu.start(*self.arguments, *INCOMING)
+        uri = "tcp:127.0.0.1:49300"  # The nested host has its own network.
+        for one, other in ((self.standby, self.primary),
+                           (self.primary, self.standby)):
+            one.command("x-kemari-prepare", instance=one.instance,
+                        peer=other.instance, generation=1, confirm=True,
+                        timeout_ms=TIMEOUT_S * 1000)
+            one.command("x-kemari-postcopy", uri=uri, hybrid=False)
+        self.primary.wait_state("in-sync", timeout=TIMEOUT_S)
+        self.primary.command("x-kemari-confirm", generation=2,
+                             instance=self.primary.instance)
+
+    def hand_over(self):
+        self.primary.command("x-kemari-handover", generation=3,
+                             instance=self.primary.instance)
+        self.primary.wait_state("handed-over", timeout=TIMEOUT_S)
+        self.primary = self.standby
+        self.primary.wait_state("primary-lost", timeout=TIMEOUT_S)
+        self.primary.command("x-kemari-takeover", generation=3,
+                             instance=self.primary.instance)
+        self.primary.wait_state("running", timeout=TIMEOUT_S)
 
     def assert_writes(self):
         before = self.count("WRITES")
@@ -276,6 +303,35 @@ def test_huge_pages(qemu, firmware, cells, log):
     guest.protect(staging=STAGING, sync_channels=cells)
     guest.assert_standby_is_equal()
     assert guest.primary.memory_kib("HugetlbPages") == WRITER_MIB << 10
+
+
+@pytest.mark.parametrize("way", ["takeover", "stopped", "handover", "postcopy"])
+def test_coalesced_writes(qemu, firmware, way):
+    """KVM has completed two writes, and no later access flushes its ring."""
+    guest = Guest(qemu, firmware, "-device", "e1000,addr=5,romfile=")
+    for register, value in (0x10, E1000_BAR), (0x04, 2):  # Map the e1000.
+        guest.out(0xcf8, 0x80002800 | register, "w")
+        guest.out(0xcfc, value, "w")
+    for index in CMD_COALESCED, CMD_COALESCED + 1:
+        guest.out(RTC_INDEX_PORT, index)
+        guest.out(RTC_DATA_PORT, index)
+    if way == "postcopy":
+        guest.start_postcopy()
+    else:
+        guest.protect(interval_ms=2000)
+        guest.primary.wait_checkpoints(1)
+
+    guest.send(CMD_COALESCED)
+    if way == "stopped":
+        guest.primary.command("stop")
+    if way in ("handover", "postcopy"):
+        guest.hand_over()
+    else:
+        guest.primary.wait_checkpoints(2)
+        guest.take_over()
+
+    assert [int(guest.primary.hmp(read).split()[-1], 16) for read in (
+        f"i /b {RTC_DATA_PORT}", f"xp /wx {E1000_RDT}")] == [CMD_COALESCED] * 2
 
 
 @pytest.fixture

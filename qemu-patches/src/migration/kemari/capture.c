@@ -16,6 +16,7 @@
  */
 
 #include "qemu/osdep.h"
+#include "exec/cpu-common.h"
 #include "exec/target_page.h"
 #include "migration/global_state.h"
 #include "migration/kemari.h"
@@ -359,6 +360,11 @@ static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
         if (detect_memory_error(errp)) {
             return false;
         }
+        /*
+         * pause_all_vcpus() has flushed KVM's ring.  But "cont" and "stop" may
+         * have come since, and that stop may still be waiting for the BQL.
+         */
+        qemu_flush_coalesced_mmio_buffer();
         if (kemari_iothreads_park()) {
             kemari_output_start_journal();
             /*
