@@ -69,7 +69,7 @@ struct endpoint {
 static bool is_faulty(const struct kmr_nic *nic, const struct kmr_nic *other)
 {
     if (nic->link == KMR_LINK_NO_BRIDGE || nic->link == KMR_LINK_NO_UPLINK) {
-        /* All higher values of enum kmr_link imply a bridge with an uplink. */
+        /* All higher values of enum kmr_link imply an uplink. */
         return other && other->link > KMR_LINK_NO_UPLINK;
     }
     return nic->link != KMR_LINK_UP;
@@ -101,6 +101,11 @@ static void report_link_fault(const struct endpoint *endpoint, bool primary,
     append(verdict, primary ? "the guest" : "the standby",
            " has no network on ");
     append(verdict, endpoint->node, ": ");
+    if (endpoint->nic->link == KMR_LINK_DOWN && !endpoint->nic->bridge[0]) {
+        append(verdict, "its macvtap device or its uplink is down",
+               "; on that node, check: ip link");
+        return;
+    }
     append(verdict, endpoint->nic->bridge, texts[endpoint->nic->link]);
     append(verdict, "; on that node, check: bridge link", "");
 }

@@ -36,7 +36,7 @@
 enum kmr_link {
     KMR_LINK_NO_BRIDGE, /* The TAP device is not on a Linux bridge. */
     KMR_LINK_NO_UPLINK, /* The bridge has only TAP devices as ports. */
-    KMR_LINK_DOWN,      /* The bridge or all of its uplinks are down. */
+    KMR_LINK_DOWN,      /* The bridge or macvtap, or its uplinks, are down. */
     KMR_LINK_BLOCKED,   /* The TAP device or the uplinks do not forward. */
     KMR_LINK_UP,
     KMR_LINK_COUNT

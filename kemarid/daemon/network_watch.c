@@ -3,7 +3,8 @@
  * A takeover is useless if the standby's node is not on the guest's network. So
  * this file periodically checks the bridge of each guest NIC, and exchanges
  * probe frames with the peer's bridge. core/network.c evaluates the results.
- * The file also re-announces the guest's MAC addresses after a takeover.
+ * After a takeover, the file also brings the guest's macvtap devices up, and
+ * re-announces its MAC addresses.
  *
  * The "peer" is the node with the VM's other QEMU. On the owner, the node that
  * runs the guest, the result (a "verdict") goes to the VM's state machine
@@ -32,7 +33,9 @@
 #include "daemon/qemu_monitor.h"
 #include "daemon/status.h"
 #include "hypervisor/bridge.h"
+#include "hypervisor/macvtap.h"
 #include "hypervisor/qmp_client.h"
+#include "hypervisor/taps.h"
 
 #define FRAMES_MAX 8192u /* bounds the work per check during a flood */
 #define ANNOUNCE_MS 1000u
@@ -175,6 +178,30 @@ static void update(struct kmr_vm *vm, bool probes_due)
     }
 }
 
+/*
+ * Sets the macvtap devices up on the owner, and down after a handover. The
+ * claim precedes the takeover, so they are usually up before QEMU announces the
+ * guest. In case they were late, the next check announces it again.
+ */
+static void update_macvtaps(struct kmr_vm *vm)
+{
+    const char *taps[KMR_TAPS_MAX];
+    unsigned count = kmr_frame_relay_tap_names(vm, taps, KMR_TAPS_MAX);
+    bool up = kmr_pair_owns(&vm->pair);
+    struct kmr_macvtap device;
+
+    if (!up && vm->pair.phase != KMR_PHASE_HANDED_OVER) {
+        return;
+    }
+    for (unsigned i = 0; i < count; i++) {
+        if (kmr_macvtap_read(KMR_SYS_NET, taps[i], &device) &&
+            device.up != up) {
+            kmr_macvtap_set(&device, up);
+            vm->network->announce_ms = kmr_now_ms();
+        }
+    }
+}
+
 /* Reads the state of each NIC's bridge. A zero bridge MAC disables probes. */
 static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
 {
@@ -183,9 +210,12 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
     struct kmr_nic nics[KMR_NICS_MAX];
     unsigned found = kmr_frame_relay_tap_names(vm, taps, KMR_NICS_MAX),
              count = 0;
+    /* A booting QEMU is paused, so its macvtap devices may still be down. */
+    bool has_guest =
+        kmr_pair_owns(&vm->pair) && vm->pair.phase != KMR_PHASE_BOOTING;
 
     for (unsigned i = 0; i < found; i++) {
-        if (kmr_bridge_inspect(scan, taps[i], &nics[count]) != 0) {
+        if (kmr_bridge_inspect(scan, taps[i], has_guest, &nics[count]) != 0) {
             continue;
         }
         if (vm->daemon->probe_fd < 0 || !vm->daemon->config.network_probes) {
@@ -263,6 +293,7 @@ static void on_timer(void *data)
             check_links(vm, scan);
             update(vm, true); /* Probes are due. */
             announce(vm);
+            update_macvtaps(vm);
         }
     }
     kmr_bridge_scan_free(scan);
@@ -283,6 +314,7 @@ void kmr_network_watch_start(struct kmr_daemon *daemon)
 
 void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 {
+    update_macvtaps(vm);
     /* A small guest may be in sync before the first periodic check. */
     if (phase == KMR_PHASE_INVITING || phase == KMR_PHASE_STANDBY_READY) {
         struct kmr_bridge_scan *scan = kmr_bridge_scan_new(KMR_SYS_NET);

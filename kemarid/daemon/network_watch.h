@@ -19,7 +19,10 @@ void kmr_network_watch_detach(struct kmr_vm *vm);
  */
 void kmr_network_watch_start(struct kmr_daemon *daemon);
 
-/* Checks at once when a pair forms, and clears the state when QEMU is gone. */
+/*
+ * Makes the macvtap devices follow the guest. Checks at once when a pair forms,
+ * and clears the state when QEMU is gone.
+ */
 void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase);
 
 /* Evaluates the network again after another node has reported on the VM. */

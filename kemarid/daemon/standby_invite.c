@@ -25,6 +25,7 @@
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
 #include "daemon/stream_setup.h"
+#include "hypervisor/domxml_backends.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_roms.h"
 #include "hypervisor/domxml_tpm.h"
@@ -82,6 +83,8 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
 {
     struct kmr_msg *msg = &vm->invite->invitation;
     char reason[KMR_REASON_MAX];
+    const char *setting;
+    xmlNode *root;
     char *text;
 
     (void)unused;
@@ -93,9 +96,18 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
         refuse(vm, reason);
         return;
     }
-    if (kmr_domxml_tpm(
-            xmlDocGetRootElement(kmr_domxml_doc(vm->invite->live))) &&
-        !kmr_stream_setup_has_tls(vm)) {
+    root = xmlDocGetRootElement(kmr_domxml_doc(vm->invite->live));
+    setting =
+        kmr_domxml_backends_unsupported_nic(kmr_xml_child(root, "devices"));
+    if (setting) {
+        snprintf(reason, sizeof(reason),
+                 "a NIC uses %s, which does not survive a takeover; use "
+                 "a bridge to the LAN",
+                 setting);
+        refuse(vm, reason);
+        return;
+    }
+    if (kmr_domxml_tpm(root) && !kmr_stream_setup_has_tls(vm)) {
         refuse(vm, "the keys of a TPM are replicated only over TLS; see "
                    "[replication] tls in kemari.conf");
         return;

@@ -15,6 +15,7 @@
 #include <sys/socket.h>
 
 #include "common/file.h"
+#include "hypervisor/macvtap.h"
 
 #define DEPTH_MAX 4     /* of stacked devices, such as a VLAN on a bond */
 #define TICKS_PER_S 100 /* the unit of forward_delay */
@@ -137,21 +138,34 @@ void kmr_bridge_scan_free(struct kmr_bridge_scan *scan)
     g_free(scan);
 }
 
+/* With macTableManager='libvirt', only libvirt's resume adds that entry. */
+static bool needs_fdb_entry(const char *net_dir, const char *port)
+{
+    return read_number(net_dir, port, "brport/learning") == 0 &&
+           read_number(net_dir, port, "brport/unicast_flood") == 0;
+}
+
 int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
-                       struct kmr_nic *ret_nic)
+                       bool has_guest, struct kmr_nic *ret_nic)
 {
     g_autofree char *path =
         g_strdup_printf("%s/%s/brport/bridge", scan->net_dir, tap);
     g_autofree char *bridge = g_file_read_link(path, NULL);
     struct kmr_nic nic = { .link = KMR_LINK_NO_BRIDGE };
+    struct kmr_macvtap macvtap;
 
     if (bridge) {
         nic = *find_bridge(scan, basename(bridge));
-    }
-    /* The guest's own port must forward, too. STP blocks it at first. */
-    if (nic.link == KMR_LINK_UP &&
-        port_link(scan->net_dir, tap) != KMR_LINK_UP) {
-        nic.link = KMR_LINK_BLOCKED;
+        /* The guest's own port must forward, too. STP blocks it at first. */
+        if (nic.link == KMR_LINK_UP &&
+            (port_link(scan->net_dir, tap) != KMR_LINK_UP ||
+             (!has_guest && needs_fdb_entry(scan->net_dir, tap)))) {
+            nic.link = KMR_LINK_BLOCKED;
+        }
+    } else if (kmr_macvtap_read(scan->net_dir, tap, &macvtap)) {
+        nic.link = macvtap.uplink_up && (macvtap.up || !has_guest)
+                       ? KMR_LINK_UP
+                       : KMR_LINK_DOWN;
     }
     if (!read_mac(scan->net_dir, tap, nic.id)) {
         return -ENODEV;

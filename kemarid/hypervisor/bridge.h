@@ -26,10 +26,13 @@ struct kmr_bridge_scan;
 struct kmr_bridge_scan *kmr_bridge_scan_new(const char *net_dir);
 void kmr_bridge_scan_free(struct kmr_bridge_scan *scan);
 
-/* Describes the path from the TAP device `tap` to the wire. Returns 0, or
- * -ENODEV if there is no such device. */
+/*
+ * Describes the path from the TAP or macvtap device `tap` to the wire.
+ * `has_guest` is true if the guest runs on this node. Returns 0, or -ENODEV if
+ * there is no such device.
+ */
 int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
-                       struct kmr_nic *ret_nic);
+                       bool has_guest, struct kmr_nic *ret_nic);
 
 /* Returns for how many seconds STP blocks a new port; 0 without STP. */
 unsigned kmr_bridge_stp_delay_s(const char *bridge);

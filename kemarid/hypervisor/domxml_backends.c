@@ -193,3 +193,32 @@ void kmr_domxml_backends_fit_displays(xmlNode *root)
         }
     }
 }
+
+/* ---- NIC settings that a takeover would lose ---- */
+
+const char *kmr_domxml_backends_unsupported_nic(const xmlNode *node)
+{
+    static const struct {
+        const char *name, *condition;
+    } settings[] = {
+        { "an 802.1Qbg or 802.1Qbh <virtualport>",
+          ".//virtualport[starts-with(@type, '802.1Qb')]" },
+        { "macvtap in passthrough mode",
+          "(source | forward)/@mode='passthrough'" },
+        { "macvtap with trustGuestRxFilters",
+          "(. | portgroup)/@trustGuestRxFilters='yes' and "
+          "(@type='direct' or (forward and not(bridge)))" },
+        { "an <ip> or <route> in <source>", "source/ip or source/route" },
+        { "macTableManager='libvirt'", "bridge/@macTableManager='libvirt'" },
+    };
+
+    for (size_t i = 0; i < G_N_ELEMENTS(settings); i++) {
+        g_autofree char *path =
+            g_strdup_printf("(. | interface)[%s]", settings[i].condition);
+
+        if (kmr_xml_find(node, path)) {
+            return settings[i].name;
+        }
+    }
+    return NULL;
+}

@@ -25,4 +25,11 @@ void kmr_domxml_backends_derive(xmlNode *device, bool replicated);
  */
 void kmr_domxml_backends_fit_displays(xmlNode *root);
 
+/*
+ * Finds a setting that works only if libvirt itself resumes or migrates the
+ * guest (docs/design/network.md). `node` is an <interface>, a <network>, or
+ * <devices>, or NULL. Returns the setting's name as a static string, or NULL.
+ */
+const char *kmr_domxml_backends_unsupported_nic(const xmlNode *node);
+
 #endif

@@ -12,6 +12,7 @@
 #include <net/ethernet.h>
 #include <net/if.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -58,16 +59,26 @@ struct kmr_taps {
     int inject_fd;    /* packet socket, or -1 until first used */
     unsigned count;
     struct tap tap[KMR_TAPS_MAX];
+    /* These are only listed: a frame sent to one would go onto the wire. */
+    unsigned macvtap_count;
+    char macvtap[KMR_TAPS_MAX][IFNAMSIZ];
 };
 
 /* ---- Sharing QEMU's descriptors ---- */
 
-static bool is_tap(pid_t pid, const char *fd)
+static void add_macvtap(struct kmr_taps *taps, unsigned ifindex)
 {
-    g_autofree char *path = g_strdup_printf("/proc/%d/fd/%s", (int)pid, fd);
-    g_autofree char *target = g_file_read_link(path, NULL);
+    char name[IFNAMSIZ];
 
-    return g_strcmp0(target, "/dev/net/tun") == 0;
+    if (taps->macvtap_count == KMR_TAPS_MAX || !if_indextoname(ifindex, name)) {
+        return;
+    }
+    for (unsigned i = 0; i < taps->macvtap_count; i++) {
+        if (strcmp(taps->macvtap[i], name) == 0) {
+            return; /* A multiqueue NIC has several descriptors. */
+        }
+    }
+    g_strlcpy(taps->macvtap[taps->macvtap_count++], name, IFNAMSIZ);
 }
 
 static bool query_tap(struct tap *tap)
@@ -121,9 +132,17 @@ int kmr_taps_open(const struct kmr_proc *proc, struct kmr_taps **ret_taps)
     }
     taps = g_new0(struct kmr_taps, 1);
     taps->inject_fd = -1;
-    for (char **fd = fds; *fd && taps->count < KMR_TAPS_MAX; fd++) {
-        if (is_tap(proc->pid, *fd)) {
+    for (char **fd = fds; *fd; fd++) {
+        g_autofree char *path =
+            g_strdup_printf("/proc/%d/fd/%s", (int)proc->pid, *fd);
+        g_autofree char *target = g_file_read_link(path, NULL);
+        unsigned ifindex;
+
+        if (g_strcmp0(target, "/dev/net/tun") == 0 &&
+            taps->count < KMR_TAPS_MAX) {
             duplicate_tap(taps, pidfd, atoi(*fd));
+        } else if (target && sscanf(target, "/dev/tap%u", &ifindex) == 1) {
+            add_macvtap(taps, ifindex);
         }
     }
     close(pidfd);
@@ -417,6 +436,9 @@ unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
 {
     unsigned count = 0;
 
+    for (; count < MIN(taps->macvtap_count, max); count++) {
+        ret_names[count] = taps->macvtap[count];
+    }
     for (unsigned i = 0; i < taps->count && count < max; i++) {
         /* A multiqueue NIC has several descriptors, but is listed once. */
         if (find_tap(taps, taps->tap[i].nic_id) == &taps->tap[i]) {

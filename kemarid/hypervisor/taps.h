@@ -40,7 +40,8 @@ int kmr_taps_open(const struct kmr_proc *proc, struct kmr_taps **ret_taps);
 void kmr_taps_close(struct kmr_taps *taps);
 
 /* Gets up to `max` device names, valid until kmr_taps_close(), and returns
- * their number. A multiqueue device counts once. */
+ * their number. This includes macvtap devices. A multiqueue device counts
+ * once. */
 unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
                         unsigned max);
 

@@ -76,6 +76,22 @@ def test_backend_is_adapted(domain, device, path, attributes):
     assert (element.attrib, len(element)) == (attributes, 0)
 
 
+@cases(
+    "attributes, content, refused",
+    macvtap=("type='direct'", "<source dev='a' mode='bridge'/>", False),
+    passthrough=("type='direct'", "<source mode='passthrough'/>", True),
+    port_profile=("type='direct'", "<virtualport type='802.1Qbh'/>", True),
+    open_vswitch=("type='bridge'", "<virtualport type='openvswitch'/>", False),
+    macvtap_filters=("type='direct' trustGuestRxFilters='yes'", "", True),
+    bridge_filters=("type='bridge' trustGuestRxFilters='yes'", "", False),
+    host_route=("type='ethernet'", "<source><route/></source>", True))
+def test_nic_that_needs_libvirts_resume(domain, attributes, content, refused):
+    path = domain(f"<interface {attributes}>{content}</interface>")
+    printed = kemarictl("check", path, status=None)
+    assert (f"error: {path}:1:" in printed) == refused
+    assert ("does not survive a takeover" in printed) == refused
+
+
 def test_display_port_is_kept_if_free(domain):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = str(other.getsockname()[1])

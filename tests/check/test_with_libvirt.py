@@ -178,6 +178,26 @@ def test_import_resolves_volume(on_host, kemarictl, workdir):
     assert f'<source file="{workdir}/disk"/>' in result.read_text()
 
 
+@pytest.mark.parametrize("setting, network", [
+    pytest.param("macTableManager", "<bridge macTableManager='libvirt'/>",
+                 id="mac_table"),
+    pytest.param("passthrough", "<forward mode='passthrough' dev='lo'/>",
+                 id="passthrough"),
+    pytest.param("trustGuestRxFilters", "<forward mode='bridge' dev='lo'/>"
+                 "<portgroup name='a' trustGuestRxFilters='yes'/>",
+                 id="receive_filters")])
+def test_network_that_needs_libvirts_resume(on_host, kemarictl, workdir,
+                                            setting, network):
+    path = workdir / "any.xml"
+    path.write_text(f"<network><name>{setting}</name>{network}</network>")
+    on_host("virsh", "net-define", path)
+    path.write_text(ORDINARY_DOMAIN.replace(
+        "</devices>", f"<interface type='network'><source network='{setting}'/>"
+        "</interface></devices>"))
+    assert re.search(f"error: .*{setting}.* does not survive a takeover",
+                     kemarictl("check", path, status=1))
+
+
 def test_import_removes_unsupported_nvram(kemarictl, workdir):
     original, result = workdir / "original.xml", workdir / "vm.xml"
     original.write_text(ORDINARY_DOMAIN.replace("</os>", """

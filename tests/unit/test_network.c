@@ -261,8 +261,8 @@ static struct kmr_nic inspect_after(const char *dir, const char *script)
     struct kmr_nic nic;
 
     assert_int_equal(system(command), 0);
-    assert_int_equal(kmr_bridge_inspect(scan, "none", &nic), -ENODEV);
-    assert_int_equal(kmr_bridge_inspect(scan, "tap", &nic), 0);
+    assert_int_equal(kmr_bridge_inspect(scan, "none", false, &nic), -ENODEV);
+    assert_int_equal(kmr_bridge_inspect(scan, "tap", false, &nic), 0);
     kmr_bridge_scan_free(scan);
     return nic;
 }
@@ -282,6 +282,8 @@ static void test_uplinks(void **state)
         { "port eth1 4; mkdir eth1/device", KMR_LINK_BLOCKED },
         { "port bond 3", KMR_LINK_UP },
         { "port tap 2", KMR_LINK_BLOCKED },
+        { "port tap 3; echo 0 >tap/brport/learning", KMR_LINK_UP },
+        { "echo 0 >tap/brport/unicast_flood", KMR_LINK_BLOCKED },
     };
     g_autofree char *dir = g_dir_make_tmp("kmr-test-XXXXXX", NULL);
     g_autofree char *remove = g_strconcat("rm -r ", dir, NULL);

@@ -12,7 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "hypervisor/domxml_backends.h"
 #include "kemarictl/check/device_map.h"
+#include "kemarictl/check/libvirt.h"
 
 #define XHCI_XML \
     "<controller type='usb' index='%s' model='qemu-xhci' ports='15'/>"
@@ -126,26 +128,34 @@ static void check_model(struct kmr_check *check, const xmlNode *node,
 
 /* ---- NICs ---- */
 
-/* Warns of backends whose connections may not survive a takeover. */
+/* Reports backends whose connections may not survive a takeover. */
 static void check_nic_backend(struct kmr_check *check, const xmlNode *nic,
                               const char *label, const char *type)
 {
     char network[KMR_CHECK_VALUE_MAX];
+    const char *setting = kmr_domxml_backends_unsupported_nic(nic);
     json_t *edits;
 
-    if (strcmp(type, "user") == 0) {
+    kmr_check_attr_or(kmr_xml_child(nic, "source"), "network", "", network);
+    if (!setting && network[0]) {
+        xmlDoc *doc = kmr_check_libvirt_network(check, network);
+
+        setting =
+            kmr_domxml_backends_unsupported_nic(xmlDocGetRootElement(doc));
+        xmlFreeDoc(doc);
+    }
+    if (setting) {
+        edits = kmr_check_error(check, nic, label,
+                                "%s does not survive a takeover", setting);
+    } else if (strcmp(type, "user") == 0) {
         edits = kmr_check_warning(
             check, nic, label,
             "with type='user', a takeover breaks the guest's connections");
     } else if (strcmp(type, "network") == 0) {
-        kmr_check_attr_or(kmr_xml_child(nic, "source"), "network", "", network);
         edits = kmr_check_warning(check, nic, label,
                                   "if the network '%s' uses NAT, a takeover "
                                   "breaks the guest's connections",
                                   network);
-    } else if (strcmp(type, "direct") == 0) {
-        edits = kmr_check_warning(check, nic, label,
-                                  "type='direct' is not tested with Kemari");
     } else {
         return;
     }

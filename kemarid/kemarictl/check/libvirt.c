@@ -258,6 +258,20 @@ char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
     return path && path[0] == '/' ? g_steal_pointer(&path) : NULL;
 }
 
+xmlDoc *kmr_check_libvirt_network(const struct kmr_check *check,
+                                  const char *name)
+{
+    const char *argv[] = { "virsh",       "--connect", check->libvirt_uri,
+                           "net-dumpxml", "--network", name,
+                           NULL };
+    g_autofree char *xml = NULL;
+
+    if (check->libvirt_uri) {
+        run_virsh(argv, NULL, keep_output, &xml);
+    }
+    return xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
+}
+
 char *kmr_check_libvirt_loader(const struct kmr_domxml *dom,
                                const char *emulator, const char *uri,
                                bool *ret_secure)

@@ -19,6 +19,10 @@ void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
 char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
                                     const char *pool, const char *volume);
 
+/* Returns the XML of a libvirt network, to xmlFreeDoc(), or NULL. */
+xmlDoc *kmr_check_libvirt_network(const struct kmr_check *check,
+                                  const char *name);
+
 /*
  * Returns the path of the raw UEFI image that the libvirt at `uri` selects for
  * `dom`, to g_free(), or NULL. `ret_secure` tells whether it requires SMM.
