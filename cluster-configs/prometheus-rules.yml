@@ -62,6 +62,15 @@ groups:
           summary: "the secondary site has no recent copy of {{ $labels.vm }}"
           description: "On the hosts of both sites: journalctl -u kemari-site"
 
+      - alert: KemariOperationUnfinished
+        expr: max by (vm, operation) (kemari_vm_unfinished_operation) == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the {{ $labels.operation }} of {{ $labels.vm }} is unfinished"
+          description: "For the command that finishes it, run on a cluster node: kemarictl status"
+
       - alert: KemariNodeHardware
         expr: max by (node, color) (kemari_node_health{color=~"yellow|red"}) == 1
         for: 1m

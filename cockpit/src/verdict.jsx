@@ -53,6 +53,21 @@ function explanation({ problem, summary, node }) {
     return problem ? summary : `${summary}; as seen by ${node}`;
 }
 
+function Unfinished({ vm, operation, node, finish, undo }) {
+    return (
+        <p className="unfinished">
+            The {operation} of <b>{vm}</b> is unfinished. To finish it, run{" "}
+            <code>{finish}</code> on {node || "a host"}.
+            {undo && (
+                <>
+                    {" "}
+                    To give it up, run <code>{undo}</code> there.
+                </>
+            )}
+        </p>
+    );
+}
+
 export function Verdict({ overview }) {
     const admin = useAdmin();
     const idle = overview.verdict === "ok" && overview.counts.protected === 0;
@@ -63,6 +78,11 @@ export function Verdict({ overview }) {
             <div role="status">
                 <Title headingLevel="h1">{headline(overview)}</Title>
                 <p className="subtle">{explanation(overview)}</p>
+                {overview.operations
+                    ?.filter(({ running }) => !running)
+                    .map((each) => (
+                        <Unfinished key={each.vm} {...each} />
+                    ))}
             </div>
             <DialogButton dialog={<Adopt />}>Adopt a VM</DialogButton>
             {!admin && (

@@ -140,3 +140,20 @@ tests:
             exp_annotations:
               summary: "the hardware of node3 is red"
               description: "For details, run on a cluster node: kemarictl health"
+  - interval: 1m
+    input_series:
+      - series: 'kemari_vm_unfinished_operation{vm="vm0",operation="restore"}'
+        values: 1x5
+      - series: 'kemari_vm_unfinished_operation{vm="vm1",operation="adopt"}'
+        values: 0x5
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KemariOperationUnfinished
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm0
+              operation: restore
+            exp_annotations:
+              summary: "the restore of vm0 is unfinished"
+              description: "For the command that finishes it, run on a cluster node: kemarictl status"

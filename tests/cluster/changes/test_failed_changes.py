@@ -61,7 +61,9 @@ def test_bad_input_changes_nothing(guest):
         return "attach VM " + devices.xml_file("node1", text)
 
     before, since_us = listed(guest), now_us()
-    run(guest, "grow VM vda 2G", 1, "runs on node1; run this", "node2")
+    elsewhere = devices.disk_file("node2", f"{guest.directory}/b.qcow2", "vdb")
+    run(guest, f"attach VM {elsewhere}", 1, "run this command on node1",
+        "node2")
     run(guest, "grow VM vda 512M", 1, "has 1024 MiB, and cannot shrink")
     run(guest, "grow VM vda +2G", 2, "invalid size")
     run(guest, "grow VM sda 2G", 1, "no writable disk sda")
@@ -94,6 +96,57 @@ def test_bad_input_changes_nothing(guest):
     assert listed(guest) == before
 
 
+def test_dry_runs_change_nothing(guest):
+    def configuration():
+        return pair.on("node1", "cibadmin", "--query", "--scope=configuration")
+
+    run(guest, f"attach VM {scsi_disk(guest, 'old')}")
+    new = devices.disk_file("node1", f"{guest.directory}/new.qcow2", "vdc")
+    before, since_us = configuration(), now_us()
+    for command in (f"attach VM {new}", "detach VM sdb", "grow VM vda 2G",
+                    f"cd VM sda {devices.iso('dry')}", "stop VM", "start VM",
+                    "handover VM", "takeover VM", "drill VM", "reset VM",
+                    "unprotect VM --for=1h", "upgrade VM", "verify VM"):
+        run(guest, f"{command} --dry-run", 0, "has changed nothing")
+    assert not pair.transitions(since_us, vm=guest.name)
+    assert configuration() == before
+    assert "new.qcow2" not in pair.on("node2", "ls", guest.directory)
+
+
+@pytest.mark.ci
+def test_commands_work_on_any_node(guest):
+    run(guest, f"attach VM {scsi_disk(guest, 'data')}")
+    run(guest, "grow VM vda 1028M", node="node2")
+    run(guest, "detach VM sdb", node="node3")
+    run(guest, "resync VM", 0, "", "node3")
+    assert devices.capacity_mib("node1", guest.name) == 1028
+    assert "sdb" not in listed(guest)
+    run(guest, "stop VM", 0, "is stopped", "node3")
+    assert not guest.qemu_nodes()
+    run(guest, "start VM", 0, "runs on node", "node2")
+    guest.write()
+
+
+def test_lost_terminal_does_not_end_a_change(guest):
+    iso = devices.iso("hangup")
+    pair.shell("node3", f"""
+        exec 3< <(exec kemarictl cd {guest.name} sda {iso} 2>&1)
+        grep -q ^Suspending <&3; exec 3<&-; kill -HUP $!; wait $!""")
+    assert listed(guest)["sda"] == iso
+
+
+def test_killed_change_is_shown_and_finished(guest):
+    kill_at(guest, "grow VM vda 1028M", "Suspending")
+    advice = f"on node1: kemarictl grow {guest.name} vda 1028M"
+    run(guest, "status", 1, advice, "node3")
+    run(guest, "cd VM sda --eject", 1, advice, "node2")
+    run(guest, "drain node1", 1, advice, "node2")
+    operation, = pair.kemarictl("node2", "status", "--full")["operations"]
+    pair.shell("node2", operation["finish"])
+    assert devices.capacity_mib("node1", guest.name) == 1028
+    run(guest, "status", 0, "OK")
+
+
 def test_failed_hotplug_is_undone(guest):
     nic = devices.xml_file("node1", devices.nic())
     run(guest, f"attach VM {nic}")
@@ -104,6 +157,8 @@ def test_failed_hotplug_is_undone(guest):
     nic = devices.xml_file("node1", devices.nic("52:54:00:ff:00:01"))
     run(guest, f"attach VM {nic}", 1, "the definition is unchanged")
     run(guest, f"detach VM {mac}", 1, "has not released")
+    run(guest, "status VM", 1, f"on node1: kemarictl detach {guest.name} {mac}")
+    run(guest, "cancel VM", 0, "is given up")
     guest.write()
     assert listed(guest) == before
 

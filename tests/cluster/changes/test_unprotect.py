@@ -23,8 +23,8 @@ def test_suspension_and_lock(guest):
     # A command keeps the lock while it waits for its stopped kemarid.
     faults.signal_service("node3", "kemarid", signal.SIGSTOP)
     pid = pair.shell("node3", f"kemarictl {unprotect}=30m &>/run/out & "
-                     "until grep -qs Suspending /run/out; do kill -0 $!; done; "
-                     "kill -STOP $!; echo $!").strip()
+                     f"until corosync-cpgtool -n | grep -q lock/{guest.name}/$;"
+                     " do kill -0 $!; done; kill -STOP $!; echo $!").strip()
     faults.signal_service("node3", "kemarid", signal.SIGCONT)
     for node in "node1", "node3":
         pair.assert_kemarictl(

@@ -250,6 +250,14 @@ def test_force_boot_of_stale_replica_names_the_loss(guest):
     assert "are on node1" in warning
     assert "node1 is current; last written" in warning
 
+    # The consent does not cover what the guest writes after the preview.
+    pacemaker.ban(guest.resource, "node2")
+    guest.start()
+    guest.write(protected=False)
+    guest.stop()
+    pacemaker.clear(guest.resource)
+    assert "last preview did not list" in guest.output(
+        "node2", "force-boot", "--accept-data-loss")
     guest.kemarictl("node2", "force-boot", "--accept-data-loss")
     guest.ledger = old_ledger
     guest.start()
