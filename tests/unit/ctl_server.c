@@ -69,6 +69,8 @@ static void on_request(struct kmr_ipc_client *client, int argc,
 
         snprintf(echoed + used, sizeof(echoed) - used, "[%s]", argv[i]);
     }
+    puts(echoed);
+    fflush(stdout);
     if (argc > 1 && strcmp(argv[1], "never") == 0) {
         puts("not answering");
         fflush(stdout);

@@ -124,6 +124,18 @@ def wrapped(command, script):
     pair.on(NODE, "rm", "/usr/local/sbin/kemarictl")
 
 
+def test_unfinished_operation_is_shown(page):
+    pair.on(NODE, "cibadmin", "--create", "--scope=resources", "--xml-text",
+            f"<template id='kemari-operation-{VM}' class='ocf' type='vm' "
+            "provider='kemari' description='16%0Agrow%0Anode1%0A%0A"
+            f"kemarictl grow {VM} vda 1G'/>")
+    page.wait(".unfinished", f"run kemarictl grow {VM} vda 1G on node1")
+    assert not page.find_all("#verdict [aria-label=ok]")
+    pair.shell(NODE, page.find_all(".unfinished code")[1].text)
+    wait_protected(page)
+    assert not page.find_all(".unfinished")
+
+
 @pytest.mark.ci
 def test_vanished_host_is_shown_without_reload(page):
     move_to("node1")

@@ -1,0 +1,169 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tries each unfinished operation against each command that changes a VM.
+
+Corosync and Pacemaker's tools are real, and the CIB is a file. The commands
+come from the help, so a new one is tried without a change here.
+"""
+
+import json
+import re
+from collections import namedtuple
+from pathlib import Path
+from urllib.parse import quote
+from xml.sax.saxutils import quoteattr
+
+import pytest
+
+from kmrtest.component import cases, commands, kemarictl, mount_tmpfs, run
+from kmrtest.wait import wait_for
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+COROSYNC = """totem {\nversion: 2\ncluster_name: test\ntransport: udpu\n}
+nodelist {\nnode {\nring0_addr: 127.0.0.1\nname: node1\nnodeid: 1\n}\n}
+quorum {\nprovider: corosync_votequorum\n}
+logging {\nto_syslog: no\nto_stderr: yes\n}
+"""
+DOMAIN = ("<domain type='qemu'><name>vm0</name><memory>16384</memory>"
+          "<os><type>hvm</type></os><devices/></domain>")
+AGENT = "class='ocf' provider='kemari' type='vm'"
+CIB = """<cib validate-with='pacemaker-3.5' epoch='1' num_updates='0'
+ admin_epoch='0' have-quorum='1'><configuration><crm_config/>
+<nodes><node id='1' uname='node1'/></nodes><resources>{templates}
+<clone id='vm0-clone'><primitive id='vm0' {agent}>{parameters}</primitive>
+<meta_attributes id='meta'><nvpair id='p' name='promotable' value='true'/>
+<nvpair id='t' name='target-role' value='Stopped'/></meta_attributes></clone>
+</resources><constraints>{constraints}</constraints></configuration><status/>
+</cib>"""
+PIN = """<rsc_location id='kemari-transfer-vm0' rsc='vm0-clone'>
+<rule id='rule' score='-INFINITY'><expression id='e' attribute='#uname'
+ operation='ne' value='node1'/></rule></rsc_location>"""
+OPERANDS = {"VM": "vm0", "FILE": "/run/vm0.xml", "DISK": "vdb", "DRIVE": "sda",
+            "SIZE": "1G", "DIRECTORY": "/run", "IN": "/run", "OUT": "/run",
+            "NODE": "node1"}
+# kemarid alone decides on the first six. The others change no single VM.
+ALWAYS = {"handover", "takeover", "drill", "reset", "resync", "protect",
+          "import", "rebalance"}
+QUERIES = {"status", "events", "health", "rebalance"}
+
+
+def attributes(**values):
+    return (f"<instance_attributes id='{min(values)}'>" + "".join(
+        f"<nvpair id='kemari-{name.removeprefix('kemari-')}-vm0' name='{name}' "
+        f"value={quoteattr(value)}/>" for name, value in values.items())
+        + "</instance_attributes>")
+
+
+def template(name, **values):
+    return (f"<template id='kemari-{name}-vm0' {AGENT}>{attributes(**values)}"
+            "</template>")
+
+
+def site(role):
+    return template("sites", **{"kemari-site": json.dumps(dict(
+        vm="vm0", ticket="vm0", incoming="/run/in", outgoing="/run/out",
+        role=role, generation=1, disks=1, copied=0, final=""))})
+
+
+def record(kind, command, operands="", undo=""):
+    text = (f"{kind}\n{command}\nnode1\n{undo}\n"
+            f"kemarictl {command} vm0{operands}")
+    return (f"<template id='kemari-operation-vm0' {AGENT} "
+            f"description='{quote(text)}'/>")
+
+
+State = namedtuple("State", "finish admits templates parameters constraints",
+                   defaults=("", "", ""))
+RESTORING = attributes(restoring="node1")
+each_state = cases(
+    "state",
+    adopt_begun=State("adopt vm0", {"adopt", "release", "cancel"},
+                      record(1, "adopt")),
+    release=State("release vm0", {"adopt", "release"}, record(1, "release"),
+                  constraints=PIN),
+    restore_begun=State("restore vm0 /b", {"restore", "stop", "cancel"},
+                        record(4, "restore", " /b")),
+    restore=State("restore vm0", {"restore", "stop"}, parameters=RESTORING),
+    promote=State("site promote vm0", {"site promote", "site cancel", "stop"},
+                  site("promoting")),
+    promote_restoring=State("site promote vm0", {"site promote", "stop"},
+                            site("promoting"), RESTORING),
+    demote=State("site demote vm0", {"site demote", "site promote", "stop"},
+                 site("demoting")),
+    attach=State("attach vm0 /run/vm0.xml",
+                 {"attach", "detach", "cancel", "start", "stop", "backup",
+                  "site sync", "force-boot", "discard"},
+                 record(16, "attach", " /run/vm0.xml",
+                        "kemarictl detach vm0 vdb")))
+
+
+@pytest.fixture(scope="module")
+def command_lines():
+    """Maps each command that has --dry-run to its most drastic arguments."""
+    lines = {}
+    for name in commands("--help"):
+        text = kemarictl(*name.split(), "--help")
+        if "--dry-run" in text:
+            words = re.findall(r" ([A-Z]+)", text.splitlines()[0])
+            lines[name] = [*name.split(),
+                           *(OPERANDS.get(word, "vm0") for word in words),
+                           *re.findall(r"(?m)^  (--accept-data-loss)", text)]
+    lines["unprotect"].append("--for=1m")
+    lines["verify"].append("--keep=node1")
+    return lines
+
+
+@pytest.fixture
+def cib(state, kemarid_stub, spawn, monkeypatch):
+    mount_tmpfs("/var/lib/corosync")
+    Path("/run/corosync.conf").write_text(COROSYNC)
+    spawn("corosync", "-f", "-c", "/run/corosync.conf")
+    wait_for("a quorum", lambda: re.search(
+        "Quorate: +Yes", run("corosync-quorumtool", status=None)), 60)
+    Path("/run/vm0.xml").write_text(DOMAIN)
+    definition = template("definition", disks="replicated", origin="node1",
+                          domain=DOMAIN)
+    path = Path("/run/cib.xml")
+    path.write_text(CIB.format(agent=AGENT, **state._asdict() | {
+        "templates": definition + state.templates}))
+    monkeypatch.setenv("CIB_file", str(path))
+    monkeypatch.setenv("VISUAL", "sed -i s/16384/32768/")
+    return path
+
+
+@each_state
+def test_only_commands_that_end_it_are_admitted(state, cib, command_lines,
+                                                kemarid_stub):
+    assert ALWAYS | state.admits < command_lines.keys()
+    before = cib.read_text()
+    refusal = re.compile(f"is unfinished; .*: kemarictl {state.finish}")
+    wrong = {}
+    for name in command_lines.keys() - ALWAYS - state.admits:
+        text = kemarictl(*command_lines[name], status=1)
+        if not refusal.search(text):
+            wrong[name] = text
+    assert set(re.findall(r"(?m)^\[(.*?)\]", kemarid_stub.output())) <= QUERIES
+    for name in ALWAYS | state.admits:
+        text = kemarictl(*command_lines[name], "--dry-run", status=None)
+        if refusal.search(text):
+            wrong[name] = text
+    assert not wrong, json.dumps(wrong, indent=1)
+    assert cib.read_text() == before
+
+
+@each_state
+def test_it_is_shown_with_its_advice(state, cib):
+    advice = f"kemarictl {state.finish}"
+    Path("/run/stub-status.json").write_text(json.dumps(dict(
+        node="node1", quorate=True, members=[],
+        pairs=[dict(name="vm0", state="stopped")])))
+    assert advice in kemarictl("status", status=2)
+    assert advice in kemarictl("status", "vm0", status=2)
+    assert re.search(f"ERROR +operations .*{advice}",
+                     kemarictl("doctor", "--here", status=1))
+    assert re.search(f'unfinished_operation{{vm="vm0".*{advice}.* 1\n',
+                     kemarictl("metrics"))
+    overview = json.loads(kemarictl("overview", "--output-as=json"))
+    assert overview["verdict"] == "critical"
+    undo = overview["operations"][0]["undo"]
+    assert not undo or re.match("kemarictl (.*) vm0", undo)[1] in state.admits
