@@ -32,8 +32,6 @@
  *   HEARTBEAT  tag, boot ID (u64), sender's time in ms (u64)
  *   QUERY      the same and a node ID (u32): asks for a later heartbeat
  *   RELAY      the same and a node ID (u32): forwards that node's heartbeat
- *
- * An older kemarid ignores QUERY and RELAY as malformed messages.
  */
 
 #define HEARTBEAT "KMRB"

@@ -21,7 +21,6 @@
 
 #define KMR_HEALTH_COUNT_MAX 1000000
 #define KMR_HEALTH_MOVES_MAX 16 /* The time of each move is stored. */
-#define KMR_HEALTH_PERIOD_MIN_S 1
 #define KMR_HEALTH_PERIOD_MAX_S (30 * 86400)
 #define KMR_HEALTH_INTERFACES 256 /* bytes of the list of interfaces */
 

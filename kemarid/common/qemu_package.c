@@ -9,7 +9,6 @@
 #include <glib.h>
 
 #define PREFIX KMR_EMULATOR "-"
-#define UNNAMED_RELEASE KMR_RELEASE(10, 0)
 
 static void add(struct kmr_releases *releases, uint16_t release)
 {
@@ -36,14 +35,6 @@ void kmr_qemu_package_list(struct kmr_releases *ret_releases)
         }
     }
     globfree(&found);
-    if (access(KMR_EMULATOR, F_OK) != 0) {
-        return;
-    }
-    if (ret_releases->count == 0) {
-        ret_releases->known = false;
-    } else {
-        add(ret_releases, UNNAMED_RELEASE);
-    }
 }
 
 const char *kmr_qemu_package_path(uint16_t release, bool previous)
@@ -51,16 +42,11 @@ const char *kmr_qemu_package_path(uint16_t release, bool previous)
     g_autofree char *current =
         g_strdup_printf(PREFIX KMR_RELEASE_FORMAT, KMR_RELEASE_ARGS(release));
     g_autofree char *replaced = g_strconcat(current, ".previous", NULL);
-    const char *unnamed = release <= UNNAMED_RELEASE ? KMR_EMULATOR : "";
-    const char *const paths[] = { previous ? replaced : "",
-                                  previous ? unnamed : "", current, unnamed };
 
-    for (size_t i = 0; i < G_N_ELEMENTS(paths); i++) {
-        if (access(paths[i], F_OK) == 0) {
-            return g_intern_string(paths[i]);
-        }
+    if (previous && access(replaced, F_OK) == 0) {
+        return g_intern_string(replaced);
     }
-    return "";
+    return access(current, F_OK) == 0 ? g_intern_string(current) : "";
 }
 
 uint16_t kmr_qemu_package_release(const char *path)

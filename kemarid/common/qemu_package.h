@@ -8,7 +8,6 @@
  *
  *   qemu-system-x86_64-10.2           the current build of a release
  *   qemu-system-x86_64-10.2.previous  the build that its last upgrade replaced
- *   qemu-system-x86_64                from the former package kemari-qemu
  */
 
 #include <stdbool.h>
@@ -16,16 +15,12 @@
 
 #include "core/release.h"
 
-/*
- * Lists the installed releases. If the emulator without a release in its name
- * is the only one, they are unknown. Otherwise that one counts as 10.0.
- */
+/* Lists the installed releases. */
 void kmr_qemu_package_list(struct kmr_releases *ret_releases);
 
 /*
- * Returns the path of a release from that list, or for 0 of the emulator
- * without a release. With `previous`, the previous build is preferred. The
- * string is never freed, and is "" if there is no such emulator.
+ * Returns the path of a release from that list. With `previous`, the previous
+ * build is preferred. The string is never freed, and is "" if there is none.
  */
 const char *kmr_qemu_package_path(uint16_t release, bool previous);
 

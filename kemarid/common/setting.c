@@ -158,66 +158,18 @@ const struct kmr_setting kmr_setting_table[] = {
         { .key = NULL },
 };
 
-/* Existing files may still use these former keys, and [limits] for the section
- * [timeouts]. */
-static const struct {
-    const char *former, *key;
-} aliases[] = {
-    { "direct_port", "heartbeat_port" },
-    { "beat_ms", "heartbeat_interval_ms" },
-    { "sync_mib_s", "sync_rate_mib_s" },
-    { "verify_mib_s", "verify_rate_mib_s" },
-    { "interval_ms", "checkpoint_interval_ms" },
-    { "down_command", "self_fence_command" },
-    { "settle_ms", "watchdog_timeout_ms" },
-    { "takeover_ms", "takeover_delay_ms" },
-    { "lost_ms", "stream_ms" },
-    { "silent_ms", "heartbeat_ms" },
-    { "rebuild_ms", "rebuild_delay_ms" },
-    { "sync_ms", "sync_stall_ms" },
-    { "start_ms", "qemu_start_ms" },
-    { "ready_ms", "standby_ready_ms" },
-    { "dimm", "dimm_errors" },
-    { "page", "page_errors" },
-    { "channel", "channel_errors" },
-    { "bank", "bank_errors" },
-    { "deferred", "deferred_errors" },
-    { "pci", "pci_errors" },
-    { "pci_nonfatal", "pci_nonfatal_errors" },
-    { "disk", "disk_errors" },
-    { "flaps", "link_flaps" },
-    { "unknown", "unknown_records" },
-    { "moves", "node_moves" },
-    { "ring_kib", "ring_buffer_kib" },
-    { "priority", "move_priority" },
-};
-
 const char *kmr_tls_text(enum kmr_tls tls)
 {
     return tls_names[tls];
-}
-
-const char *kmr_setting_alias(const struct kmr_setting *setting)
-{
-    for (size_t i = 0; i < G_N_ELEMENTS(aliases); i++) {
-        if (strcmp(setting->key, aliases[i].key) == 0) {
-            return aliases[i].former;
-        }
-    }
-    return NULL;
 }
 
 const struct kmr_setting *kmr_setting_find(const char *section, const char *key)
 {
     const struct kmr_setting *setting;
 
-    if (strcmp(section, "limits") == 0) {
-        section = "timeouts";
-    }
     for (setting = kmr_setting_table; setting->key; setting++) {
         if (strcmp(section, setting->section) == 0 &&
-            (strcmp(key, setting->key) == 0 ||
-             g_strcmp0(key, kmr_setting_alias(setting)) == 0)) {
+            strcmp(key, setting->key) == 0) {
             return setting;
         }
     }

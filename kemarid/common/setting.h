@@ -41,12 +41,9 @@ struct kmr_setting {
 /* The table ends with a row whose `key` is NULL. */
 extern const struct kmr_setting kmr_setting_table[];
 
-/* Finds a setting by its current or former name. Returns NULL if unknown. */
+/* Finds a setting by its name. Returns NULL if unknown. */
 const struct kmr_setting *kmr_setting_find(const char *section,
                                            const char *key);
-
-/* Returns the setting's former key, or NULL if it was never renamed. */
-const char *kmr_setting_alias(const struct kmr_setting *setting);
 
 /* Returns true if a section such as [overload db0] may have the setting. */
 bool kmr_setting_is_per_vm(const struct kmr_setting *setting);

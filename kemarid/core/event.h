@@ -240,7 +240,6 @@ struct kmr_event_invite {
     bool migration; /* The standby is the target of a non-promotable VM. */
     bool postcopy;  /* That migration uses post-copy. */
     struct kmr_load load; /* of this node; the daemon adds it */
-    bool old_protocol;    /* The owner cannot see our load, or a drain. */
 };
 
 /* An invited standby listens for the stream (READY), or failed (REFUSED). */

@@ -64,13 +64,9 @@ uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest)
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *member = &group->members[i];
 
-        if (member->nodeid == 0 || !member->present || member->unresponsive) {
-            continue;
+        if (member->reported && member->latest < latest) {
+            latest = member->latest;
         }
-        if (!member->reported) {
-            return KMR_WIRE_OLDEST; /* Every kemarid supports this version. */
-        }
-        latest = member->latest < latest ? member->latest : latest;
     }
     return latest;
 }

@@ -99,7 +99,10 @@ struct kmr_member *kmr_group_by_name(struct kmr_group *group, const char *name);
 /* Returns the number of kemarids in the group, including this one. */
 unsigned kmr_group_online(const struct kmr_group *group);
 
-/* Returns the newest wire version, up to `latest`, that all members support. */
+/*
+ * Returns the newest wire version, up to `latest`, that all members support.
+ * Only those with a status count, because any user in haclient can join.
+ */
 uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest);
 
 /*

@@ -7,8 +7,7 @@
  * kemarid sends its load with its status. It decides where and when a standby
  * starts (placement.h), and never whether a guest may run.
  *
- * A limit of 0 means "none". So the load of an older kemarid, which is all
- * zeros, admits everything.
+ * A limit of 0 means "none". So an unknown load admits everything.
  */
 
 #include <stdbool.h>

@@ -62,7 +62,7 @@ struct kmr_voter {
 
 /*
  * The version of the data in the current replicas (replica.h). It is all zero
- * with shared disks, and if a kemarid of wire version 11 booted the VM.
+ * with shared disks.
  */
 struct kmr_data_version {
     /*

@@ -12,7 +12,7 @@
 
 /* The position of a code is its number on the wire, so only append. */
 #define KMR_REASON_CODES(X)                                                 \
-    /* No specific code applies, or the sender predates wire version 13. */ \
+    /* No specific code applies. */                                         \
     X(OTHER, "other")                                                       \
     /* A boot, a takeover or another change of roles has to wait. */        \
     X(BLOCKED, "blocked")                                                   \

@@ -38,7 +38,7 @@ static bool admit(struct kmr_step *step)
         kmr_load_lacks_mib(&invite->load, step->pair->demand.memory_mib);
     char text[KMR_REASON_MAX] = "it lacks ";
 
-    if (!invite->old_protocol && step->pair->drain_ms != 0) {
+    if (step->pair->drain_ms != 0) {
         refuse(step, invite->standby, "it is being drained");
         return false;
     }
@@ -48,8 +48,7 @@ static bool admit(struct kmr_step *step)
         refuse(step, invite->standby, text);
         return false;
     }
-    if (!invite->old_protocol &&
-        kmr_load_is_busy(&invite->load, &invite->load.receiving, true)) {
+    if (kmr_load_is_busy(&invite->load, &invite->load.receiving, true)) {
         struct kmr_effect *effect =
             refuse(step, invite->standby, "it synchronizes other VMs first");
 

@@ -12,8 +12,6 @@
 
 #include "core/ownership_record.h"
 
-/* All kemarids must support this version of the messages (wire.h). */
-#define KMR_VERIFY_WIRE_VERSION 12
 /* This is the highest rate limit that a request may set, in MiB/s. */
 #define KMR_VERIFY_MAX_MIB_S 100000u
 #define KMR_VERIFY_TEXT_MAX 96 /* Bytes, with the NUL. */

@@ -72,11 +72,7 @@ static void walk_voters(struct walk *walk, struct kmr_record *record)
     }
 }
 
-/*
- * These flags are in the mode byte, so that an older kemarid rejects the
- * record. If it skipped them as unknown fields, it would boot from a stale
- * disk, or from one that it cannot write.
- */
+/* These flags are in the mode byte. */
 #define REPLICATED 0x80 /* disks=replicated */
 #define RESERVED 0x40   /* disks=reserved: storage admits one writer. */
 #define HAS_DATA 0x20   /* A struct kmr_data_version follows. */
@@ -202,9 +198,7 @@ static void walk_disks(struct walk *walk, struct kmr_disk_list *disks)
         walk_u64(walk, &disk->copied);
         walk_u64(walk, &disk->dirty);
         walk_u64(walk, &disk->left_ms);
-        if (walk->version >= 12) {
-            walk_u64(walk, &disk->unreadable);
-        }
+        walk_u64(walk, &disk->unreadable);
         end_part(walk, part);
     }
 }
@@ -291,30 +285,20 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     walk_u64(walk, &pair->lag_ms);
     walk_quantiles(walk, &pair->freeze_us);
     walk_quantiles(walk, &pair->ack_us);
-    if (walk->version >= 11) {
+    if (walk->version >= 18) {
         walk_disks(walk, &pair->disks);
-    }
-    if (walk->version >= 12) {
         walk_network(walk, &pair->network);
         walk_replica(walk, &pair->replica);
         walk_verify(walk, &pair->verify);
-    }
-    if (walk->version >= 13) {
         walk_u8(walk, &pair->reason_code);
-    }
-    if (walk->version >= 14) {
         walk_u32(walk, &pair->suspended_s);
         walk_u16(walk, &pair->binary.release);
         walk_u8(walk, &pair->binary.micro);
         walk_bool(walk, &pair->binary.replaced);
-    }
-    if (walk->version >= 15) {
         walk_bool(walk, &pair->draining);
         walk_u32(walk, &pair->memory_mib);
         walk_u32(walk, &pair->disk_mib);
         walk_u32(walk, &pair->left_s);
-    }
-    if (walk->version >= 18) {
         walk_u8(walk, &pair->transport.used);
         walk_u32(walk, &pair->transport.fallback);
     }
@@ -335,10 +319,8 @@ static void walk_status(struct walk *walk, struct kmr_msg *msg)
         }
         walk_pair(walk, &msg->pairs[i]);
     }
-    if (walk->version >= 14) {
+    if (walk->version >= 18) {
         kmr_wire_node_releases(walk, &msg->releases);
-    }
-    if (walk->version >= 15) {
         kmr_wire_node_load(walk, &msg->load);
     }
 }
@@ -416,7 +398,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_DROP:
         walk_uuid(walk, msg->id, false);
         walk_text(walk, msg->reason, sizeof(msg->reason));
-        if (msg->type == KMR_MSG_REFUSE && walk->version >= 15) {
+        if (msg->type == KMR_MSG_REFUSE && walk->version >= 18) {
             walk_u8(walk, &msg->reason_code);
         }
         break;
@@ -431,14 +413,10 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_uuid(walk, msg->id, false);
         walk_uuid(walk, msg->peer, false);
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_XML_MAX);
-        if (walk->version >= 14) {
+        if (walk->version >= 18) {
             walk_u16(walk, &msg->release);
             walk_bool(walk, &msg->previous_build);
-        }
-        if (walk->version >= 16) {
             walk_u8(walk, &msg->sync_channels);
-        }
-        if (walk->version >= 18) {
             walk_bool(walk, &msg->postcopy);
         }
         break;
@@ -449,14 +427,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_uuid(walk, msg->id, false);
         walk_text(walk, msg->address, sizeof(msg->address));
         walk_u32(walk, &msg->staging_mib);
-        if (walk->version >= 15) {
-            /* This asked for a comparison that no standby knows any more. */
-            walk_bool(walk, &(bool){ false });
-        }
-        if (walk->version >= 16) {
+        if (walk->version >= 18) {
+            walk_bool(walk, &(bool){ false }); /* reserved */
             walk_u8(walk, &msg->sync_channels);
-        }
-        if (walk->version >= 17) {
             walk_bool(walk, &msg->compares_ram);
         }
         break;
@@ -478,7 +451,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_text(walk, msg->reason, sizeof(msg->reason));
         walk_u64(walk, &msg->time_us);
         walk_u64(walk, &msg->mono_us);
-        if (walk->version >= 13) {
+        if (walk->version >= 18) {
             walk_u8(walk, &msg->reason_code);
         }
         break;
@@ -498,12 +471,14 @@ static uint32_t walk_header(struct walk *walk, struct kmr_msg *msg)
     walk_u16(walk, &type);
     walk_u32(walk, &length);
     if (walk->bad || magic != KMR_WIRE_MAGIC ||
-        walk->version < KMR_WIRE_OLDEST || type >= KMR_MSG_COUNT) {
+        (walk->version < KMR_WIRE_OLDEST &&
+         walk->version != KMR_WIRE_JOINING) ||
+        type >= KMR_MSG_COUNT) {
         walk->bad = true;
         return 0;
     }
     walk_u16(walk, &latest);
-    if (latest < walk->version) {
+    if (latest < walk->version || latest < KMR_WIRE_OLDEST) {
         walk->bad = true;
     }
     if (!walk->out) {

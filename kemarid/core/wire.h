@@ -34,10 +34,9 @@
 #include "core/verify.h"
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
-#define KMR_WIRE_OLDEST 10 /* Every later kemarid must support it. */
+#define KMR_WIRE_JOINING 10 /* Kemari 0.1 sends this while a node joins. */
+#define KMR_WIRE_OLDEST 18  /* the version of Kemari 0.1 */
 #define KMR_WIRE_VERSION 18
-#define KMR_LOAD_WIRE_VERSION 15         /* the first version with load.h */
-#define KMR_POSTCOPY_WIRE_VERSION 18     /* the first version with post-copy */
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
@@ -50,29 +49,29 @@
  * The position of a type is its number on the wire, so only append. The types
  * from PAXOS to TAKEOVER carry the effects of the same names (effect.h).
  */
-#define KMR_MSGS(X)                                                        \
-    X(STATUS, "status") /* the status of the sender's pairs */             \
-    X(PAXOS, "paxos")                                                      \
-    X(DEATH, "death")                                                      \
-    X(FROZEN, "frozen")                                                    \
-    X(INVITE, "invite")                                                    \
-    X(READY, "ready")                                                      \
-    X(REFUSE, "refuse")                                                    \
-    X(DROP, "drop")                                                        \
-    X(HANDOVER, "handover")                                                \
-    X(TAKEOVER, "takeover")                                                \
-    X(EVENT, "event")   /* an entry for `kemarictl events` */              \
-    X(FENCE, "fence")   /* a step of the protocol in nodefence.h */        \
-    X(INPUT, "input")   /* frames that arrived for a dead QEMU's guest */  \
-    X(HEALTH, "health") /* the hardware health of the sender */            \
-    X(MOVING, "moving") /* the announcement of a move (health.h) */        \
-    X(DOCTOR_REQUEST, "doctor-request") /* for `kemarictl doctor` */       \
-    X(DOCTOR_REPLY, "doctor-reply")     /* a node's findings */            \
-    X(VERIFY, "verify")   /* for the primary `id`; since version 12 */     \
-    X(SUSPEND, "suspend") /* see suspension.h; since version 14 */         \
-    X(TASK_REQUEST, "task-request") /* for all nodes; since version 14 */  \
-    X(TASK_REPLY, "task-reply")     /* a node's result of the task `id` */ \
-    X(MOVE_STANDBY, "move-standby") /* to `target`; since version 15 */
+#define KMR_MSGS(X)                                                            \
+    X(STATUS, "status") /* the status of the sender's pairs */                 \
+    X(PAXOS, "paxos")                                                          \
+    X(DEATH, "death")                                                          \
+    X(FROZEN, "frozen")                                                        \
+    X(INVITE, "invite")                                                        \
+    X(READY, "ready")                                                          \
+    X(REFUSE, "refuse")                                                        \
+    X(DROP, "drop")                                                            \
+    X(HANDOVER, "handover")                                                    \
+    X(TAKEOVER, "takeover")                                                    \
+    X(EVENT, "event")   /* an entry for `kemarictl events` */                  \
+    X(FENCE, "fence")   /* a step of the protocol in nodefence.h */            \
+    X(INPUT, "input")   /* frames that arrived for a dead QEMU's guest */      \
+    X(HEALTH, "health") /* the hardware health of the sender */                \
+    X(MOVING, "moving") /* the announcement of a move (health.h) */            \
+    X(DOCTOR_REQUEST, "doctor-request") /* for `kemarictl doctor` */           \
+    X(DOCTOR_REPLY, "doctor-reply")     /* a node's findings */                \
+    X(VERIFY, "verify")                 /* for the primary `id` */             \
+    X(SUSPEND, "suspend")               /* see suspension.h */                 \
+    X(TASK_REQUEST, "task-request")     /* for all nodes */                    \
+    X(TASK_REPLY, "task-reply")         /* a node's result of the task `id` */ \
+    X(MOVE_STANDBY, "move-standby")     /* to `target` */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -126,7 +125,7 @@ struct kmr_node_health {
     char sources[KMR_SOURCES_MAX]; /* JSON, {"NAME": "ok" or why not} */
     uint8_t count;
     struct kmr_health_log_entry log[KMR_HEALTH_LOG_MAX]; /* the newest last */
-    char replication_address[KMR_NODE_MAX];              /* since version 12 */
+    char replication_address[KMR_NODE_MAX];
 };
 
 /* One node's status of one VM, in a STATUS message. */
@@ -135,28 +134,28 @@ struct kmr_pair_status {
     uint8_t phase, want; /* enum kmr_phase, enum kmr_want */
     char instance[KMR_UUID_MAX];
     char reason[KMR_REASON_MAX];
-    uint8_t reason_code; /* enum kmr_reason_code; since version 13 */
+    uint8_t reason_code; /* enum kmr_reason_code */
     struct kmr_record record;
     char voter[KMR_UUID_MAX]; /* the id of its state file, or "" */
     bool unmanaged;           /* An unmanaged domain has the VM's name. */
     uint32_t progress;        /* percent */
-    uint32_t left_s;   /* of the synchronization, or 0; since version 15 */
-    uint32_t throttle; /* percent of time the guest is held */
+    uint32_t left_s;          /* of the synchronization, or 0 */
+    uint32_t throttle;        /* percent of time the guest is held */
     /* when the owner entered this state (wall clock), or 0 */
     uint64_t since_us;
     uint64_t checkpoints, lag_ms; /* Lag is the time since the last commit. */
-    struct kmr_replica replica;   /* since version 12 */
+    struct kmr_replica replica;
     /* Each checkpoint pauses the guest, and then awaits its acknowledgment. */
     struct kmr_quantiles freeze_us, ack_us;
-    struct kmr_disk_list disks;        /* replicated disks; since version 11 */
-    struct kmr_network_report network; /* since version 12 */
-    struct kmr_verify_status verify;   /* since version 12 */
-    /* of the stream that it sends; since version 18 */
+    struct kmr_disk_list disks; /* replicated disks */
+    struct kmr_network_report network;
+    struct kmr_verify_status verify;
+    /* of the stream that it sends */
     struct kmr_transport_status transport;
-    uint32_t suspended_s;     /* the rest of a suspension; since version 14 */
-    struct kmr_binary binary; /* of its QEMU; since version 14 */
-    bool draining;            /* A stop is planned; since version 15. */
-    uint32_t memory_mib, disk_mib; /* see struct kmr_demand; since version 15 */
+    uint32_t suspended_s;          /* the rest of a suspension */
+    struct kmr_binary binary;      /* of its QEMU */
+    bool draining;                 /* A stop is planned. */
+    uint32_t memory_mib, disk_mib; /* see struct kmr_demand */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */
@@ -175,22 +174,21 @@ struct kmr_msg {
     char reason[KMR_REASON_MAX];
     char address[KMR_NODE_MAX]; /* READY: "tcp:ADDR:PORT" */
     uint32_t staging_mib;       /* READY: the sender's staging memory */
-    bool compares_ram;     /* READY: see memory_keeper.h; since version 17 */
-    uint8_t sync_channels; /* INVITE, READY: 0 means 1; since version 16 */
+    bool compares_ram;          /* READY: see memory_keeper.h */
+    uint8_t sync_channels;      /* INVITE, READY: 0 means 1 */
     /* This is the domain XML in INVITE, Ethernet frames in INPUT, and JSON in
      * DOCTOR_REPLY and TASK_*. The message does not own it. */
     const char *blob;
     uint32_t blob_len;
-    bool moving;               /* INVITE: for a migration */
-    bool postcopy;             /* INVITE: by post-copy; since version 18 */
-    char from[32], to[32];     /* EVENT: the old and the new state */
-    uint64_t time_us, mono_us; /* EVENT: wall and monotonic clocks */
-    uint8_t reason_code;       /* enum kmr_reason_code; since version 13 */
-    /* These three members exist since version 14. See release.h. */
+    bool moving;                  /* INVITE: for a migration */
+    bool postcopy;                /* INVITE: by post-copy */
+    char from[32], to[32];        /* EVENT: the old and the new state */
+    uint64_t time_us, mono_us;    /* EVENT: wall and monotonic clocks */
+    uint8_t reason_code;          /* enum kmr_reason_code */
     uint16_t release;             /* INVITE: the standby's QEMU release */
     bool previous_build;          /* INVITE: see kmr_release_falls_back() */
     struct kmr_releases releases; /* STATUS: those of the sender */
-    struct kmr_load load;         /* STATUS: the sender's; since version 15 */
+    struct kmr_load load;         /* STATUS: the sender's */
     /* FENCE uses these, and `target`, `id` and `reason`. */
     enum kmr_fence_step step;
     enum kmr_fence_action action;
@@ -211,8 +209,8 @@ struct kmr_msg {
 size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size);
 
 /*
- * Decodes and validates a message. Returns false if it is malformed or older
- * than KMR_WIRE_OLDEST. The caller sets `msg->pairs` and `msg->health` first; a
+ * Decodes and validates a message. Returns false if it is malformed or too
+ * old. The caller sets `msg->pairs` and `msg->health` first; a
  * message that needs one of them is rejected if it is NULL. `msg->blob` points
  * into `buf`.
  */

@@ -76,7 +76,7 @@ void kmr_wire_node_health(struct walk *walk, struct kmr_node_health *health)
     for (unsigned i = 0; !walk->bad && i < health->count; i++) {
         walk_health_log_entry(walk, &health->log[i]);
     }
-    if (walk->version >= 12) {
+    if (walk->version >= 18) {
         walk_text(walk, health->replication_address,
                   sizeof(health->replication_address));
     }

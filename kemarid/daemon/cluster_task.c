@@ -4,8 +4,8 @@
  * the request broadcasts it, and collects the results. Each kemarid runs the
  * task in a child process, because a task may hang.
  *
- * A UUID matches the results to their request. The doctor's messages have none,
- * so that they reach a kemarid of any version; their ID is "" here.
+ * A UUID matches the results to their request. The doctor's messages have none;
+ * their ID is "" here.
  */
 #include "daemon/cluster_task.h"
 
@@ -27,7 +27,6 @@
 #define TASK_TIMEOUT_MS 60000u
 #define DELIVERY_MS 2000u
 #define TASKS_MAX 16 /* This leaves child processes for the VMs. */
-#define TASK_WIRE_VERSION 14
 
 /* An execution is a task that runs on this node. */
 struct execution {
@@ -166,27 +165,17 @@ static bool all_answered(const struct call *call)
     return true;
 }
 
-/* Returns why `request` cannot run now, as a text to g_free(), or NULL. */
-static char *refusal(const struct kmr_daemon *daemon, const char *request)
+/* Returns why `request` cannot run now, or NULL. */
+static const char *refusal(const struct kmr_daemon *daemon, const char *request)
 {
     if (!daemon->group.joined) {
-        return g_strdup(KMR_TEXT_NO_CLUSTER);
+        return KMR_TEXT_NO_CLUSTER;
     }
     if (!request && find(&daemon->task_calls, "")) {
-        return g_strdup("another kemarictl doctor runs on this node: try again "
-                        "soon");
+        return "another kemarictl doctor runs on this node: try again soon";
     }
     if (daemon->task_calls.length >= TASKS_MAX) {
-        return g_strdup("too many commands run on this node: try again soon");
-    }
-    for (unsigned i = 0; request && i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *node = &daemon->group.members[i];
-
-        if (takes_part(node) && node->latest < TASK_WIRE_VERSION) {
-            return g_strdup_printf("kemarid on %s is too old for this command; "
-                                   "upgrade Kemari there",
-                                   node->name);
-        }
+        return "too many commands run on this node: try again soon";
     }
     return NULL;
 }
@@ -195,7 +184,7 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
                               struct kmr_ipc_client *client,
                               const char *request)
 {
-    g_autofree char *error = refusal(daemon, request);
+    const char *error = refusal(daemon, request);
     struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REQUEST };
     struct call *call;
 

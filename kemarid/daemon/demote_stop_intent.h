@@ -30,7 +30,7 @@ bool kmr_action_intent_others_stay(const struct kmr_daemon *daemon, int argc,
 bool kmr_action_intent_is_drain(const struct kmr_daemon *daemon, int argc,
                                 const char *const *argv);
 
-/* Returns true for disks=replicated, and for its alias disks=own. */
+/* Returns true for disks=replicated, which the agent of 0.1 sends as "own". */
 bool kmr_action_intent_is_replicated(int argc, const char *const *argv);
 
 #endif

@@ -224,7 +224,6 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
 {
     struct kmr_change peer = { .type = KMR_CHANGE_PEER };
     bool is_local = member->nodeid == daemon->group.nodeid;
-    uint16_t version = kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION);
     struct kmr_changes changes;
 
     peer.member = (unsigned)(member - daemon->group.members);
@@ -272,10 +271,6 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
                 notify_vm(vm, &peer);
             }
         }
-    }
-    /* A status that was sent during a join lacks the load, among others. */
-    if (kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) > version) {
-        kmr_status_schedule(daemon);
     }
 }
 

@@ -286,10 +286,6 @@ void kmr_online_verify_request(struct kmr_ipc_client *client, struct kmr_vm *vm,
         kmr_ipc_reply(client, 2, "", "usage: verify VM ACTION INSTANCE MIB_S");
     } else if (!daemon->group.joined) {
         kmr_ipc_reply(client, 1, "", KMR_TEXT_NO_CLUSTER);
-    } else if (kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) <
-               KMR_VERIFY_WIRE_VERSION) {
-        kmr_ipc_reply(client, 1, "",
-                      "a node has an older kemarid: update all nodes first");
     } else {
         msg.verify = (struct kmr_verify_request){ action, (uint32_t)mib_s };
         kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);

@@ -81,7 +81,6 @@ static void route_vm_message(struct kmr_daemon *daemon,
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
         event.invite.load = kmr_node_load_get(daemon);
-        event.invite.old_protocol = msg->version < KMR_LOAD_WIRE_VERSION;
     }
     /* A reply counts only from the standby that is being invited now. */
     if (vm->pair.phase == KMR_PHASE_INVITING &&

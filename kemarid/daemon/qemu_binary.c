@@ -144,7 +144,7 @@ int kmr_qemu_binary_choose(struct kmr_vm *vm, const char *primary_path,
 {
     struct kmr_daemon *daemon = vm->daemon;
     bool standby = !vm->lifecycle.guest;
-    /* An invitation names no release while an older kemarid is online. */
+    /* An invitation in KMR_WIRE_JOINING names no release. */
     uint16_t wanted = standby ? MAX(vm->binary->invited_release,
                                     kmr_qemu_package_release(primary_path))
                               : kmr_group_newest_release(&daemon->group);

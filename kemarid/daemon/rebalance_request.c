@@ -29,7 +29,7 @@ static bool check_cluster(const struct kmr_group *group,
 
         if (member->present &&
             (!member->reported || member->load.max_syncs == 0)) {
-            error = "a node is just joining, or has an older kemarid";
+            error = "a node is just joining; try again soon";
         }
     }
     if (error) {

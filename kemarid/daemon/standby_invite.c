@@ -269,12 +269,6 @@ void kmr_standby_invite_send(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     g_clear_pointer(&vm->invite->live, kmr_domxml_free);
     kmr_message_from_effect(&vm->pair, effect, &vm->invite->invitation);
-    if (vm->invite->invitation.postcopy &&
-        kmr_group_wire_version(&vm->daemon->group, KMR_WIRE_VERSION) <
-            KMR_POSTCOPY_WIRE_VERSION) {
-        refuse(vm, "post-copy needs a newer kemarid on every node");
-        return;
-    }
     if (vm->config.sync_channels > 1) {
         kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_engine_status);
     }

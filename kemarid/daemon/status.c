@@ -309,17 +309,12 @@ void kmr_status_schedule(struct kmr_daemon *daemon)
     send_within(daemon, COALESCE_MS);
 }
 
-/*
- * With `needs_no_fencing`, sends the status of the VMs with replicated or
- * reserved disks, and otherwise that of the rest. They go separately, because a
- * kemarid with protocol version 10 drops any message that has a VM of the first
- * kind.
- */
-static void send_pairs(struct kmr_daemon *daemon, bool needs_no_fencing)
+void kmr_status_send(struct kmr_daemon *daemon)
 {
     static struct kmr_pair_status pairs[KMR_WIRE_PAIRS_MAX];
     unsigned done = 0;
 
+    kmr_qemu_binary_refresh(daemon);
     do {
         struct kmr_msg msg = { .type = KMR_MSG_STATUS };
 
@@ -327,28 +322,11 @@ static void send_pairs(struct kmr_daemon *daemon, bool needs_no_fencing)
         msg.releases = daemon->releases;
         msg.load = kmr_node_load_get(daemon);
         while (done < daemon->vm_count && msg.count < KMR_WIRE_PAIRS_MAX) {
-            struct kmr_vm *vm = daemon->vms[done++];
-
-            if (kmr_record_needs_no_fencing(&vm->pair.consensus.record) ==
-                needs_no_fencing) {
-                fill_status(vm, &msg.pairs[msg.count++]);
-            }
+            fill_status(daemon->vms[done++], &msg.pairs[msg.count++]);
         }
-        /*
-         * The second call's final message ends the status, even if it is empty.
-         */
-        msg.last = !needs_no_fencing && done == daemon->vm_count;
-        if (msg.count > 0 || msg.last) {
-            kmr_broadcast_message(daemon, &msg);
-        }
+        msg.last = done == daemon->vm_count;
+        kmr_broadcast_message(daemon, &msg);
     } while (done < daemon->vm_count);
-}
-
-void kmr_status_send(struct kmr_daemon *daemon)
-{
-    kmr_qemu_binary_refresh(daemon);
-    send_pairs(daemon, true);
-    send_pairs(daemon, false);
     send_within(daemon, KMR_STATUS_INTERVAL_MS);
 }
 

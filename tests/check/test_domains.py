@@ -36,7 +36,8 @@ def test_errors_are_found_and_advice_fixes_them(sample, workdir):
 
 @pytest.mark.parametrize("sample", RISKS)
 def test_import_names_risks_to_guest(sample, workdir):
-    output = kemarictl("import", SAMPLES / f"{sample}.xml", "--disks=own",
+    output = kemarictl("import", SAMPLES / f"{sample}.xml",
+                       "--disks=replicated",
                        f"--output={workdir}/vm.xml", status=None)
     assert re.findall(r"(\w+) +guest: (\w+ \w+)", output) == [
         ("WARNING", risk) for risk in RISKS[sample]]

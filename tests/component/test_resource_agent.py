@@ -260,7 +260,7 @@ def test_started_vm_needs_no_definition(agent, defined, fake_command):
     fake_command("kemarictl", 'echo "$*" >&2; exit 1')
     request = agent("promote", ERR_GENERIC, config=None, **PROMOTABLE)
     assert "definitions/vm0.xml" in request
-    assert request.endswith("=own origin=node1")
+    assert request.endswith("=replicated origin=node1")
 
 
 def test_doctor_finds_resource_without_definition(agent, defined):

@@ -50,9 +50,7 @@ EXEMPT = [
     # Linux has this term for a memfd.
     ("kept.memory", "(?i)seal"),
     # Former names of settings, values and commands remain as aliases.
-    (r"setting\.c|test_config\.c|kemari\.conf\.5", "beat_ms|lost_ms"),
     (r"kemarictl|stop_intent|/vm\.in|test_domains|test_drbd", "disks=own"),
-    ("kemari-reserve", "cut-off"),
     # State files and event logs keep their stored format.
     (r"stateformat\.c|test_state_files|test_kernel_faults", '["/]solo["/]'),
     (r"stateformat\.c", '"own disks, "'),

@@ -116,7 +116,7 @@ static void moves(void **state)
     (void)state;
     assert_int_equal(read_text("[health]\nparallel_moves = 16\n"
                                "vm_moves_per_hour = 60\n"
-                               "priority = vm1, vm0\n"),
+                               "move_priority = vm1, vm0\n"),
                      0);
     assert_int_equal(config.moves.parallel_moves, 16);
     assert_int_equal(config.moves.moves_per_hour, 60);
@@ -285,60 +285,6 @@ static void health(void **state)
                     ":2: unknown key 'dimm_errors'");
 }
 
-/* A file with a former name gives the same result as one with the new name. */
-static void former_names(void **state)
-{
-    static const struct {
-        const char *section, *former, *key, *value;
-    } cases[] = {
-        { "cluster", "beat_ms", "heartbeat_interval_ms", "20" },
-        { "replication", "interval_ms", "checkpoint_interval_ms", "20" },
-        { "fencing", "settle_ms", "watchdog_timeout_ms", "777" },
-        { "limits", "takeover_ms", "takeover_delay_ms", "777" },
-        { "limits", "lost_ms", "stream_ms", "777" },
-        { "limits", "silent_ms", "heartbeat_ms", "777" },
-        { "limits", "rebuild_ms", "rebuild_delay_ms", "777" },
-        { "limits", "sync_ms", "sync_stall_ms", "10001" },
-        { "limits", "start_ms", "qemu_start_ms", "10001" },
-        { "limits", "ready_ms", "standby_ready_ms", "10001" },
-        { "health", "dimm", "dimm_errors", "7 / 1h" },
-        { "health", "page", "page_errors", "7 / 1h" },
-        { "health", "channel", "channel_errors", "7 / 1h" },
-        { "health", "bank", "bank_errors", "7 / 1h" },
-        { "health", "deferred", "deferred_errors", "7 / 1h" },
-        { "health", "pci", "pci_errors", "7 / 1h" },
-        { "health", "pci_nonfatal", "pci_nonfatal_errors", "7 / 1h" },
-        { "health", "disk", "disk_errors", "7 / 1h" },
-        { "health", "flaps", "link_flaps", "7 / 1h" },
-        { "health", "unknown", "unknown_records", "7 / 1h" },
-        { "health", "moves", "node_moves", "7 / 1h" },
-        { "health", "ring_kib", "ring_buffer_kib", "777" },
-        { "health", "priority", "move_priority", "vm7" },
-        { "limits", "handover_ms", "handover_ms", "7777" },
-        { "limits", "shutdown_ms", "shutdown_ms", "7777" },
-    };
-    struct kmr_config initial, expected;
-    char text[128];
-
-    (void)state;
-    kmr_config_init(&initial);
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        const char *section = cases[i].section;
-
-        snprintf(text, sizeof(text), "[%s]\n%s = %s\n",
-                 strcmp(section, "limits") == 0 ? "timeouts" : section,
-                 cases[i].key, cases[i].value);
-        assert_int_equal(read_text(text), 0);
-        assert_memory_not_equal(&config, &initial, sizeof(config));
-        memcpy(&expected, &config, sizeof(config));
-
-        snprintf(text, sizeof(text), "[%s]\n%s = %s\n", section,
-                 cases[i].former, cases[i].value);
-        assert_int_equal(read_text(text), 0);
-        assert_memory_equal(&config, &expected, sizeof(config));
-    }
-}
-
 /* The end of a long comment must not become a setting. */
 static void long_line(void **state)
 {
@@ -460,7 +406,6 @@ int main(void)
         cmocka_unit_test(tls),
         cmocka_unit_test(unknown),
         cmocka_unit_test(moves),
-        cmocka_unit_test(former_names),
         cmocka_unit_test(heartbeat_interval),
         cmocka_unit_test(bandwidth),
         cmocka_unit_test(overload),

@@ -2,7 +2,7 @@
 /*
  * Compares kemari.conf(5) and the example file with the settings table. Each
  * document must have exactly the table's settings, with the real defaults. The
- * manual page must also give each setting's range, unit and former name.
+ * manual page must also give each setting's range and unit.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -84,7 +84,6 @@ static void check_page_entry(const struct kmr_setting *setting,
     bool is_prose = !value && strstr(entry, "\n.Default ");
 
     check_line(setting, entry, ".Values", values);
-    check_line(setting, entry, ".Alias", kmr_setting_alias(setting));
     if (is_unset_by_default(setting) ? !is_prose
                                      : !is_default(setting, value)) {
         fail_msg("[%s] %s: wrong default", setting->section, setting->key);

@@ -114,7 +114,7 @@ static void test_lowest_wire_version_is_used(void **state)
     latest = KMR_WIRE_VERSION - 1;
     set_members(2);
     assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION),
-                     KMR_WIRE_OLDEST);
+                     KMR_WIRE_VERSION);
     receive_status(NODE2, BOOT);
     assert_int_equal(kmr_group_wire_version(&group, KMR_WIRE_VERSION), latest);
     set_members(1);

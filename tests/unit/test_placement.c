@@ -368,8 +368,7 @@ static void test_rebalance_separates_rooms(void **state)
     assert_false(kmr_rebalance_next(&cluster, &move));
 }
 
-/* An owner that cannot see a drain would count the refusal as a failure. */
-static void test_drain_with_old_protocol(void **state)
+static void test_draining_node_refuses(void **state)
 {
     struct kmr_event event = { .type = KMR_EVENT_INVITE,
                                .invite.node = "node1",
@@ -383,9 +382,6 @@ static void test_drain_with_old_protocol(void **state)
     strcpy(event.invite.owner, scenario_pair(0)->instance);
     scenario_step(1, &event);
     assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_IDLE);
-    event.invite.old_protocol = true;
-    scenario_step(1, &event);
-    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_STANDBY_STARTING);
 }
 
 static void test_move_outlasts_a_busy_target(void **state)
@@ -459,7 +455,7 @@ int main(void)
         cmocka_unit_test_setup(test_standby_moves_only_where_it_fits,
                                four_nodes),
         cmocka_unit_test(test_rebalance_separates_rooms),
-        cmocka_unit_test_setup(test_drain_with_old_protocol, four_nodes),
+        cmocka_unit_test_setup(test_draining_node_refuses, four_nodes),
         cmocka_unit_test_setup(test_move_outlasts_a_busy_target, four_nodes),
         cmocka_unit_test_setup(test_full_node_hides_no_failure, four_nodes),
         cmocka_unit_test(test_rebalance_waits_for_syncs),

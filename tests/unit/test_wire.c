@@ -426,12 +426,12 @@ static void test_reused_buffer(void **state)
     assert_int_equal(got.pairs[0].record.earlier[0].id[0], 0);
 }
 
-static void test_reason_codes_need_version_13(void **state)
+static void test_reason_codes_need_version_18(void **state)
 {
     (void)state;
-    for (uint16_t version = 12; version <= 13; version++) {
+    for (uint16_t version = 10; version <= 18; version += 8) {
         struct kmr_msg msg, got = { .pairs = decoded_pairs };
-        int expected = version == 13 ? KMR_REASON_BLOCKED : KMR_REASON_OTHER;
+        int expected = version == 18 ? KMR_REASON_BLOCKED : KMR_REASON_OTHER;
         size_t len;
 
         fill(&msg, KMR_MSG_STATUS);
@@ -447,14 +447,14 @@ static void test_reason_codes_need_version_13(void **state)
     }
 }
 
-static void test_qemu_releases_need_version_14(void **state)
+static void test_qemu_releases_need_version_18(void **state)
 {
     const uint16_t release = KMR_RELEASE(10, 2);
 
     (void)state;
-    for (uint16_t version = 13; version <= 14; version++) {
+    for (uint16_t version = 10; version <= 18; version += 8) {
         struct kmr_msg msg, got = { .pairs = decoded_pairs };
-        int expected = version == 14 ? release : 0;
+        int expected = version == 18 ? release : 0;
         size_t len;
 
         fill(&msg, KMR_MSG_STATUS);
@@ -463,7 +463,7 @@ static void test_qemu_releases_need_version_14(void **state)
         pairs[1].binary.release = release;
         len = kmr_wire_encode(&msg, buf, sizeof(buf));
         assert_true(kmr_wire_decode(buf, len, &got));
-        assert_int_equal(got.releases.known, version == 14);
+        assert_int_equal(got.releases.known, version == 18);
         assert_int_equal(got.releases.list[0], expected);
         assert_int_equal(got.pairs[1].binary.release, expected);
         fill(&msg, KMR_MSG_INVITE);
@@ -487,8 +487,8 @@ int main(void)
         cmocka_unit_test(test_empty_earlier),
         cmocka_unit_test(test_later_version),
         cmocka_unit_test(test_reused_buffer),
-        cmocka_unit_test(test_reason_codes_need_version_13),
-        cmocka_unit_test(test_qemu_releases_need_version_14),
+        cmocka_unit_test(test_reason_codes_need_version_18),
+        cmocka_unit_test(test_qemu_releases_need_version_18),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -58,7 +58,7 @@ def running_vms(pairs, cib):
 def vm_problem(name, pair):
     if pair is None:
         return f"kemarid does not know {name}"
-    if pair.get("stale"):  # An older kemarid lacks this member.
+    if pair.get("stale"):
         return f"kemarid does not report from a node of {name}"
     if pair["state"] != "protected":
         return f"{name} is {pair['state']}: {pair['reason']}".rstrip(": ")
