@@ -128,4 +128,4 @@ kemarid_kemarid_SOURCES = \
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(LIBVIRT_LIBS) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS) \
-	$(FENCING_LIBS) $(SYSTEMD_LIBS)
+	$(FENCING_LIBS) $(SYSTEMD_LIBS) $(GNUTLS_LIBS)

@@ -167,15 +167,3 @@ void kmr_cmap_key_file(char *ret_path, size_t size)
         cmap_finalize(cmap);
     }
 }
-
-bool kmr_cmap_is_encrypted(void)
-{
-    char cipher[32] = "none";
-    cmap_handle_t cmap;
-
-    if (cmap_initialize(&cmap) == CS_OK) {
-        get_text(cmap, "totem.crypto_cipher", cipher, sizeof(cipher));
-        cmap_finalize(cmap);
-    }
-    return strcmp(cipher, "none") != 0;
-}

@@ -34,7 +34,4 @@ unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
 /* Gets the path of corosync's authentication key. The file may not exist. */
 void kmr_cmap_key_file(char *ret_path, size_t size);
 
-/* Returns true if corosync is reachable, and encrypts its messages. */
-bool kmr_cmap_is_encrypted(void);
-
 #endif

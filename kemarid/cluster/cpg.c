@@ -6,6 +6,11 @@
  * cluster runs. The "next" key has been read from the file, but signs only
  * announcements so far. The "second" key is accepted besides the current one:
  * first the next key, and after the switch the previous one.
+ *
+ * A client of corosync states its own pid, and corosync only checks that no
+ * other member has it. Once a kemarid has left, a user in haclient can thus
+ * join in its place and replay its messages. So the messages of a new member
+ * are held until it has returned a random challenge under the HMAC.
  */
 #include "cluster/cpg.h"
 
@@ -15,14 +20,24 @@
 
 #include <glib.h>
 #include <corosync/cpg.h>
+#include <gnutls/crypto.h>
 #include <qb/qblog.h>
 
 #include "cluster/cmap.h"
 #include "cluster/hmac.h"
 #include "common/clock.h"
 #include "common/loop.h"
+#include "core/wire.h"
 
-#define DISPATCH_MAX 256 /* messages dispatched per loop iteration */
+#define DISPATCH_MAX 256    /* messages dispatched per loop iteration */
+#define HELD_MAX (4u << 20) /* bytes of one member's held messages */
+
+/* These prefixes take the place of KMR_WIRE_MAGIC. */
+#define CHALLENGE "KMRC" /* A nonce follows. */
+#define RESPONSE "KMRR"  /* The same nonce follows. */
+#define ENCRYPTED "KMRE" /* The result of kmr_hmac_encrypt() follows. */
+#define PREFIX_BYTES 4u
+#define NONCE_BYTES 16u
 
 struct message {
     uint32_t nodeid, pid; /* the sender */
@@ -33,6 +48,13 @@ struct message {
 struct members {
     unsigned count;
     uint32_t nodeids[KMR_CPG_NODES_MAX];
+    struct process {
+        uint32_t pid;
+        bool verified; /* It has returned `nonce`. */
+        uint8_t nonce[NONCE_BYTES];
+        GQueue held; /* of struct message */
+        size_t held_bytes;
+    } processes[KMR_CPG_NODES_MAX];
 };
 
 struct kmr_cpg {
@@ -154,7 +176,91 @@ static struct message *new_message(uint32_t nodeid, uint32_t pid,
     return message;
 }
 
-/* Delivers a message. An empty one only announces the key that signed it. */
+static struct process *find_process(struct members *members, uint32_t nodeid,
+                                    uint32_t pid)
+{
+    for (unsigned i = 0; i < members->count; i++) {
+        if (members->nodeids[i] == nodeid && members->processes[i].pid == pid) {
+            return &members->processes[i];
+        }
+    }
+    return NULL;
+}
+
+static void clear_members(struct members *members)
+{
+    while (members->count > 0) {
+        g_queue_clear_full(&members->processes[--members->count].held, g_free);
+    }
+}
+
+static void send_nonce(struct kmr_cpg *cpg, const char *prefix,
+                       const uint8_t *nonce)
+{
+    uint8_t buf[PREFIX_BYTES + NONCE_BYTES];
+
+    memcpy(mempcpy(buf, prefix, PREFIX_BYTES), nonce, NONCE_BYTES);
+    kmr_cpg_send(cpg, buf, sizeof(buf));
+}
+
+/* Returns true if `prefix` and at least NONCE_BYTES begin the message. */
+static bool has_prefix(const struct message *message, const char *prefix)
+{
+    return message->len >= PREFIX_BYTES + NONCE_BYTES &&
+           memcmp(message->data, prefix, PREFIX_BYTES) == 0;
+}
+
+static void deliver(struct kmr_cpg *cpg, const struct message *message)
+{
+    size_t len = message->len - PREFIX_BYTES;
+    g_autofree uint8_t *plain =
+        has_prefix(message, ENCRYPTED) ? g_malloc(len) : NULL;
+
+    if (!plain) {
+        cpg->ops.message(message->nodeid, message->data, message->len,
+                         cpg->user);
+    } else if (kmr_hmac_decrypt(&cpg->keys, message->data + PREFIX_BYTES, len,
+                                plain)) {
+        cpg->ops.message(message->nodeid, plain, len - KMR_HMAC_AEAD_BYTES,
+                         cpg->user);
+    } else {
+        cpg->ops.unauthenticated(message->nodeid, message->pid, cpg->user);
+    }
+}
+
+/* Handles a message whose HMAC has been checked and removed. */
+static void receive(struct kmr_cpg *cpg, const struct message *message)
+{
+    struct process *sender =
+        find_process(&cpg->members, message->nodeid, message->pid);
+    struct message *held;
+
+    if (!sender) {
+        return;
+    }
+    if (has_prefix(message, CHALLENGE)) {
+        send_nonce(cpg, RESPONSE, message->data + PREFIX_BYTES);
+    } else if (has_prefix(message, RESPONSE)) {
+        sender->verified |= memcmp(message->data + PREFIX_BYTES, sender->nonce,
+                                   NONCE_BYTES) == 0;
+        /* A callback may call kmr_cpg_stop(), which empties the queue. */
+        g_rc_box_acquire(cpg);
+        while (sender->verified && (held = g_queue_pop_head(&sender->held))) {
+            deliver(cpg, held);
+            g_free(held);
+        }
+        g_rc_box_release(cpg);
+    } else if (sender->verified ||
+               kmr_wire_is_from_0_1(message->data, message->len)) {
+        deliver(cpg, message);
+    } else if (sender->held_bytes < HELD_MAX) {
+        sender->held_bytes += message->len;
+        g_queue_push_tail(&sender->held,
+                          g_memdup2(message, sizeof(*message) + message->len));
+    }
+}
+
+/* Checks a message. An empty one only announces the key that signed it. */
 static void handle_message(void *owner, void *payload)
 {
     struct kmr_cpg *cpg = owner;
@@ -174,8 +280,8 @@ static void handle_message(void *owner, void *payload)
         use_next_key(cpg);
     }
     if (!announcement) {
-        cpg->ops.message(message->nodeid, message->data,
-                         message->len - KMR_HMAC_BYTES, cpg->user);
+        message->len -= KMR_HMAC_BYTES;
+        receive(cpg, message);
     }
 }
 
@@ -192,7 +298,31 @@ static void handle_members(void *owner, void *payload)
 {
     struct kmr_cpg *cpg = owner;
     struct members *members = payload;
+    uint8_t nonce[NONCE_BYTES];
+    bool joined = false;
 
+    if (gnutls_rnd(GNUTLS_RND_RANDOM, nonce, sizeof(nonce)) != 0) {
+        g_error("GnuTLS has no random numbers");
+    }
+    for (unsigned i = 0; i < members->count; i++) {
+        struct process *process = &members->processes[i];
+        struct process *known =
+            find_process(&cpg->members, members->nodeids[i], process->pid);
+
+        if (known) {
+            *process = *known;
+            g_queue_init(&known->held);
+        } else {
+            memcpy(process->nonce, nonce, sizeof(nonce));
+            process->verified = members->nodeids[i] == cpg->nodeid &&
+                                process->pid == (uint32_t)getpid();
+            joined |= !process->verified;
+        }
+    }
+    if (joined) {
+        send_nonce(cpg, CHALLENGE, nonce);
+    }
+    clear_members(&cpg->members);
     cpg->members = *members;
     memset(cpg->has_next, 0, sizeof(cpg->has_next));
     cpg->ops.members(members->nodeids, members->count, cpg->user);
@@ -211,6 +341,7 @@ static void on_confchg(cpg_handle_t handle, const struct cpg_name *group,
     (void)joined;
     (void)joined_count;
     for (size_t i = 0; i < MIN(count, KMR_CPG_NODES_MAX); i++) {
+        members->processes[i].pid = list[i].pid;
         members->nodeids[members->count++] = list[i].nodeid;
     }
     kmr_loop_post(context(handle), handle_members, members);
@@ -229,6 +360,7 @@ static void on_disconnected(void *data)
 {
     struct kmr_cpg *cpg = data;
 
+    clear_members(&cpg->members);
     kmr_timer_start(&cpg->retry, KMR_CPG_RETRY_MS, try_connect, cpg);
     cpg->ops.connected(false, 0, cpg->user);
 }
@@ -298,7 +430,7 @@ static void try_connect(void *data)
 void kmr_cpg_start(const char *group, const struct kmr_cpg_ops *ops, void *user,
                    struct kmr_cpg **ret_cpg)
 {
-    struct kmr_cpg *cpg = g_new0(struct kmr_cpg, 1);
+    struct kmr_cpg *cpg = g_rc_box_new0(struct kmr_cpg);
 
     cpg->ops = *ops;
     cpg->user = user;
@@ -315,7 +447,8 @@ void kmr_cpg_stop(struct kmr_cpg *cpg)
         kmr_timer_stop(&cpg->flush);
         kmr_loop_cancel(cpg);
         disconnect(cpg);
-        g_free(cpg);
+        clear_members(&cpg->members);
+        g_rc_box_release(cpg);
     }
 }
 
@@ -366,10 +499,27 @@ int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
     return 0;
 }
 
+int kmr_cpg_send_encrypted(struct kmr_cpg *cpg, const uint8_t *buf, size_t len)
+{
+    size_t total = PREFIX_BYTES + len + KMR_HMAC_AEAD_BYTES;
+    g_autofree uint8_t *out = g_malloc(total);
+
+    memcpy(out, ENCRYPTED, PREFIX_BYTES);
+    return kmr_hmac_encrypt(&cpg->keys, buf, len, out + PREFIX_BYTES)
+               ? kmr_cpg_send(cpg, out, total)
+               : -ENOKEY;
+}
+
 void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms)
 {
     if (!cpg->socket.on) {
         return;
+    }
+    /* A member that had another key has missed its challenge. */
+    for (unsigned i = 0; i < cpg->members.count; i++) {
+        if (cpg->members.processes[i].held.length > 0) {
+            send_nonce(cpg, CHALLENGE, cpg->members.processes[i].nonce);
+        }
     }
     read_next_key(cpg);
     /*

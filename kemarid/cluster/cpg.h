@@ -2,8 +2,11 @@
 #ifndef KMR_CLUSTER_CPG_H
 #define KMR_CLUSTER_CPG_H
 
-/* The corosync process group (CPG) that all kemarids join. It provides
- * membership and totally ordered messages, each authenticated by an HMAC. */
+/*
+ * The corosync process group (CPG) that all kemarids join. It provides
+ * membership and messages, each authenticated by an HMAC. They are totally
+ * ordered, except that a new member's first ones are delayed by a round trip.
+ */
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -43,6 +46,9 @@ void kmr_cpg_stop(struct kmr_cpg *cpg);
 /* Sends a message to all members, including this node, without blocking.
  * Returns 0, -ENOTCONN, or -ENOBUFS if the send queue is full. */
 int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
+
+/* Does the same with encryption, or returns -ENOKEY. Kemari 0.1 drops these. */
+int kmr_cpg_send_encrypted(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
 
 /*
  * Looks for a new cluster key, and lets the previous one expire. Call it every

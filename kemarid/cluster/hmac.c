@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Signs and verifies messages, and derives keys from corosync's authkey. */
+/* Signs and encrypts messages, and derives keys from corosync's authkey. */
 #include "cluster/hmac.h"
 
 #include <errno.h>
@@ -7,11 +7,17 @@
 #include <string.h>
 
 #include <glib.h>
+#include <gnutls/crypto.h>
 
 /* These labels separate the derived keys from each other and from corosync's
  * own. They are part of the protocol and must not change. */
 #define MESSAGE_KEY_LABEL "kemarid's messages"
 #define STREAM_KEY_LABEL "the streams between QEMUs"
+/* No signed text begins like this, because no node has the ID 0. */
+#define CIPHER_KEY_LABEL "\0\0\0\0encryption"
+
+#define NONCE_BYTES 12u
+#define TAG_BYTES (KMR_HMAC_AEAD_BYTES - NONCE_BYTES)
 
 /* Computes the 32-byte HMAC of the concatenation of two buffers. */
 static void hmac_sha256(const uint8_t *key, size_t key_len, const void *first,
@@ -92,6 +98,51 @@ bool kmr_hmac_verify(const struct kmr_hmac_keys *keys, uint32_t nodeid,
     return verify_with_key(keys, nodeid, pid, data, len, mac) ||
            (keys->has_second &&
             verify_with_key(&second, nodeid, pid, data, len, mac));
+}
+
+/* Encrypts or decrypts `in`. The ciphertext begins with its nonce. */
+static bool run_cipher(const uint8_t *message_key, bool encrypt,
+                       const uint8_t *in, size_t len, uint8_t *out)
+{
+    size_t room = encrypt ? len + TAG_BYTES : len - KMR_HMAC_AEAD_BYTES;
+    uint8_t key[KMR_HMAC_KEY_BYTES];
+    gnutls_aead_cipher_hd_t cipher;
+    int err;
+
+    hmac_sha256(message_key, sizeof(key), CIPHER_KEY_LABEL,
+                sizeof(CIPHER_KEY_LABEL), "", 0, key);
+    if (gnutls_aead_cipher_init(&cipher, GNUTLS_CIPHER_AES_256_GCM,
+                                &(gnutls_datum_t){ key, sizeof(key) }) != 0) {
+        return false;
+    }
+    if (encrypt) {
+        err = gnutls_aead_cipher_encrypt(cipher, out, NONCE_BYTES, NULL, 0,
+                                         TAG_BYTES, in, len, out + NONCE_BYTES,
+                                         &room);
+    } else {
+        err = gnutls_aead_cipher_decrypt(cipher, in, NONCE_BYTES, NULL, 0,
+                                         TAG_BYTES, in + NONCE_BYTES,
+                                         len - NONCE_BYTES, out, &room);
+    }
+    gnutls_aead_cipher_deinit(cipher);
+    return err == 0;
+}
+
+bool kmr_hmac_encrypt(const struct kmr_hmac_keys *keys, const uint8_t *data,
+                      size_t len, uint8_t *ret_data)
+{
+    return keys->present &&
+           gnutls_rnd(GNUTLS_RND_NONCE, ret_data, NONCE_BYTES) == 0 &&
+           run_cipher(keys->key, true, data, len, ret_data);
+}
+
+bool kmr_hmac_decrypt(const struct kmr_hmac_keys *keys, const uint8_t *data,
+                      size_t len, uint8_t *ret_data)
+{
+    return keys->present && len > KMR_HMAC_AEAD_BYTES &&
+           (run_cipher(keys->key, false, data, len, ret_data) ||
+            (keys->has_second &&
+             run_cipher(keys->second, false, data, len, ret_data)));
 }
 
 bool kmr_hmac_stream_key(const struct kmr_hmac_keys *keys, const char *instance,

@@ -8,8 +8,8 @@
  * Pacemaker has corosync admit the whole group haclient to CPG, but a message
  * can make a node start a domain as root. So the HMAC's key is derived from
  * corosync's authkey, which only root can read. The HMAC also covers the
- * sender's node ID and pid. corosync supplies both, so another process cannot
- * replay a message.
+ * sender's node ID and pid, on which the defense against replays in cpg.c
+ * relies. That group can also read the messages, so secrets are encrypted.
  *
  * The same authkey yields the TLS keys of the streams, the connections over
  * which a VM's primary QEMU sends checkpoints to its standby.
@@ -21,6 +21,7 @@
 
 #define KMR_HMAC_BYTES 16u /* The digest is truncated to 128 bits. */
 #define KMR_HMAC_KEY_BYTES 32u
+#define KMR_HMAC_AEAD_BYTES 28u /* Encryption adds a nonce and a tag. */
 
 struct kmr_hmac_keys {
     bool present;                        /* The cluster has a key. */
@@ -44,6 +45,17 @@ void kmr_hmac_sign(const struct kmr_hmac_keys *keys, uint32_t nodeid,
 bool kmr_hmac_verify(const struct kmr_hmac_keys *keys, uint32_t nodeid,
                      uint32_t pid, const uint8_t *data, size_t len,
                      const uint8_t mac[KMR_HMAC_BYTES]);
+
+/*
+ * Encrypts with AES-256-GCM, and writes `len` + KMR_HMAC_AEAD_BYTES bytes.
+ * Returns false if the cluster has no key, or if GnuTLS fails.
+ */
+bool kmr_hmac_encrypt(const struct kmr_hmac_keys *keys, const uint8_t *data,
+                      size_t len, uint8_t *ret_data);
+
+/* Reverses that with the current or the second key, or returns false. */
+bool kmr_hmac_decrypt(const struct kmr_hmac_keys *keys, const uint8_t *data,
+                      size_t len, uint8_t *ret_data);
 
 /*
  * Derives the TLS pre-shared key for the stream to the standby `instance`, a

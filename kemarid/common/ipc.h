@@ -17,6 +17,8 @@
 #define KMR_IPC_ARGS_MAX 64
 #define KMR_IPC_CLIENTS_MAX 64
 #define KMR_IPC_GROUP "haclient"
+/* kemarid sets this variable for a node task whose result it will encrypt. */
+#define KMR_IPC_ENCRYPTED_ENV "KEMARI_TASK_ENCRYPTED"
 
 struct kmr_ipc;
 struct kmr_ipc_client;

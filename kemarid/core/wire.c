@@ -540,3 +540,12 @@ bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
     /* Only a newer version may have bytes after the fields that we know. */
     return !walk.bad && (walk.at == len || walk.version > KMR_WIRE_VERSION);
 }
+
+bool kmr_wire_is_from_0_1(const uint8_t *buf, size_t len)
+{
+    struct walk walk = { .in = buf, .size = len };
+    struct kmr_msg msg = { 0 };
+
+    walk_header(&walk, &msg);
+    return !walk.bad && msg.latest < KMR_WIRE_SECURE;
+}

@@ -36,7 +36,8 @@
 #define KMR_WIRE_MAGIC 0x4b4d5244u
 #define KMR_WIRE_JOINING 10 /* Kemari 0.1 sends this while a node joins. */
 #define KMR_WIRE_OLDEST 18  /* the version of Kemari 0.1 */
-#define KMR_WIRE_VERSION 18
+#define KMR_WIRE_SECURE 19  /* the first with challenges and encryption */
+#define KMR_WIRE_VERSION 19
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */
@@ -180,8 +181,9 @@ struct kmr_msg {
      * DOCTOR_REPLY and TASK_*. The message does not own it. */
     const char *blob;
     uint32_t blob_len;
-    bool moving;                  /* INVITE: for a migration */
-    bool postcopy;                /* INVITE: by post-copy */
+    bool secret;   /* It is never sent unencrypted. This is not on the wire. */
+    bool moving;   /* INVITE: for a migration */
+    bool postcopy; /* INVITE: by post-copy */
     char from[32], to[32];        /* EVENT: the old and the new state */
     uint64_t time_us, mono_us;    /* EVENT: wall and monotonic clocks */
     uint8_t reason_code;          /* enum kmr_reason_code */
@@ -215,5 +217,8 @@ size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size);
  * into `buf`.
  */
 bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg);
+
+/* Returns true if the sender of a message cannot answer a challenge. */
+bool kmr_wire_is_from_0_1(const uint8_t *buf, size_t len);
 
 #endif

@@ -18,6 +18,13 @@
 #include "core/text.h"
 #include "state/eventlog.h"
 
+bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon,
+                               const struct kmr_msg *msg)
+{
+    return msg->version >= KMR_WIRE_SECURE &&
+           kmr_cpg_keys(daemon->cpg)->present;
+}
+
 void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg)
 {
     static uint8_t buf[KMR_WIRE_MAX];
@@ -40,7 +47,11 @@ void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg)
         /* Corosync blocks while a node is failing, so votes also go by UDP. */
         kmr_udp_channel_send(daemon->udp, buf, len);
     }
-    err = kmr_cpg_send(daemon->cpg, buf, len);
+    if (msg->secret || (msg->blob && kmr_broadcast_can_encrypt(daemon, msg))) {
+        err = kmr_cpg_send_encrypted(daemon->cpg, buf, len);
+    } else {
+        err = kmr_cpg_send(daemon->cpg, buf, len);
+    }
     if (err && err != -ENOTCONN) {
         qb_log(LOG_ERR, "cannot send %s message to the cluster: %s",
                kmr_msg_text(msg->type), strerror(-err));

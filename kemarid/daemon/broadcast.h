@@ -14,10 +14,14 @@
 #include "core/wire.h"
 #include "daemon/context.h"
 
+/* Returns true if there is a key, and the version of `msg` has encryption. */
+bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon,
+                               const struct kmr_msg *msg);
+
 /*
  * Fills in the sender and protocol version of `msg`, and sends it. The caller
  * keeps `msg`. Errors are logged. Without a connection to corosync the message
- * is silently dropped.
+ * is silently dropped. A message with a blob is encrypted if possible.
  */
 void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg);
 

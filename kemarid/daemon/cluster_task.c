@@ -33,6 +33,7 @@ struct execution {
     char id[KMR_UUID_MAX]; /* This comes first, for find(). */
     struct kmr_daemon *daemon;
     struct kmr_child *child;
+    bool encrypted; /* The task was told that its result is encrypted. */
 };
 
 /* A call is a local client's request that waits for the nodes' results. */
@@ -76,20 +77,23 @@ static void on_executed(const struct kmr_child_result *result, void *user)
         return; /* The requesting node reports the missing result. */
     }
     kmr_text_set(msg.id, sizeof(msg.id), execution->id);
+    msg.secret = execution->encrypted;
     msg.blob = result->out;
     msg.blob_len = (uint32_t)result->out_len;
     kmr_broadcast_message(execution->daemon, &msg);
 }
 
 static void execute(struct kmr_daemon *daemon, const char *id,
-                    const char *request)
+                    const char *request, bool encrypted)
 {
     static const char *const doctor[] = { "kemarictl", "--output-as=json",
                                           "doctor", "--here", NULL };
     const char *const task[] = { "kemarictl", "node-task",
                                  daemon->config.node_name, NULL };
+    const char *const env[] = { KMR_IPC_ENCRYPTED_ENV, "1", NULL };
     struct kmr_child_spec spec = {
         .argv = request ? task : doctor,
+        .env = encrypted ? env : NULL,
         .input = request,
         .timeout_ms = timeout_ms(id),
         .out_max = request ? KMR_WIRE_TASK_MAX : KMR_WIRE_DOCTOR_MAX,
@@ -101,6 +105,7 @@ static void execute(struct kmr_daemon *daemon, const char *id,
         return; /* The running doctor's result goes to all nodes. */
     }
     execution->daemon = daemon;
+    execution->encrypted = encrypted;
     kmr_text_set(execution->id, sizeof(execution->id), id);
     if (daemon->task_executions.length < TASKS_MAX) {
         err = kmr_child_start(&spec, on_executed, execution, &execution->child);
@@ -243,12 +248,13 @@ void kmr_cluster_task_on_message(struct kmr_daemon *daemon,
                                  const struct kmr_msg *msg)
 {
     if (msg->type == KMR_MSG_DOCTOR_REQUEST) {
-        execute(daemon, "", NULL);
+        execute(daemon, "", NULL, false);
     } else if (msg->type == KMR_MSG_TASK_REQUEST) {
         g_autofree char *request =
             g_strndup(msg->blob_len ? msg->blob : "", msg->blob_len);
 
-        execute(daemon, msg->id, request);
+        execute(daemon, msg->id, request,
+                kmr_broadcast_can_encrypt(daemon, msg));
     } else {
         const char *id = msg->type == KMR_MSG_TASK_REPLY ? msg->id : "";
 

@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A forged image header, and a change of the cluster's key: SECURITY.md."""
+"""A forged image header, replayed messages and a new key: SECURITY.md."""
+
+import json
+import shlex
 
 import pytest
 
-from kmrtest.lab import base, cluster, pair
+from kmrtest.lab import base, cluster, faults, intruder, pair
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**cluster.RELAXED_TIMEOUTS | {"token_ms": 10000})]
@@ -36,6 +39,32 @@ def test_standby_with_forged_header_is_not_started(guest):
         guest.create_image(node)
     guest.kemarictl("node1", "resync")
     guest.write()
+
+
+def test_haclient_cannot_replay_or_forge_a_task(lab):
+    def run_task(node):
+        request = json.dumps(["task", json.dumps({"task": "streams"})])
+        pair.shell(node, f"echo {shlex.quote(request)} | kemarictl request")
+        return pair.on("node2", "cat", "/run/calls").count("node-task")
+
+    lab.discard()
+    pair.shell("node2", """
+        path=$(command -v kemarictl); mv $path $path.real
+        printf '#!/bin/sh\\necho $1 >>/run/calls; exec $0.real "$@"' >$path
+        chmod +x $path""")
+    with intruder.listen("node1") as messages:
+        assert run_task("node1") == 1
+    pid, = {each.pid for each in messages if each.node == "node1"}
+    sent = [each.data for each in messages if each.node == "node1"]
+    intruder.send("node1", sent)
+    assert run_task("node3") == 2
+
+    faults.systemctl("node1", "stop", "kemarid")
+    assert run_task("node3") == 3
+    intruder.send("node1", [data[:-16] + bytes(16) for data in sent], pid)
+    assert run_task("node3") == 4
+    intruder.send("node1", sent, pid)
+    assert run_task("node3") == 5, "node2 has run the replayed task"
 
 
 def test_key_rotation_does_not_disturb_the_pair(guest, lab):

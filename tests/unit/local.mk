@@ -110,7 +110,7 @@ tests_unit_test_wire_LDADD = $(core_test_libs)
 
 io_test_libs = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(LIBVIRT_LIBS) $(XML_LIBS) $(JANSSON_LIBS) $(UUID_LIBS) \
-	$(FENCING_LIBS) $(CMOCKA_LIBS)
+	$(FENCING_LIBS) $(GNUTLS_LIBS) $(CMOCKA_LIBS)
 tests_unit_test_attr_LDADD = $(io_test_libs)
 tests_unit_test_attrwatch_LDADD = $(io_test_libs)
 tests_unit_test_check_LDADD = $(check_libs) $(io_test_libs)

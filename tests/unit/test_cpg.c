@@ -162,7 +162,9 @@ static void test_big(void **state)
     }
     received = 0;
     for (unsigned i = 0; i < want; i++) {
-        assert_int_equal(kmr_cpg_send(cpg, buf, BIG), 0);
+        assert_int_equal(i % 2 ? kmr_cpg_send(cpg, buf, BIG)
+                               : kmr_cpg_send_encrypted(cpg, buf, BIG),
+                         0);
     }
     assert_true(run_until(all_received, &want, 10000));
     assert_int_equal(last_len, BIG);
@@ -208,6 +210,33 @@ static void test_hmac(void **state)
     assert_true(kmr_hmac_stream_key(&other, "one standby", key[1]));
     assert_memory_not_equal(key[0], key[1], sizeof(key[0]));
     assert_false(kmr_hmac_stream_key(&none, "one standby", key[1]));
+}
+
+static void test_encryption(void **state)
+{
+    static const uint8_t text[] = "the keys of a TPM";
+    struct kmr_hmac_keys keys = { .present = true, .key = { 1 } };
+    struct kmr_hmac_keys next = { .present = true,
+                                  .key = { 2 },
+                                  .second = { 1 } };
+    uint8_t a[sizeof(text) + KMR_HMAC_AEAD_BYTES], b[sizeof(a)];
+
+    (void)state;
+    assert_true(kmr_hmac_encrypt(&keys, text, sizeof(text), a));
+    assert_true(kmr_hmac_encrypt(&keys, text, sizeof(text), b));
+    assert_memory_not_equal(a, b, sizeof(a));
+    assert_false(kmr_hmac_decrypt(&next, a, sizeof(a), b));
+    next.has_second = true;
+    assert_true(kmr_hmac_decrypt(&next, a, sizeof(a), b));
+    assert_memory_equal(b, text, sizeof(text));
+    for (size_t i = 0; i < sizeof(a); i++) {
+        assert_false(kmr_hmac_decrypt(&keys, a, i, b));
+        a[i] ^= 1;
+        assert_false(kmr_hmac_decrypt(&keys, a, sizeof(a), b));
+        a[i] ^= 1;
+    }
+    keys.present = false;
+    assert_false(kmr_hmac_encrypt(&keys, text, sizeof(text), a));
 }
 
 static void test_node_name(void **state)
@@ -319,6 +348,7 @@ int main(void)
         cmocka_unit_test(test_order),
         cmocka_unit_test(test_big),
         cmocka_unit_test(test_hmac),
+        cmocka_unit_test(test_encryption),
         cmocka_unit_test(test_node_name),
         cmocka_unit_test(test_forged_message),
         cmocka_unit_test(test_replaced_key_expires),

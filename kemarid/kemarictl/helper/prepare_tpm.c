@@ -13,7 +13,7 @@
 
 #include <glib.h>
 
-#include "cluster/cmap.h"
+#include "common/ipc.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
@@ -36,13 +36,13 @@ json_t *kmr_ctl_prepare_tpm_node(const char *node, const json_t *request)
     g_autofree char *digest = NULL, *text = NULL, *error = NULL;
     g_autoptr(GBytes) state = NULL;
 
-    (void)node;
     if (!g_uuid_string_is_valid(uuid)) {
         error = g_strdup("the request has no valid UUID");
     } else if (kmr_ctl_swtpm_read(uuid, &state, &error) == 0 && state) {
         digest = g_compute_checksum_for_bytes(G_CHECKSUM_SHA256, state);
     }
-    if (state && kmr_cmap_is_encrypted()) {
+    if (state && kmr_ctl_json_is(request, "holder", node) &&
+        g_getenv(KMR_IPC_ENCRYPTED_ENV)) {
         text = g_base64_encode(g_bytes_get_data(state, NULL),
                                g_bytes_get_size(state));
     }
@@ -50,19 +50,32 @@ json_t *kmr_ctl_prepare_tpm_node(const char *node, const json_t *request)
                      "error", error);
 }
 
-/* Installs the state in the `result` of the node `holder`. */
-static int install(const char *uuid, const char *holder, const json_t *result,
+/* Fetches the state from the node `holder`, and installs it. */
+static int install(const char *uuid, const char *holder, const char *digest,
                    char **ret_error)
 {
+    json_auto_t *request =
+        json_pack("{s:s, s:s}", "uuid", uuid, "holder", holder);
+    json_auto_t *results = NULL;
+    int err = kmr_ctl_nodes_run("read-tpm", request, &results, ret_error);
+    const json_t *result = json_object_get(results, holder);
     gsize len;
     guchar *data = g_base64_decode(kmr_ctl_json_str(result, "state"), &len);
     g_autoptr(GBytes) state = g_bytes_new_take(data, len);
 
+    if (err) {
+        return err;
+    }
+    if (!kmr_ctl_json_is(result, "digest", digest)) {
+        return kmr_ctl_error_set(ret_error, -EIO,
+                                 EMPTY "%s did not send the state that it had",
+                                 holder);
+    }
     if (!json_object_get(result, "state")) {
         return kmr_ctl_error_set(
             ret_error, -EPERM,
-            "corosync is not encrypted, so it must not carry the "
-            "TPM's keys; copy " KMR_CTL_SWTPM_DIR "/%s from %s",
+            "the TPM's keys need encryption: a cluster key, and no Kemari 0.1; "
+            "copy " KMR_CTL_SWTPM_DIR "/%s from %s",
             uuid, holder);
     }
     return kmr_ctl_swtpm_write(uuid, state, ret_error);
@@ -110,7 +123,7 @@ static int fetch_state(const struct kmr_domxml *dom, const char *local,
     if (!found || json_object_get(json_object_get(results, local), "digest")) {
         return 0;
     }
-    return install(uuid, holder, json_object_get(results, holder), ret_error);
+    return install(uuid, holder, found, ret_error);
 }
 
 static int prepare_first_boot(const struct kmr_domxml *dom, const xmlNode *disk,

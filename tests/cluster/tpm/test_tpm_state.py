@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A guest keeps its TPM, whichever way it enters or leaves the cluster."""
 
+import base64
 import contextlib
 import json
 import re
@@ -9,8 +10,8 @@ import socket
 import pytest
 
 from kmrtest.engine import qtest, tpm
-from kmrtest.lab import (admin, backups, base, configure, kemarid, ledger,
-                         pacemaker, pair, plain)
+from kmrtest.lab import (admin, backups, base, configure, intruder, kemarid,
+                         ledger, pacemaker, pair, plain)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import now_us
@@ -173,6 +174,32 @@ def test_interrupted_adoption(machine, guest, command, memory):
     machine.run(command)
     machine.step("node1")
     assert not live_path("node1", machine.cache + ".kemari-spare").exists()
+
+
+def test_haclient_reads_no_secret(machine, guest):
+    """The first boot is on node1, and only node3 has the TPM's state."""
+    def task(**request):
+        request["uuid"] = machine.cache.rpartition("/")[2]
+        words = ["task", json.dumps({"task": "read-tpm", "request": request})]
+        live_path("node1", "/run/request").write_text(json.dumps(words))
+        reply = pair.shell("node1", "kemarictl request </run/request")
+        return {node for node, result in json.loads(reply)["nodes"].items()
+                if "state" in result}
+
+    machine.start_in_libvirt()
+    machine.leave_libvirt()
+    cache = live_path("node3", machine.cache)
+    cache.parent.mkdir(exist_ok=True)
+    base.run(["mv", live_path("node1", machine.cache), cache])
+    state = (cache / "tpm2/tpm2-00.permall").read_bytes()
+    with intruder.listen("node3") as messages:
+        machine.deploy()
+    traffic = b"".join(message.data for message in messages)
+    assert guest.name.encode() in traffic
+    secrets = {"state": base64.b64encode(state), "XML": b"<domain",
+               "task": b"read-tpm"}
+    assert not [name for name, text in secrets.items() if text in traffic]
+    assert not task() and task(holder="node3") == {"node3"}
 
 
 def test_first_boot_on_another_node_with_shared_disks(machine, guest):
