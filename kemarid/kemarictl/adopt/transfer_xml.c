@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Edits a saved state in place; see transfer_xml.h. libvirt 9.0 to 11.3 have
- * the same header. With another, no XML is found, and nothing is written.
+ * the same header. It is private to libvirt, so no other one is rewritten.
  */
 #include "kemarictl/adopt/transfer_xml.h"
 
@@ -18,6 +18,9 @@
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+
+#define MAGIC "LibvirtQemudSave"
+#define HEAD_VERSION 2
 
 /* The file begins like this, in the host's byte order. */
 struct head {
@@ -59,21 +62,34 @@ static int write_xml(int fd, struct head *head, xmlDoc *doc)
     return fsync(fd) == 0 ? 0 : -errno;
 }
 
+/*
+ * A state that goes `to_libvirt` may have any header if it needs no change, so
+ * that a refused adoption can be undone.
+ */
 static int edit(const char *vm, edit_fn apply, const xmlNode *operand,
-                char **ret_error)
+                bool to_libvirt, char **ret_error)
 {
     g_autofree char *file = kmr_saved_state_path(vm);
     g_autofree struct head *head = g_new0(struct head, 1);
     int fd = open(file, O_RDWR | O_CLOEXEC);
     int err = fd < 0 || read(fd, head, sizeof(*head) - 1) < 0 ? -errno : 0;
     xmlDoc *doc = err ? NULL : kmr_xml_parse(head->data, strlen(head->data));
+    bool changed = doc && apply(xmlDocGetRootElement(doc), operand);
+    bool known = doc && head->version == HEAD_VERSION &&
+                 memcmp(head->magic, MAGIC, sizeof(head->magic)) == 0;
 
-    if (doc && apply(xmlDocGetRootElement(doc), operand)) {
+    if (known && changed) {
         err = write_xml(fd, head, doc);
     }
     xmlFreeDoc(doc);
     if (fd >= 0) {
         close(fd);
+    }
+    if (!err && !known && (changed || !to_libvirt)) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "libvirt has saved %s in an unknown format; "
+                                 "to boot from the disks instead, delete %s",
+                                 vm, file);
     }
     return err ? kmr_ctl_error_set(ret_error, -EIO, "cannot edit %s: %s", file,
                                    strerror(-err))
@@ -98,7 +114,7 @@ static bool add_drivers(xmlNode *root, const xmlNode *unused)
 
 int kmr_ctl_transfer_xml_allow_vhost_off(const char *vm, char **ret_error)
 {
-    return edit(vm, add_drivers, NULL, ret_error);
+    return edit(vm, add_drivers, NULL, false, ret_error);
 }
 
 static bool set_tpm_image(xmlNode *root, const xmlNode *domain)
@@ -111,5 +127,5 @@ static bool set_tpm_image(xmlNode *root, const xmlNode *domain)
 int kmr_ctl_transfer_xml_set_tpm_image(const char *vm, const xmlNode *domain,
                                        char **ret_error)
 {
-    return edit(vm, set_tpm_image, domain, ret_error);
+    return edit(vm, set_tpm_image, domain, !domain, ret_error);
 }

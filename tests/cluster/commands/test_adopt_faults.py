@@ -176,6 +176,15 @@ def test_snapshot_during_adoption_is_noticed(domain):
     domain.assert_plain()
 
 
+def test_unknown_save_format_is_refused(domain):
+    """libvirt still restores version 1, so the adoption can be undone."""
+    printed = domain.disturb(
+        "adopt", "virsh .save", f"printf '\\1' | dd of={domain.saved} bs=1 "
+        "seek=16 conv=notrunc")
+    assert "in an unknown format" in printed, printed
+    domain.assert_plain()
+
+
 def test_release_stops_no_other_resource(domain, guest):
     def cib(action, scope, xml):
         pair.on("node1", "cibadmin", action, "--scope", scope, "--xml-text",
