@@ -243,7 +243,7 @@ int kmr_child_start(const struct kmr_child_spec *spec, kmr_child_cb cb,
     struct kmr_child *child;
     int pidfd;
 
-    if (spec->out_max > KMR_CHILD_OUTPUT_MAX || spec->timeout_ms == 0 ||
+    if (spec->timeout_ms == 0 ||
         spec->timeout_ms > KMR_CHILD_DEADLINE_MAX_MS) {
         return -EINVAL;
     }

@@ -17,7 +17,7 @@
 
 #define KMR_CHILD_MAX 64                /* concurrent children */
 #define KMR_CHILD_NICE 5                /* nice value of each child */
-#define KMR_CHILD_OUTPUT_MAX (1u << 20) /* largest out_max */
+#define KMR_CHILD_OUTPUT_MAX (1u << 20) /* the usual out_max */
 #define KMR_CHILD_DEADLINE_MAX_MS 600000u
 
 struct kmr_child;

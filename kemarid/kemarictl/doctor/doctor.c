@@ -12,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <libxml/parser.h>
+#include <glib.h>
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/vm/client.h"
@@ -21,6 +21,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/program.h"
 
 /* This exceeds kemarid's own timeout for collecting the reports. */
 #define COLLECT_TIMEOUT_MS 25000
@@ -119,40 +120,26 @@ static void compare_versions(json_t *findings, const json_t *nodes)
  * Has libvirt compute the CPU model that all nodes support. `ret_cpu` receives
  * a <cpu> element with the model and its disabled features.
  *
- * The nodes' <cpu> elements are passed to `virsh cpu-baseline` in a temporary
- * file. Returns false if that fails, or if the result is too long.
+ * The nodes' <cpu> elements are passed to `virsh cpu-baseline`.
+ * Returns false if that fails, or if the result is too long.
  */
 static bool find_baseline(const json_t *nodes, char ret_cpu[TEXT_MAX])
 {
-    char path[] = "/tmp/kemarictl.XXXXXX", command[128];
-    int fd = mkstemp(path);
-    FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
+    g_autoptr(GString) cpus = g_string_new("<cpus>");
+    g_autofree char *out = NULL;
     const json_t *report;
     const char *name;
     xmlNode *model, *cpu;
     xmlDoc *doc;
     size_t len = 0;
 
-    if (!file) {
-        return false;
-    }
-    fputs("<cpus>", file);
     json_object_foreach((json_t *)nodes, name, report) {
-        fputs(kmr_ctl_json_str(report, "cpu"), file);
+        g_string_append(cpus, kmr_ctl_json_str(report, "cpu"));
     }
-    fputs("</cpus>", file);
-    fclose(file);
-    snprintf(command, sizeof(command),
-             "timeout 10 virsh --quiet cpu-baseline %s 2>/dev/null", path);
-    file = popen(command, "re");
-    doc = file ? xmlReadFd(fileno(file), NULL, NULL,
-                           XML_PARSE_NONET | XML_PARSE_NOERROR |
-                               XML_PARSE_NOWARNING)
-               : NULL;
-    if (file) {
-        pclose(file);
-    }
-    unlink(path);
+    g_string_append(cpus, "</cpus>");
+    kmr_ctl_program_virsh(KMR_ARGV("cpu-baseline", "/dev/stdin"), cpus->str,
+                          10000, &out, NULL);
+    doc = out ? kmr_xml_parse(out, strlen(out)) : NULL;
     cpu = doc ? xmlDocGetRootElement(doc) : NULL;
     model = kmr_xml_child(cpu, "model");
     if (model) {

@@ -30,28 +30,27 @@
 #include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/doctor/doctor_resources.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
 #include "kemarictl/vm/pacemaker.h"
 
 #define LINK_MIN_MBIT_S 1000 /* A slower replication link gets a warning. */
-#define XML_OUTPUT_MAX (256u << 10)
-#define SAFE_IN_SHELL                                                \
-    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789" \
-    "+-./:=@_~"
+#define PROGRAM_TIMEOUT_MS 5000u
 
-/*
- * Runs a shell command, and stores its output without trailing newlines.
- * Returns true if it exits with 0.
- */
-static bool run_command(const char *command, char *ret_text, size_t size)
+/* Returns the output of a program, or "" if it fails. Free it with g_free(). */
+static char *output_of(const char *const *argv)
 {
-    FILE *pipe = popen(command, "re");
-    size_t len = pipe ? fread(ret_text, 1, size - 1, pipe) : 0;
+    char *out = NULL;
 
-    ret_text[len] = '\0';
-    while (len > 0 && ret_text[len - 1] == '\n') {
-        ret_text[--len] = '\0';
-    }
-    return pipe && pclose(pipe) == 0;
+    kmr_ctl_program_run(argv, NULL, PROGRAM_TIMEOUT_MS, &out, NULL);
+    return out ? g_strchomp(out) : g_strdup("");
+}
+
+static bool has_fenced(void)
+{
+    g_autofree char *history =
+        output_of(KMR_ARGV("stonith_admin", "--history", "*"));
+
+    return strstr(history, " successful: ");
 }
 
 static bool file_contains(const char *path, const char *text)
@@ -149,7 +148,6 @@ static void check_fencing(json_t *findings)
     const xmlNode *options =
         kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
     unsigned active;
-    char output[256];
 
     /* A new cluster with watchdog fencing has no resources at all. */
     if (!options && !resources) {
@@ -170,10 +168,7 @@ static void check_fencing(json_t *findings)
             findings, KMR_DIAG_ERROR, "fencing",
             "no fence device is active; check `pcs stonith status`, or create "
             "one as in cluster-configs/pcs-setup");
-    } else if (!run_command(
-                   "timeout 5 stonith_admin --history '*' 2>/dev/null | "
-                   "grep -q ' successful: '",
-                   output, sizeof(output))) {
+    } else if (!has_fenced()) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "fencing",
             "fencing has not been tested since the cluster started; for a node "
@@ -186,16 +181,14 @@ static void check_fencing(json_t *findings)
 
 static void check_corosync(json_t *findings)
 {
-    char text[256];
+    g_autofree char *text =
+        output_of(KMR_ARGV("corosync-cmapctl", "-g", "totem.crypto_cipher"));
 
     if (geteuid() != 0) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "encryption",
                               "only root can check corosync's encryption; run: "
                               "sudo kemarictl doctor");
-    } else if (!run_command("timeout 5 corosync-cmapctl -g totem.crypto_cipher "
-                            "2>/dev/null",
-                            text, sizeof(text)) ||
-               strstr(text, "= none")) {
+    } else if (!text[0] || strstr(text, "= none")) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_ERROR, "encryption",
             "corosync is not encrypted, so anyone on the cluster network can "
@@ -271,11 +264,9 @@ static void check_clock(json_t *findings)
 /* Automatic updates run on all nodes in the same night. */
 static void check_updates(json_t *findings)
 {
-    char text[16384];
+    g_autofree char *text = output_of(KMR_ARGV("apt-config", "dump"));
 
-    if (!run_command("timeout 5 apt-config dump 2>/dev/null", text,
-                     sizeof(text)) ||
-        !strstr(text, "APT::Periodic::Unattended-Upgrade \"1\"")) {
+    if (!strstr(text, "APT::Periodic::Unattended-Upgrade \"1\"")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "updates",
                               "no automatic restarts");
     } else if (!strstr(text,
@@ -382,11 +373,11 @@ static void check_link(json_t *findings, const char *address)
 /* Returns the host's <cpu> element from libvirt's capabilities, or null. */
 static json_t *host_cpu_xml(void)
 {
-    static char text[XML_OUTPUT_MAX];
+    g_autofree char *text = NULL;
     const char *start, *end;
 
-    if (!run_command("timeout 10 virsh --quiet capabilities 2>/dev/null", text,
-                     sizeof(text))) {
+    if (kmr_ctl_program_virsh(KMR_ARGV("capabilities"), NULL,
+                              2 * PROGRAM_TIMEOUT_MS, &text, NULL) != 0) {
         return json_null();
     }
     start = strstr(text, "<cpu>");
@@ -397,17 +388,9 @@ static json_t *host_cpu_xml(void)
 /* Returns the first line of `PATH --version`, or null. */
 static json_t *emulator_version(const char *path)
 {
-    char command[KMR_CONFIG_TEXT_MAX + 32], text[512];
+    g_autofree char *text = output_of(KMR_ARGV(path, "--version"));
 
-    if (!*path || strspn(path, SAFE_IN_SHELL) != strlen(path)) {
-        return json_null();
-    }
-    snprintf(command, sizeof(command), "timeout 5 %s --version", path);
-    if (!run_command(command, text, sizeof(text))) {
-        return json_null();
-    }
-    text[strcspn(text, "\n")] = '\0';
-    return json_string(text);
+    return text[0] ? json_stringn(text, strcspn(text, "\n")) : json_null();
 }
 
 static bool is_vote_only(void)

@@ -15,6 +15,7 @@
 #include "kemarictl/util/settings.h"
 
 #define LIST_TIMEOUT_MS 30000u
+#define OUTPUT_MAX (64u << 20) /* crm_mon lists each VM for each node. */
 
 /* posix_spawn() cannot set the signal for the parent's death. */
 #define DIE_WITH_PARENT KMR_ARGV("setpriv", "--pdeathsig", "KILL", "--")
@@ -95,7 +96,7 @@ int kmr_ctl_program_run(const char *const *argv, const char *input,
     struct kmr_child_spec spec = { .argv = (const char *const *)words,
                                    .input = input,
                                    .timeout_ms = timeout_ms,
-                                   .out_max = KMR_CHILD_OUTPUT_MAX };
+                                   .out_max = OUTPUT_MAX };
     struct run run = { .name = argv[0],
                        .ret_out = ret_out,
                        .ret_error = ret_error };

@@ -8,7 +8,7 @@
  * killed, so is the program, which would otherwise act without the VM's lock.
  *
  * Each function returns the program's exit status, -ETIMEDOUT, -EINTR if a
- * signal has killed the program, -E2BIG if it has printed more than 1 MiB,
+ * signal has killed the program, -E2BIG if it has printed more than 64 MiB,
  * -ENOENT if it is not installed, or another -errno. With the result 0,
  * `ret_out` receives the standard output. With any other, `ret_error` receives
  * a message that names the program. Both are optional, and are freed with

@@ -6,11 +6,11 @@
 #include <string.h>
 
 #include <glib.h>
-#include <libxml/parser.h>
 
 #include "common/clock.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
 
 /* Without a cache, `kemarictl watch` would run crm_mon every second. */
 #define CACHE_S 30
@@ -21,27 +21,16 @@ static uint64_t cached_ms;
 
 void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s)
 {
-    char command[96];
-    FILE *pipe;
+    g_autofree char *out = NULL;
 
     if (cached_ms != 0 && kmr_now_ms() < cached_ms + max_age_s * 1000) {
         return;
     }
     xmlFreeDoc(doc);
-    doc = NULL;
-    snprintf(command, sizeof(command),
-             "timeout %u crm_mon -1 --inactive --output-as=xml 2>/dev/null",
-             timeout_s);
-    pipe = popen(command, "re");
-    if (pipe) {
-        doc = xmlReadFd(fileno(pipe), NULL, NULL,
-                        XML_PARSE_NONET | XML_PARSE_NOERROR |
-                            XML_PARSE_NOWARNING);
-        if (pclose(pipe) != 0) {
-            xmlFreeDoc(doc);
-            doc = NULL;
-        }
-    }
+    kmr_ctl_program_run(KMR_ARGV("crm_mon", "-1", "--inactive",
+                                 "--output-as=xml"),
+                        NULL, timeout_s * 1000, &out, NULL);
+    doc = out ? kmr_xml_parse(out, strlen(out)) : NULL;
     cached_ms = kmr_now_ms();
 }
 
