@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Kemari is upgraded from its last release, while a guest runs."""
+
+import os
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from kmrtest import build
+from kmrtest.component import run
+from kmrtest.lab import base, faults, intruder, ledger, pacemaker, pair
+from kmrtest.lab.pair import assert_kemarictl
+
+pytestmark = [pytest.mark.parallel, pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+RELEASE = "0.1.0"
+REVISION = "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd"
+
+
+def build_release():
+    """Returns the release's DESTDIR, which is built once."""
+    stage = build.CACHE / f"kemari-{REVISION}"
+    if not stage.is_dir():
+        with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
+            run("git", "-c", "safe.directory=*", "-C", build.TOP, "archive",
+                f"--output={work}/source.tar", REVISION)
+            run("sh", "-ec", f"""
+                tar xf source.tar; ./autogen.sh
+                ./configure --prefix=/usr --sysconfdir=/etc --localstatedir=/var
+                make -j{os.cpu_count()} install DESTDIR={work}/stage""",
+                cwd=work)
+            Path(work, "stage").rename(stage)
+    return stage
+
+
+@pytest.fixture(autouse=True)
+def new_stage(monkeypatch):
+    """Starts the lab with the release, and returns the build under test."""
+    stage = build.stage()
+    monkeypatch.setenv("KEMARI_STAGE", str(build_release()))
+    return stage
+
+
+def test_upgrade_from_last_release(new_stage, guest):
+    def qemus():
+        return [(node, pair.qemu_pid(node, guest.name))
+                for node in guest.wait_protected()]
+
+    def upgrade(node):
+        before = qemus()
+        assert RELEASE in pair.on(node, "kemarid", "-V")
+        pair.on(node, "cp", "-a", "--remove-destination", f"{new_stage}/usr",
+                "/")
+        assert RELEASE not in pair.on(node, "kemarid", "-V")
+        # The new agent and kemarictl meet the old kemarid at first.
+        pair.on(node, "crm_resource", "--refresh", "--node", node)
+        pacemaker.settle()
+        guest.kemarictl(node, "protect")
+        faults.systemctl(node, "restart", "kemarid")
+        guest.kemarictl(node, "protect")
+        guest.write()
+        assert qemus() == before and not pair.failed_actions()
+
+    def fail_over(old, new):
+        assert tuple(guest.wait_protected()) == (old, new)
+        guest.kill(old)
+        pacemaker.wait_promoted(new, guest.resource)
+        guest.write()
+        assert "0x5a" in cmos(new, "i /b 0x71"), "the guest has rebooted"
+
+    def cmos(node, access):
+        guest.monitor(node, "o /b 0x70 0x7e")
+        return guest.monitor(node, access)
+
+    def run_tasks():
+        """`define` has every node check the VM, and needs all results."""
+        for node in base.nodes():
+            assert_kemarictl(node, f"define {guest.xml} --disks=replicated "
+                             "--origin=node1", 0)
+
+    guest.define()
+    guest.install("node1")
+    pair.shell("node1", f"virsh define {guest.xml}")
+    guest.kemarictl("node1", "adopt")
+    guest.write()
+    first, second = guest.wait_protected()
+    third, = set(base.nodes()) - {first, second}
+    pacemaker.ban(guest.resource, third)
+    cmos(first, "o /b 0x71 0x5a")
+
+    upgrade(second)
+    run_tasks()
+    fail_over(first, second)
+    upgrade(third)
+    fail_over(second, first)
+    upgrade(first)
+    with intruder.listen(third) as messages:
+        run_tasks()
+        fail_over(first, second)
+    assert not any(b"<domain" in message.data for message in messages)
