@@ -251,27 +251,11 @@ void kmr_standby_invite_cancel(struct kmr_vm *vm)
     g_clear_pointer(&vm->invite->live, kmr_domxml_free);
 }
 
-/* Offers multifd. This reply precedes those of the device check. */
-static void on_engine_status(const struct kmr_qmp_client_reply *reply,
-                             void *user)
-{
-    struct kmr_vm *vm = user;
-    struct kmr_qmp_status status;
-
-    if (reply->err == 0 && kmr_qmp_parse_query(reply->text, &status) == 0 &&
-        status.sync_channels != 0) {
-        vm->invite->invitation.sync_channels =
-            (uint8_t)vm->config.sync_channels;
-    }
-}
-
 void kmr_standby_invite_send(struct kmr_vm *vm, const struct kmr_effect *effect)
 {
     g_clear_pointer(&vm->invite->live, kmr_domxml_free);
     kmr_message_from_effect(&vm->pair, effect, &vm->invite->invitation);
-    if (vm->config.sync_channels > 1) {
-        kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_engine_status);
-    }
+    vm->invite->invitation.sync_channels = (uint8_t)vm->config.sync_channels;
     start_device_check(vm);
 }
 

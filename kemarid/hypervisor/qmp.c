@@ -233,7 +233,6 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         { "held-packets", offsetof(struct kmr_qmp_status, held_packets) },
         { "lag-ms", offsetof(struct kmr_qmp_status, lag_ms) },
         { "silent-ms", offsetof(struct kmr_qmp_status, silent_ms) },
-        { "sync-channels", offsetof(struct kmr_qmp_status, sync_channels) },
         { "throttle", offsetof(struct kmr_qmp_status, throttle) },
     };
     struct kmr_qmp_status st = { 0 };

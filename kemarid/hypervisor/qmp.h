@@ -48,7 +48,6 @@ struct kmr_qmp_status {
     uint64_t checkpoints, pages, bytes, held_requests, held_packets, lag_ms;
     struct kmr_qmp_quantiles freeze_us, ack_us, hold_us;
     uint64_t silent_ms; /* how long QEMU has waited for data from its peer */
-    uint64_t sync_channels; /* 0 if the engine has no multifd */
     struct kmr_disk_list disks;
     /* query-kemari and KEMARI_OVERLOAD set these members. */
     uint64_t throttle; /* percent of the last second */

@@ -49,14 +49,9 @@ EXEMPT = [
     (r"package-lock\.json", ".+"),
     # Linux has this term for a memfd.
     ("kept.memory", "(?i)seal"),
-    # Former names of settings, values and commands remain as aliases.
-    (r"kemarictl|stop_intent|/vm\.in|test_domains|test_drbd", "disks=own"),
-    # State files and event logs keep their stored format.
+    # State files keep their stored format.
     (r"stateformat\.c|test_state_files|test_kernel_faults", '["/]solo["/]'),
     (r"stateformat\.c", '"own disks, "'),
-    (r"incident\.c", '"(IN_STEP|SOLO|SYNCHRONISED)"'),
-    # An older kemarid or QEMU may still be running after an upgrade.
-    (r"kemarictl/vm/pair_status\.c", '"(own_disks|solo)"'),
 ]
 
 TERMS = re.compile("(?<![a-z])(?:%s)(?![a-z])" % "|".join(

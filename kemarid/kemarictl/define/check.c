@@ -17,8 +17,7 @@
 
 bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args)
 {
-    return kmr_ctl_command_flag(args, "--disks=replicated") ||
-           kmr_ctl_command_flag(args, "--disks=own");
+    return kmr_ctl_command_flag(args, "--disks=replicated");
 }
 
 static GPtrArray *collect(const char *path, const char *text,
@@ -187,7 +186,6 @@ static int check_files_main(const struct kmr_ctl_args *args)
 static const struct kmr_ctl_option check_options[] = {
     { "--disks=replicated", NULL, "Assume replicated, not shared disks",
       false },
-    { "--disks=own", NULL, NULL, false },
     { 0 },
 };
 

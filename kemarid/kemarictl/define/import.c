@@ -147,7 +147,6 @@ static const struct kmr_ctl_option import_options[] = {
       false },
     { "--disks=replicated", NULL, "Assume replicated, not shared disks",
       false },
-    { "--disks=own", NULL, NULL, false },
     { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
       false },
     { 0 },

@@ -66,12 +66,6 @@ static bool has_reason(const struct event *e, enum kmr_reason_code code)
     return equals(e->reason_code, kmr_reason_code_text(code));
 }
 
-/* Old event logs and older nodes have `old_name` for the phase `name`. */
-static bool is_phase(const char *phase, const char *name, const char *old_name)
-{
-    return equals(phase, name) || equals(phase, old_name);
-}
-
 /*
  * Tells a VM's change of phase from an entry about a disk, the network or a
  * node's health. Only the names of phases are in upper case.
@@ -246,7 +240,7 @@ static void on_protected(struct history *history, struct guest *guest,
         return;
     }
     /* Only the transition from IN_SYNC completes a synchronization. */
-    if (!is_phase(e->from, "IN_SYNC", "IN_STEP")) {
+    if (!equals(e->from, "IN_SYNC")) {
         return;
     }
     guest->migrates = has_reason(e, KMR_REASON_MIGRATION);
@@ -265,7 +259,7 @@ static void on_protected(struct history *history, struct guest *guest,
 static bool follow_standby(struct history *history, struct guest *guest,
                            const struct event *e)
 {
-    if (is_phase(e->to, "SYNCHRONIZED", "SYNCHRONISED")) {
+    if (equals(e->to, "SYNCHRONIZED")) {
         guest->standby = e->node;
     } else if (equals(e->to, "PRIMARY_LOST")) {
         /* This is not a failover yet: the primary may still be running. */
@@ -299,7 +293,7 @@ static bool follow_start(struct history *history, struct guest *guest,
         incident->failure = e->reason;
         incident->closed = true;
     } else if (equals(e->from, "BOOTING") || equals(e->from, "TAKING_OVER")) {
-        if (is_phase(e->to, "DEGRADED", "SOLO") && incident) {
+        if (equals(e->to, "DEGRADED") && incident) {
             /* The guest runs. The incident lasts until it has a standby. */
             incident->running_s = e->when;
             guest->owner = e->node;
@@ -350,7 +344,7 @@ static bool follow_owner(struct history *history, struct guest *guest,
 static bool is_failed_sync(const struct event *e)
 {
     return (equals(e->from, "INVITING") || equals(e->from, "SYNCING")) &&
-           is_phase(e->to, "DEGRADED", "SOLO");
+           equals(e->to, "DEGRADED");
 }
 
 /* Starts, advances or closes the VM's incident for one change of phase. */

@@ -181,10 +181,6 @@ json_t *kmr_ctl_overview_collect(void)
         return new_overview(err == -ENOTCONN ? "no-kemarid" : "no-answer",
                             kmr_ctl_client_strerror(err));
     }
-    if (!json_object_get(status, "members")) {
-        return new_overview("no-answer", "kemarid is older than kemarictl; "
-                                         "run: systemctl restart kemarid");
-    }
     overview = describe(status, health, votes);
     incidents = kmr_ctl_incident_list(events);
     while (json_array_size(incidents) > INCIDENTS_MAX) {

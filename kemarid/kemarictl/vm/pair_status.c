@@ -14,10 +14,6 @@ const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm)
 
 bool kmr_ctl_pair_status_is(const json_t *pair, const char *state)
 {
-    /* An older kemarid, still running after an upgrade, uses this name. */
-    if (kmr_ctl_json_is(pair, "state", "solo")) {
-        return strcmp(state, "degraded") == 0;
-    }
     return kmr_ctl_json_is(pair, "state", state);
 }
 
@@ -57,10 +53,6 @@ const json_t *kmr_ctl_pair_status_disks(const json_t *pair)
 {
     const json_t *disks = json_object_get(pair, "replicated_disks");
 
-    /* An older kemarid uses another key. */
-    if (!disks) {
-        disks = json_object_get(pair, "own_disks");
-    }
     return json_is_object(disks) ? disks : NULL;
 }
 
