@@ -245,9 +245,11 @@ void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks)
             kept += is_kept(&vm->pair, &entry);
             json_array_append_new(
                 list,
-                json_pack("{s:s, s:b, s:b, s:b, s:b, s:I, s:o, s:o}", "node",
-                          entry.node, "open", entry.replica->meta.open,
+                json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:I, s:o, s:o}",
+                          "node", entry.node, "open", entry.replica->meta.open,
                           "intact", kmr_replica_is_intact(entry.replica),
+                          "empty",
+                          entry.replica->empty && !entry.replica->meta.open,
                           "diverged", has_diverged(&vm->pair, &entry), "kept",
                           is_kept(&vm->pair, &entry), "written",
                           (json_int_t)entry.replica->written_s, "text",

@@ -93,11 +93,11 @@ kemarictl_SOURCES = \
 	%D%/adopt/transfer_xml.c %D%/adopt/transfer_xml.h \
 	%D%/backup/backup.c %D%/backup/backup.h \
 	%D%/backup/backup_job.c %D%/backup/backup_job.h \
-	%D%/backup/backup_stopped.c %D%/backup/backup_stopped.h \
 	%D%/backup/restore.c %D%/backup/restore.h \
-	%D%/backup/site.c %D%/backup/site.h \
-	%D%/backup/site_copy.c %D%/backup/site_copy.h \
-	%D%/backup/site_promote.c %D%/backup/site_promote.h \
+	%D%/backup/restore_replicas.c %D%/backup/restore_replicas.h \
+	%D%/backup/site_copy.c \
+	%D%/backup/site_promote.c \
+	%D%/backup/site_setup.c \
 	%D%/backup/site_ticket.c %D%/backup/site_ticket.h \
 	%D%/helper/definition_cache.c %D%/helper/definition_cache.h \
 	%D%/helper/guard_dbus.c \

@@ -41,6 +41,8 @@ def orphan(spawn):
     no_duration=("unprotect vm0", "needs a duration"),
     no_unit=("unprotect vm0 --for 30", "needs a duration"),
     long_duration=("unprotect vm0 --for=25h", "needs a duration"),
+    one_of_two_words=("site", "see kemarictl site --help"),
+    vm_and_all=("site sync vm0 --all", "either a VM or --all"),
     two_nodes=("fence node1 node2", "too many arguments"),
     force_boot_without_vm=("force-boot", "too few arguments"),
     force_boot_option=("force-boot vm0 --accept", "unknown option"))
@@ -72,6 +74,8 @@ def test_help_hides_internal_commands():
 @cases("words, expected",
        command=("hand", "handover"),
        option=("verify vm0 --ca", "--cancel"),
+       second_word=("site pro", "promote"),
+       option_of_two_words=("site promote vm0 --ac", "--accept-data-loss"),
        value=("import vm0 --disks = r", "replicated"),
        after_global_option=("--output-as = json doc", "doctor"))
 def test_bash_completion(words, expected):

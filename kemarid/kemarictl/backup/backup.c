@@ -11,40 +11,118 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include "common/throwaway.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup/backup_job.h"
-#include "kemarictl/backup/backup_stopped.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/disk/image_tool.h"
-#include "kemarictl/util/fd.h"
-#include "kemarictl/util/root_dir.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/disk/disk_copy.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/last_backup.h"
-#include "kemarictl/vm/lock.h"
-#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
-#include "kemarictl/util/command.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/root_dir.h"
+#include "kemarictl/vm/last_backup.h"
 
 #define CHAIN_MAX 14u /* backups in a chain */
 #define KEEP_MAX 10000u
 #define SCRATCH_DEFAULT "/var/lib/libvirt/images"
+#define TOOL_TIMEOUT_MS 60000u
 
-struct options {
-    const char *directory;
-    struct kmr_ctl_backup backup;
-    unsigned keep; /* chains, or 0 for all */
-};
+/* ---- The checks ---- */
+
+/* A missing parent is not created, because it may be an unmounted share. */
+int kmr_ctl_backup_check_store(const char *store, char **ret_error)
+{
+    g_autofree char *parent = g_path_get_dirname(store);
+
+    if (!g_file_test(parent, G_FILE_TEST_IS_DIR)) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "%s is not a directory; create or mount it",
+                                 parent);
+    }
+    return g_file_test(store, G_FILE_TEST_EXISTS)
+               ? kmr_ctl_root_dir_check(store, NULL, ret_error)
+               : 0;
+}
+
+/* libvirt creates the scratch files by name, and gives them to QEMU. */
+static int find_scratch(const struct kmr_ctl_args *args, char **ret_path,
+                        char **ret_error)
+{
+    const char *wanted = kmr_ctl_command_value(args, "--scratch");
+    int err = kmr_ctl_root_dir_check(wanted ? wanted : SCRATCH_DEFAULT,
+                                     ret_path, ret_error);
+
+    return kmr_ctl_error_prefix(
+        ret_error, err, "the scratch directory (--scratch) is refused: ");
+}
+
+static int check_domain(const char *vm, const struct kmr_domxml *dom,
+                        const char *store, char **ret_error)
+{
+    const xmlNode *first = kmr_domxml_next_writable(dom, NULL);
+
+    if (!first) {
+        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no writable disk",
+                                 vm);
+    }
+    /* --keep would remove that VM's backups. */
+    if (kmr_ctl_backup_store_is_foreign(store, dom)) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "%s has the backups of a VM with another UUID; rename it, or use another directory",
+            store);
+    }
+    printf("Plan: %s is copied to %s.\n", vm, store);
+    for (const xmlNode *n = first->parent->children; n; n = n->next) {
+        char target[64];
+
+        if (kmr_xml_is(n, "disk") && !kmr_domxml_is_writable(n) &&
+            kmr_xml_find(n, "source/@*[name()!='index']")) {
+            kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target,
+                         sizeof(target));
+            printf("  %s is NOT backed up: it is read-only or removable\n",
+                   target);
+        }
+    }
+    return 0;
+}
+
+int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
+                         char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    g_autofree char *live = NULL;
+    struct kmr_domxml_error error;
+    struct kmr_domxml *dom;
+    const char *xml;
+    int err;
+
+    if ((err = kmr_ctl_vm_check_data(vm, ret_error)) ||
+        (err = kmr_ctl_backup_check_store(store, ret_error)) ||
+        (vm->runs_here &&
+         ((err = find_scratch(op->args, NULL, ret_error)) ||
+          (err = kmr_ctl_program_virsh(KMR_ARGV("dumpxml", vm->name), NULL,
+                                       TOOL_TIMEOUT_MS, &live, ret_error))))) {
+        return err;
+    }
+    xml = live ? live : vm->definition->xml;
+    if ((err =
+             kmr_domxml_read_text(xml, strlen(xml), vm->name, &dom, &error))) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error.text);
+    }
+    err = check_domain(vm->name, dom, store, ret_error);
+    kmr_domxml_free(dom);
+    return err;
+}
+
+/* ---- The copy ---- */
 
 /* Returns the name of the backup to build on, or NULL to begin a chain. */
 static char *choose_parent(const char *vm, const char *store,
-                           const struct kmr_ctl_backup *backup)
+                           unsigned chain_max, bool trust_chain)
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
     g_autofree char *error = NULL;
@@ -53,10 +131,10 @@ static char *choose_parent(const char *vm, const char *store,
     for (unsigned i = 0; i < count; i++) {
         length = kmr_ctl_backup_store_is_full(names[i]) ? 1 : length + 1;
     }
-    if (count == 0 || length >= backup->chain_max) {
+    if (count == 0 || length >= chain_max) {
         return NULL;
     }
-    if (!backup->trust_chain &&
+    if (!trust_chain &&
         kmr_ctl_backup_store_verify(store, names[count - 1], &error) != 0) {
         fprintf(stderr, "%s: WARNING: %s; beginning a new chain\n", vm, error);
         return NULL;
@@ -132,18 +210,20 @@ static int copy_all(const char *vm, const char *socket, const char *path,
     return err;
 }
 
-static int copy_stopped(const char *vm, const char *path, const char *link,
-                        char **ret_error)
+static int copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
+                        const char *link, char **ret_error)
 {
     g_autofree char *xml = NULL;
     int err;
 
-    if ((err = kmr_ctl_backup_stopped_domain(vm, &xml, ret_error)) ||
+    if ((err = kmr_ctl_program_run(
+             KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
+             vm->definition->xml, TOOL_TIMEOUT_MS, &xml, ret_error)) ||
         (err = kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
                                       ret_error))) {
         return err;
     }
-    return copy_all(vm, NULL, path, link, ret_error);
+    return copy_all(vm->name, NULL, path, link, ret_error);
 }
 
 /* Fills the directory `path`. `link` is the way to the parent, or is NULL. */
@@ -162,183 +242,121 @@ static int run_job(const char *vm, const char *scratch, const char *path,
         kmr_ctl_backup_job_end(&job);
     }
     if (err == -ECONNRESET) {
-        fprintf(stderr,
-                "%s: QEMU has ended the backup: the VM has moved or stopped, "
-                "or the scratch directory %s is full (see --scratch)\n",
-                vm, scratch);
+        kmr_ctl_error_prefix(
+            ret_error, err,
+            "the VM has moved or stopped, or the scratch directory %s is full (see --scratch): ",
+            scratch);
     }
     return err;
 }
 
-int kmr_ctl_backup_make(const char *vm, const char *store,
-                        const struct kmr_ctl_backup *backup, char **ret_name,
+int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
+                        unsigned chain_max, bool trust_chain, char **ret_name,
                         char **ret_error)
 {
-    const char *wanted = backup->scratch ? backup->scratch : SCRATCH_DEFAULT;
-    g_autofree char *parent = choose_parent(vm, store, backup);
+    const char *vm = op->vm.name;
+    g_autofree char *parent = choose_parent(vm, store, chain_max, trust_chain);
     g_autofree char *link =
         parent ? g_build_filename("..", parent, NULL) : NULL;
     g_autofree char *path = NULL, *final = NULL, *scratch = NULL;
     int err;
 
-    /* libvirt creates the scratch files by name, and gives them to QEMU. */
-    if (!backup->stopped &&
-        (err = kmr_ctl_root_dir_check(wanted, &scratch, ret_error))) {
-        return kmr_ctl_error_prefix(ret_error, err, "--scratch: ");
-    }
-    if (!(err = kmr_ctl_backup_store_begin(store, &path, ret_error))) {
-        printf("%s: starting %s backup\n", vm,
-               parent ? "an incremental" : "a full");
-        err = backup->stopped ? copy_stopped(vm, path, link, ret_error)
-                              : run_job(vm, scratch, path, link, ret_error);
-    }
-    if (err ||
+    printf("%s: starting %s backup\n", vm,
+           parent ? "an incremental" : "a full");
+    if ((op->vm.runs_here &&
+         (err = find_scratch(op->args, &scratch, ret_error))) ||
+        (err = kmr_ctl_backup_store_begin(store, &path, ret_error)) ||
+        (err = op->vm.runs_here
+                   ? run_job(vm, scratch, path, link, ret_error)
+                   : copy_stopped(&op->vm, path, link, ret_error)) ||
         (err = kmr_ctl_backup_store_commit(path, parent, &final, ret_error))) {
         kmr_ctl_backup_store_clean(store);
-        return err;
+        return kmr_ctl_error_prefix(ret_error, err,
+                                    "%s was not backed up: ", vm);
     }
     printf("%s: backed up to %s\n", vm, final);
     *ret_name = g_path_get_basename(final);
     return 0;
 }
 
-static int back_up_locked(const char *vm, const struct options *options)
-{
-    g_autofree char *store = kmr_ctl_backup_store_path(options->directory, vm);
-    g_autofree char *name = NULL, *error = NULL;
-    time_t began;
+/* ---- The command; its state is the number of chains to keep, or 0 ---- */
 
-    if (kmr_ctl_backup_make(vm, store, &options->backup, &name, &error) != 0) {
-        fprintf(stderr, "kemarictl: %s was not backed up: %s\n", vm, error);
-        return KMR_CTL_FAILED;
-    }
-    began = kmr_ctl_backup_store_time(store, name);
-    if (kmr_ctl_last_backup_set(vm, began, &error) == 0 && options->keep > 0) {
-        kmr_ctl_backup_store_prune(store, options->keep, &error);
-    }
-    return kmr_ctl_error_exit_status(error);
+static char *store_of(const struct kmr_ctl_operation *op)
+{
+    return kmr_ctl_backup_store_path(
+        op->args->operands[op->args->operand_count - 1], op->vm.name);
 }
 
-static int back_up(const char *vm, const struct options *options)
+static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
+                    const struct kmr_ctl_vm *vm)
 {
-    /* The timer for a second site must not make a nightly backup fail. */
-    struct kmr_ctl_lock *lock =
-        kmr_ctl_lock_acquire_after(vm, "backup", "site");
-    int status = lock ? back_up_locked(vm, options) : KMR_CTL_FAILED;
-
-    kmr_ctl_lock_release(lock);
-    return status;
+    return vm->runs_here && !kmr_throwaway_is(vm->name);
 }
 
-static bool runs_here(const json_t *status, const json_t *pair)
+static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
-    return kmr_ctl_json_is(status, "node",
-                           kmr_ctl_pair_status_node(pair, "primary"));
-}
+    const char *keep = kmr_ctl_command_value(op->args, "--keep");
 
-static int back_up_all(const json_t *status, const struct options *options)
-{
-    const json_t *pair;
-    bool failed = false;
-    size_t i;
-
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        const char *vm = kmr_ctl_json_str(pair, "name");
-
-        if (runs_here(status, pair) && !kmr_throwaway_is(vm)) {
-            failed |= back_up(vm, options) != 0;
-        }
-    }
-    return failed ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
-}
-
-static int back_up_one(const json_t *status, const char *vm,
-                       const struct options *options)
-{
-    const json_t *pair = kmr_ctl_pair_status_find(status, vm);
-    const char *node = kmr_ctl_pair_status_node(pair, "primary");
-
-    if (runs_here(status, pair)) {
-        return back_up(vm, options);
-    }
-    if (*node) {
-        fprintf(stderr, "kemarictl: %s runs on %s; run the backup there\n", vm,
-                node);
-    } else {
-        fprintf(stderr, "kemarictl: %s is not running; see: kemarictl status\n",
-                vm);
-    }
-    return KMR_CTL_FAILED;
-}
-
-/* A missing directory is not created, because it may be an unmounted share. */
-static bool require_directory(const char *path)
-{
-    bool exists = g_file_test(path, G_FILE_TEST_IS_DIR);
-
-    if (!exists) {
-        fprintf(stderr,
-                "kemarictl: %s is not a directory; create or mount it\n", path);
-    }
-    return exists;
-}
-
-static int backup_main(const struct kmr_ctl_args *args)
-{
-    const char *keep = kmr_ctl_command_value(args, "--keep");
-    const char *scratch = kmr_ctl_command_value(args, "--scratch");
-    bool all = kmr_ctl_command_flag(args, "--all");
-    struct options options = {
-        .directory = args->operands[args->operand_count - 1],
-        .backup.scratch = scratch,
-        .backup.chain_max =
-            kmr_ctl_command_flag(args, "--full") ? 1 : CHAIN_MAX,
-    };
-    json_auto_t *status = NULL;
-    guint64 chains = 0;
-
-    if (args->operand_count != (all ? 1 : 2)) {
-        fputs("kemarictl backup: name a VM or --all, and a directory\n",
-              stderr);
-        return KMR_CTL_USAGE;
-    }
     if (keep &&
-        !g_ascii_string_to_unsigned(keep, 10, 1, KEEP_MAX, &chains, NULL)) {
-        fprintf(stderr, "kemarictl backup: --keep must be 1 to %u\n", KEEP_MAX);
-        return KMR_CTL_USAGE;
+        !g_ascii_string_to_unsigned(keep, 10, 1, KEEP_MAX, op->state, NULL)) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "--keep must be 1 to %u",
+                                 KEEP_MAX);
     }
-    options.keep = (unsigned)chains;
-    if (geteuid() != 0) {
-        return kmr_ctl_error_exit_status("only root may back up a VM");
-    }
-    if (!require_directory(options.directory) ||
-        !require_directory(scratch ? scratch : SCRATCH_DEFAULT)) {
-        return KMR_CTL_FAILED;
-    }
-    status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    if (!status) {
-        return kmr_ctl_client_exit_status(-ENOTCONN);
-    }
-    setlinebuf(stdout);
-    return all ? back_up_all(status, &options)
-               : back_up_one(status, args->operands[0], &options);
+    return 0;
 }
 
-static const struct kmr_ctl_option backup_options[] = {
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *keep = kmr_ctl_command_value(op->args, "--keep");
+    g_autofree char *store = store_of(op);
+    int err = kmr_ctl_backup_check(op, store, ret_error);
+
+    if (!err && keep) {
+        printf("Then all chains but the newest %s are removed.\n", keep);
+    }
+    return err;
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    unsigned chain_max =
+        kmr_ctl_command_flag(op->args, "--full") ? 1 : CHAIN_MAX;
+    g_autofree char *store = store_of(op), *name = NULL;
+    const guint64 *keep = op->state;
+    int err;
+
+    if ((err = kmr_ctl_backup_make(op, store, chain_max, false, &name,
+                                   ret_error)) ||
+        (err = kmr_ctl_last_backup_set(op->vm.name,
+                                       kmr_ctl_backup_store_time(store, name),
+                                       ret_error))) {
+        return err;
+    }
+    return *keep ? kmr_ctl_backup_store_prune(store, (unsigned)*keep, ret_error)
+                 : 0;
+}
+
+static const struct kmr_ctl_option options[] = {
     { "--all", NULL, "Back up all VMs that run on this node", false },
     { "--full", NULL, "Begin a new chain with a full backup", false },
     { "--keep", "COUNT", "Then remove all but the newest COUNT chains", false },
-    { "--scratch", "DIR", "Buffer overwritten data in DIR meanwhile", false },
+    KMR_CTL_BACKUP_SCRATCH_OPTION,
     { 0 },
 };
 
 KMR_CTL_COMMAND(backup) = {
     .name = "backup",
     .operands = "VM|--all DIRECTORY",
-    .options = backup_options,
+    .options = options,
     .group = KMR_CTL_GROUP_BACKUP,
     .summary = "Back up the disks of a running VM, incrementally",
     .details = "Run this command on the primary node.",
-    .unprivileged = true,
-    .main = backup_main,
+    .waits_for = "site", /* Its timer must not make a nightly backup fail. */
+    .needs = KMR_CTL_NEEDS_GUEST,
+    .tolerates = KMR_CTL_UNFINISHED_DEVICE,
+    .state_size = sizeof(guint64),
+    .selects = selects,
+    .parse = parse,
+    .check = check,
+    .run = run,
 };

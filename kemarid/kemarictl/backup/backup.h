@@ -2,25 +2,34 @@
 #ifndef KMR_KEMARICTL_BACKUP_BACKUP_H
 #define KMR_KEMARICTL_BACKUP_BACKUP_H
 
-/* The command that backs up running VMs. See kemarictl(8). */
+/*
+ * The steps of `kemarictl backup`, which the copies to a second site share. They
+ * block, print their progress, and follow error.h. A `store` is as in
+ * backup_store.h.
+ */
 
+#include "kemarictl/vm/operation.h"
 
-#include <stdbool.h>
+/* The steps read this option of their command. */
+#define KMR_CTL_BACKUP_SCRATCH_OPTION                                         \
+    {                                                                         \
+        "--scratch", "DIR", "Buffer overwritten data in DIR meanwhile", false \
+    }
 
-struct kmr_ctl_backup {
-    const char *scratch; /* buffers overwritten data; NULL for the default */
-    unsigned chain_max;  /* A chain of so many backups is not continued. */
-    bool trust_chain;    /* The chain's checksums are not verified. */
-    bool stopped; /* The VM is stopped; otherwise it runs on this node. */
-};
+/* Checks that `store` can be trusted, or that its parent exists. */
+int kmr_ctl_backup_check_store(const char *store, char **ret_error);
+
+/* Checks that this node can back up the VM, and prints the plan. */
+int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
+                         char **ret_error);
 
 /*
- * Adds a backup to `store` (backup_store.h), and gets its name. The caller
- * holds the VM's lock. Returns 0, or else a message and a value that is not 0.
- * Free both texts with g_free().
+ * Adds a backup, and gets its name to g_free(). The VM either runs on this node,
+ * or cannot start. A chain of `chain_max` backups is not continued. With
+ * `trust_chain`, its checksums are not verified.
  */
-int kmr_ctl_backup_make(const char *vm, const char *store,
-                        const struct kmr_ctl_backup *backup, char **ret_name,
+int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
+                        unsigned chain_max, bool trust_chain, char **ret_name,
                         char **ret_error);
 
 #endif

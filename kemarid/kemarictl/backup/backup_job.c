@@ -28,12 +28,13 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/wait.h"
 
 #define VIRSH_TIMEOUT_MS 60000u
 /* libvirtd would go on to start a job that nobody ends. */
 #define BEGIN_TIMEOUT_MS 600000u
-#define END_TIMEOUT_US (60 * G_USEC_PER_SEC)
-#define POLL_US 100000u
+#define END_TIMEOUT_MS 60000u
+#define POLL_MS 100
 #define CHECKPOINT_PREFIX "kemari-"
 #define SOCKET_NAME "kemari-backup.sock"
 /* libvirt's AppArmor profile lets QEMU create sockets in this directory. */
@@ -65,12 +66,12 @@ static bool has_own_job(const char *vm)
 
 static void abort_own_job(const char *vm)
 {
-    int64_t deadline_us = g_get_monotonic_time() + END_TIMEOUT_US;
+    struct kmr_ctl_wait wait = { .timeout_ms = END_TIMEOUT_MS };
 
     if (has_own_job(vm) &&
         virsh(KMR_ARGV("domjobabort", vm), NULL, NULL) == 0) {
-        while (has_own_job(vm) && g_get_monotonic_time() < deadline_us) {
-            g_usleep(POLL_US);
+        while (kmr_ctl_wait_next(&wait) && has_own_job(vm)) {
+            continue;
         }
     }
 }
@@ -140,17 +141,16 @@ static void remove_old_bitmaps(const char *vm)
 /* Waits for the process of an earlier backup, and finishes its work. */
 static int clear_earlier_job(const char *vm, char **ret_error)
 {
-    int64_t deadline_us = g_get_monotonic_time() + END_TIMEOUT_US;
+    struct kmr_ctl_wait wait = { .timeout_ms = END_TIMEOUT_MS };
     g_autofree char *lock = g_strconcat(vm, ".backup", NULL);
 
     while (kmr_file_lock(KMR_CTL_RUN_DIR, lock) != 0) {
-        if (g_get_monotonic_time() >= deadline_us) {
+        if (!kmr_ctl_wait_next(&wait)) {
             return kmr_ctl_error_set(ret_error, -EBUSY,
                                      "an earlier `kemarictl backup-job %s` has "
                                      "not ended; check that libvirtd responds",
                                      vm);
         }
-        g_usleep(POLL_US);
     }
     abort_own_job(vm);
     if (virsh(KMR_ARGV("backup-dumpxml", vm), NULL, NULL) == 0) {
@@ -173,7 +173,6 @@ static int read_domain(struct job *job, char **ret_error)
     const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN,
                                           .replicated = true };
     g_autofree char *xml = NULL, *plain = NULL;
-    g_autofree char *store = g_path_get_dirname(job->path);
     char id[16];
     int err = virsh(KMR_ARGV("dumpxml", job->vm), &xml, ret_error);
 
@@ -185,18 +184,6 @@ static int read_domain(struct job *job, char **ret_error)
         (err = kmr_domxml_derive(job->dom, NULL, &role, &plain))) {
         return kmr_ctl_error_set(ret_error, err, "cannot use the XML of %s: %s",
                                  job->vm, strerror(-err));
-    }
-    if (!kmr_domxml_next_writable(job->dom, NULL)) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no writable disk",
-                                 job->vm);
-    }
-    /* --keep would remove that VM's backups. */
-    if (kmr_ctl_backup_store_is_foreign(store, job->dom)) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "%s has the backups of a VM with another UUID; rename it, or "
-            "use another directory",
-            store);
     }
     kmr_xml_prop(xmlDocGetRootElement(kmr_domxml_doc(job->dom)), "id", id,
                  sizeof(id));
@@ -339,7 +326,7 @@ static void supervise(const struct job *job, char **ret_error)
 {
     struct pollfd input = { .fd = STDIN_FILENO, .events = POLLIN };
 
-    while (poll(&input, 1, POLL_US / 1000) <= 0) {
+    while (poll(&input, 1, POLL_MS) <= 0) {
         if (kmr_ctl_free_space_check(job->scratch, job->scratch, 0,
                                      ret_error)) {
             return;

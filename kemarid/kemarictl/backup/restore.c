@@ -15,216 +15,216 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/backup/restore_replicas.h"
 #include "kemarictl/disk/backup_store.h"
-#include "kemarictl/util/root_dir.h"
-#include "kemarictl/vm/client.h"
-#include "kemarictl/vm/definition.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/restore_image.h"
-#include "kemarictl/vm/vm_resource.h"
-#include "kemarictl/util/command.h"
-#include "kemarictl/util/program.h"
+#include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/timestamp.h"
+#include "kemarictl/vm/last_backup.h"
 
-#define RESOURCE_TIMEOUT_MS 600000u
-#define CLOSE_TIMEOUT_US (60 * G_USEC_PER_SEC)
-#define POLL_US 200000u
+#define FOR_EACH_DISK(disk, dom)                                          \
+    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk; \
+         disk = kmr_domxml_next_writable(dom, disk))
 
-struct kmr_ctl_restore {
-    const char *vm;
-    char *store, *name; /* the backup */
-    char node[256];     /* the local node */
-    struct kmr_ctl_definition *definition;
-    struct kmr_domxml *dom;
-    struct kmr_ctl_vm_resource resource; /* its state before the restore */
-    bool has_replicas; /* kemarid tracks replicas, as after any start. */
-    GPtrArray *images; /* of struct kmr_ctl_restore_image */
-};
+/* ---- The disks of the VM and of the backup ---- */
 
-/* ---- Checks that change nothing ---- */
-
-static int choose_backup(struct kmr_ctl_restore *restore, const char *wanted,
-                         char **ret_error)
+/* Returns the text at an XPath, or "". Equal texts have the same address. */
+static const char *text_at(const xmlNode *disk, const char *path)
 {
-    g_auto(GStrv) names = kmr_ctl_backup_store_list(restore->store);
-    int err = kmr_ctl_root_dir_check(restore->store, NULL, ret_error);
+    g_autofree char *text = kmr_xml_text(kmr_xml_find(disk, path));
 
-    if (err) {
-        return err;
-    }
-    if (!names[0]) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no backup",
-                                 restore->store);
-    }
-    if (wanted && !g_strv_contains((const char *const *)names, wanted)) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOENT,
-            "there is no backup %s; for the names, run: ls %s", wanted,
-            restore->store);
-    }
-    restore->name = g_strdup(wanted ? wanted : names[g_strv_length(names) - 1]);
-    return 0;
+    return g_intern_string(text ? text : "");
 }
 
-static int read_vm(struct kmr_ctl_restore *restore, char **ret_error)
+static const char *target_of(const xmlNode *disk)
 {
-    const char *vm = restore->vm, *xml;
+    return text_at(disk, "target/@dev");
+}
+
+/* Returns the disk of `dom` that has the target of `other`, or NULL. */
+static const xmlNode *counterpart(const struct kmr_domxml *dom,
+                                  const xmlNode *other)
+{
+    FOR_EACH_DISK(disk, dom) {
+        if (target_of(disk) == target_of(other)) {
+            return disk;
+        }
+    }
+    return NULL;
+}
+
+static bool has_disks_of(const struct kmr_domxml *other,
+                         const struct kmr_domxml *dom)
+{
+    FOR_EACH_DISK(disk, dom) {
+        if (!counterpart(other, disk) || kmr_xml_child(disk, "shareable")) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_foreign(const struct kmr_ctl_restore *restore)
+{
+    return strcmp(kmr_domxml_uuid(restore->dom),
+                  kmr_domxml_uuid(restore->saved)) != 0;
+}
+
+static int read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom,
+                   char **ret_error)
+{
+    const char *xml = vm->definition->xml;
     struct kmr_domxml_error error;
     int err;
 
-    if ((err = kmr_ctl_definition_get(vm, &restore->definition, ret_error)) ||
-        (err = kmr_ctl_vm_resource_get(vm, &restore->resource, ret_error))) {
-        return err;
-    }
     /* The next start would resume that memory on the restored disks. */
-    if (kmr_saved_state_exists(vm)) {
+    if (kmr_saved_state_exists(vm->name)) {
         return kmr_ctl_error_set(ret_error, -EBUSY,
                                  "%s has a saved state; repeat the interrupted "
                                  "`kemarictl adopt` or `release` first",
-                                 vm);
+                                 vm->name);
     }
-    if (!restore->resource.managed) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "Pacemaker does not manage %s; end the maintenance first", vm);
-    }
-    if (restore->definition->storage == KMR_CTL_STORAGE_RESERVED) {
+    if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
         return kmr_ctl_error_set(
             ret_error, -ENOTSUP,
             "only the QEMU of %s may write to its reserved disks; stop the VM, "
             "and restore them on the storage server with `qemu-img convert`",
-            vm);
+            vm->name);
     }
-    xml = restore->definition->xml;
-    err = kmr_domxml_read_text(xml, strlen(xml), vm, &restore->dom, &error);
+    err = kmr_domxml_read_text(xml, strlen(xml), vm->name, ret_dom, &error);
     return err ? kmr_ctl_error_set(ret_error, err, "%s", error.text) : 0;
 }
 
-/*
- * The restored replica overwrites those of all online nodes, and only the local
- * one is kept. So no other may have data that the local one lacks.
- */
-static int check_replicas(struct kmr_ctl_restore *restore, char **ret_error)
+int kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *disks = kmr_ctl_pair_status_disks(
-        kmr_ctl_pair_status_find(status, restore->vm));
-    const json_t *current = json_object_get(disks, "current"), *replica;
-    const char *better = NULL, *diverged = NULL;
-    const char *origin = restore->definition->origin;
-    bool has_newest = false;
-    size_t i;
+    struct kmr_domxml *dom = NULL;
+    int err = read_vm(vm, &dom, ret_error);
 
-    if (!status) {
-        return kmr_ctl_error_set(ret_error, -ENOTCONN, "%s",
-                                 kmr_ctl_client_strerror(-ENOTCONN));
+    if (err) {
+        return err;
     }
-    g_strlcpy(restore->node, kmr_ctl_json_str(status, "node"),
-              sizeof(restore->node));
-    restore->has_replicas = json_is_object(disks);
-    if (restore->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
-        !restore->has_replicas && origin &&
-        !kmr_ctl_json_is(status, "node", origin)) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
-            "%s has never run here; run the restore on its origin, %s",
-            restore->vm, origin);
-    }
-    json_array_foreach(json_object_get(disks, "replicas"), i, replica) {
-        const char *node = kmr_ctl_json_str(replica, "node");
-        bool intact = json_is_true(json_object_get(replica, "intact"));
+    FOR_EACH_DISK(disk, dom) {
+        g_autofree char *path = kmr_ctl_chain_location(disk);
 
-        if (json_is_true(json_object_get(replica, "diverged"))) {
-            diverged = node;
-        } else if (!kmr_ctl_json_contains(current,
-                                          json_object_get(replica, "node"))) {
-            continue;
-        } else if (kmr_ctl_json_is(status, "node", node)) {
-            /* An incomplete restore has kept this replica, and changed it. */
-            has_newest =
-                intact || strcmp(restore->resource.restoring, node) == 0;
-        } else if (intact) {
-            better = node;
+        if (!err && (!path || kmr_xml_child(disk, "shareable"))) {
+            err = kmr_ctl_error_set(
+                ret_error, -ENOTSUP,
+                "disk %s of %s could not be restored, because it is %s",
+                target_of(disk), vm->name,
+                path ? "shareable"
+                     : "not a file, a block device or an NBD export");
         }
     }
-    if (better && !has_newest) {
-        return kmr_ctl_error_set(ret_error, -ESTALE,
-                                 "this node lacks the newest data of %s, and "
-                                 "so could not keep it; run the restore on %s",
-                                 restore->vm, better);
+    kmr_domxml_free(dom);
+    return err;
+}
+
+int kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
+                          struct kmr_ctl_restore *restore, char **ret_error)
+{
+    g_autofree char *path =
+        g_build_filename(restore->store, restore->name, NULL);
+    int err;
+
+    if (!restore->dom &&
+        ((err = read_vm(vm, &restore->dom, ret_error)) ||
+         (err =
+              kmr_ctl_backup_store_domain(path, &restore->saved, ret_error)))) {
+        return err;
     }
-    if (diverged) {
+    if (is_foreign(restore)) {
         return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "the replica on %s has data of its own, which the restore would "
-            "overwrite; discard it or move its images aside, see: "
-            "kemarictl status %s",
-            diverged, restore->vm);
+            ret_error, -EINVAL,
+            "%s has another UUID than in %s; undefine it, and define it again",
+            vm->name, path);
+    }
+    if (!has_disks_of(restore->dom, restore->saved) ||
+        !has_disks_of(restore->saved, restore->dom)) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s has other disks than in %s; run: kemarictl edit %s", vm->name,
+            path, vm->name);
     }
     return 0;
 }
 
-static void report_unused_images(const struct kmr_ctl_restore *restore,
-                                 const char *path)
+/* ---- The plan ---- */
+
+static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm)
 {
-    g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
+    const struct kmr_ctl_replica *own = kmr_ctl_vm_replica(vm, vm->node);
 
-    for (char **file = files; *file; file++) {
-        g_autofree char *query =
-            g_strdup_printf("devices/disk/target[@dev='%.*s']",
-                            (int)strcspn(*file, ".'"), *file);
-
-        if (g_str_has_suffix(*file, KMR_CTL_BACKUP_IMAGE_SUFFIX) &&
-            !kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(restore->dom)),
-                          query)) {
-            printf("  %s is NOT restored: the VM no longer has that disk\n",
-                   *file);
-        }
-    }
+    return own ? *own : (struct kmr_ctl_replica){ 0 };
 }
 
-/* Matches the VM's disks with those of the backup, and prints the result. */
-static int plan(struct kmr_ctl_restore *restore, char **ret_error)
+/* The local copy of a disk that is not restored replaces all its replicas. */
+static int skip_disk(struct kmr_ctl_operation *op,
+                     const struct kmr_ctl_replica *own, const xmlNode *disk,
+                     char **ret_error)
 {
-    g_autofree char *path =
-        g_build_filename(restore->store, restore->name, NULL);
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = NULL;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    if (own->current && own->intact) {
+        return 0;
+    }
+    /* While the marker is set, force-boot is refused. */
+    if (!own->current && vm->generation != 0 && !vm->unfinished.enforced) {
+        err = kmr_ctl_error_set(
+            ret_error, -ESTALE,
+            "it is stale; start the node with the newest data, or see: kemarictl force-boot %s",
+            vm->name);
+    } else if (!(err = kmr_ctl_chain_open(disk, &chain, ret_error))) {
+        kmr_ctl_operation_loses(op, "  %s may be stale or changed on %s",
+                                target_of(disk), vm->node);
+    }
+    return kmr_ctl_error_prefix(
+        ret_error, err,
+        "%s is not restored, so %s needs its image on %s: ", target_of(disk),
+        vm->name, vm->node);
+}
+
+static int plan_disks(struct kmr_ctl_operation *op,
+                      struct kmr_ctl_restore *restore, const char *path,
+                      char **ret_error)
+{
     g_autofree char *saved = g_build_filename(path, KMR_CTL_BACKUP_NVRAM, NULL);
     g_autofree char *nvram = kmr_ctl_replica_images_nvram(restore->dom);
+    bool replicated = op->vm.definition->storage == KMR_CTL_STORAGE_REPLICATED;
 
-    printf("%s: the backup %s is intact\n", restore->vm, restore->name);
-    for (const xmlNode *disk = kmr_domxml_next_writable(restore->dom, NULL);
-         disk; disk = kmr_domxml_next_writable(restore->dom, disk)) {
+    printf("%s: the backup %s is intact\n", op->vm.name, restore->name);
+    FOR_EACH_DISK(disk, restore->dom) {
+        const char *target = target_of(disk);
         struct kmr_ctl_restore_image *image;
-        char target[64];
-        int err;
+        int err = 0;
 
-        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
-                     sizeof(target));
-        if (!kmr_ctl_backup_store_has_disk(path, target)) {
+        if (!counterpart(restore->saved, disk)) {
             printf("  %s is NOT in the backup, and keeps its data\n", target);
-            continue;
-        }
-        if (kmr_xml_child(disk, "shareable")) {
+            err =
+                replicated ? skip_disk(op, &restore->own, disk, ret_error) : 0;
+        } else if (kmr_xml_child(disk, "shareable")) {
             printf("  %s is NOT restored: other VMs may be using it\n", target);
-            continue;
+        } else if (!(err = kmr_ctl_restore_image_disk(disk, replicated, path,
+                                                      &image, ret_error))) {
+            printf("  %s replaces %s\n", target,
+                   kmr_ctl_restore_image_path(image));
+            g_ptr_array_add(restore->images, image);
         }
-        err = kmr_ctl_restore_image_disk(disk,
-                                         restore->definition->storage ==
-                                             KMR_CTL_STORAGE_REPLICATED,
-                                         path, &image, ret_error);
         if (err) {
             return err;
         }
-        printf("  %s replaces %s\n", target, kmr_ctl_restore_image_path(image));
-        g_ptr_array_add(restore->images, image);
     }
-    report_unused_images(restore, path);
+    FOR_EACH_DISK(disk, restore->saved) {
+        if (!counterpart(restore->dom, disk)) {
+            printf("  %s is NOT restored: the VM has no such writable disk\n",
+                   target_of(disk));
+        }
+    }
     if (restore->images->len == 0) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
-                                 "%s has none of the disks in %s", restore->vm,
+                                 "%s has none of the disks in %s", op->vm.name,
                                  path);
     }
     if (nvram && access(saved, F_OK) == 0) {
@@ -235,327 +235,287 @@ static int plan(struct kmr_ctl_restore *restore, char **ret_error)
     return 0;
 }
 
-static int prepare(struct kmr_ctl_restore *restore, const char *wanted,
-                   char **ret_error)
+static int verify(const struct kmr_ctl_restore *restore, char **ret_error)
 {
+    g_auto(GStrv) names = kmr_ctl_backup_store_list(restore->store);
     g_autofree char *damage = NULL;
     int err;
 
-    if (geteuid() != 0) {
-        return kmr_ctl_error_set(ret_error, -EPERM,
-                                 "only root may restore a VM");
-    }
-    if ((err = choose_backup(restore, wanted, ret_error)) ||
-        (err = read_vm(restore, ret_error)) ||
-        (err = check_replicas(restore, ret_error))) {
-        return err;
-    }
-    if (!wanted &&
-        kmr_ctl_backup_store_is_foreign(restore->store, restore->dom)) {
+    if (!g_strv_contains((const char *const *)names, restore->name)) {
         return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "%s has the backups of a VM with another UUID; to use them "
-            "anyway, add --from=%s",
-            restore->store, restore->name);
+            ret_error, -ENOENT,
+            "there is no backup %s; for the names, run: ls %s", restore->name,
+            restore->store);
     }
     err = kmr_ctl_backup_store_verify(restore->store, restore->name, &damage);
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "%s; choose another backup with --from",
                                    damage)
-               : plan(restore, ret_error);
+               : 0;
 }
 
-/* ---- The restore ---- */
-
-static bool is_closed(const char *vm)
+int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
+                         struct kmr_ctl_restore *restore, char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_status_find(status, vm), *replica;
-    size_t i;
-
-    json_array_foreach(json_object_get(kmr_ctl_pair_status_disks(pair),
-                                       "replicas"),
-                       i, replica) {
-        if (json_is_true(json_object_get(replica, "open"))) {
-            return false;
-        }
-    }
-    return status && !*kmr_ctl_pair_status_node(pair, "primary");
-}
-
-static int set_running(const char *vm, bool running, char **ret_error)
-{
+    g_autofree char *path =
+        g_build_filename(restore->store, restore->name, NULL);
+    GString *named = restore->named = g_string_new(NULL);
     int err;
 
-    printf("%s: %s\n", vm, running ? "booting" : "shutting down");
-    err = kmr_ctl_vm_resource_enable(vm, running, ret_error);
-    return err ? err
-               : kmr_ctl_vm_resource_wait(vm, running, RESOURCE_TIMEOUT_MS,
-                                          ret_error);
+    restore->images =
+        g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
+    restore->own = own_replica(&op->vm);
+    if ((err = read_vm(&op->vm, &restore->dom, ret_error)) ||
+        (err = kmr_ctl_restore_replicas_check_node(&op->vm, ret_error)) ||
+        (err = kmr_ctl_restore_replicas_judge(&op->vm, &restore->own, named,
+                                              ret_error)) ||
+        (err = verify(restore, ret_error)) ||
+        (err = kmr_ctl_backup_store_domain(path, &restore->saved, ret_error)) ||
+        (err = plan_disks(op, restore, path, ret_error))) {
+        return err;
+    }
+    if (named->len > 0) {
+        kmr_ctl_operation_loses(op, "%.*s", (int)named->len - 1, named->str);
+    }
+    return 0;
 }
 
-/* Saving a disk can take hours, in which someone may have started the VM. */
-static int require_disabled(const char *vm, char **ret_error)
-{
-    struct kmr_ctl_vm_resource resource;
-    int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
+/* ---- The changes ---- */
 
-    if (!err && (resource.enabled || resource.active)) {
+/*
+ * Each step can take hours. Meanwhile the guest may move, a node may return, and
+ * someone may start the VM.
+ */
+static int check_again(struct kmr_ctl_vm *vm,
+                       const struct kmr_ctl_restore *restore, char **ret_error)
+{
+    g_autoptr(GString) losses = g_string_new(NULL);
+    struct kmr_ctl_vm_resource resource;
+    g_auto(GStrv) lines = NULL;
+    int err;
+
+    if ((err = kmr_ctl_vm_resource_get(vm->name, &resource, ret_error)) ||
+        (err = kmr_ctl_vm_refresh(vm, ret_error))) {
+        return err;
+    }
+    if (resource.enabled || resource.active) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
-            "%s was enabled during the restore; repeat the command", vm);
+            "%s was enabled during the restore; repeat the command", vm->name);
     }
-    return err;
-}
-
-int kmr_ctl_restore_stop(const char *vm, char **ret_error)
-{
-    int err = set_running(vm, false, ret_error);
-    int64_t deadline_us = g_get_monotonic_time() + CLOSE_TIMEOUT_US;
-
-    while (!err && !is_closed(vm)) {
-        if (g_get_monotonic_time() >= deadline_us) {
-            return kmr_ctl_error_set(
-                ret_error, -ETIMEDOUT,
-                "a QEMU may still use the disks; see: kemarictl status %s", vm);
+    err = kmr_ctl_restore_replicas_judge(vm, &restore->own, losses, ret_error);
+    lines = g_strsplit(losses->str, "\n", -1);
+    for (char **line = lines; !err && *line; line++) {
+        if (!strstr(restore->named->str, *line)) {
+            err = kmr_ctl_error_set(
+                ret_error, -EAGAIN,
+                "the plan for %s did not say this; to accept it, repeat the command:\n%s",
+                vm->name, *line);
         }
-        g_usleep(POLL_US);
     }
     return err;
 }
 
-static int stop_and_keep(struct kmr_ctl_restore *restore, char **ret_error)
+static int stop_and_keep(struct kmr_ctl_vm *vm, struct kmr_ctl_restore *restore,
+                         char **ret_error)
 {
     g_autoptr(GDateTime) now = g_date_time_new_now_utc();
     g_autofree char *suffix =
         g_date_time_format(now, ".before-restore-%Y%m%dT%H%M%S.%fZ");
-    int err = kmr_ctl_restore_stop(restore->vm, ret_error);
+    int err = kmr_ctl_vm_stop(vm, ret_error);
 
-    /* The guest may have moved since the first check. */
-    err = err ? err : check_replicas(restore, ret_error);
+    restore->own = own_replica(vm);
+    err = err ? err : check_again(vm, restore, ret_error);
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
         err = kmr_ctl_restore_image_keep(restore->images->pdata[i],
                                          restore->store, suffix, ret_error);
     }
-    if (!err && restore->resource.restoring[0]) {
-        printf("%s: this data is partly restored; the original is what the "
+    if (!err && vm->resource.restoring[0]) {
+        printf("%s: this data may be partly restored; the original is what the "
                "first attempt has kept\n",
-               restore->vm);
+               vm->name);
     }
-    return err ? err : require_disabled(restore->vm, ret_error);
+    return err ? err : check_again(vm, restore, ret_error);
 }
 
-static int replace(const struct kmr_ctl_restore *restore, char **ret_error)
+int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
+                          struct kmr_ctl_restore *restore, char **ret_error)
 {
-    int err = kmr_ctl_vm_resource_set_restoring(restore->vm, restore->node,
-                                                ret_error);
+    bool enabled = vm->resource.enabled;
+    int err = 0;
+
+    for (unsigned i = 0; !err && i < restore->images->len; i++) {
+        err =
+            kmr_ctl_restore_image_unpack(restore->images->pdata[i], ret_error);
+    }
+    if (!err && (err = stop_and_keep(vm, restore, ret_error)) && enabled &&
+        kmr_ctl_vm_resource_enable(vm->name, true, NULL) == 0) {
+        printf("%s: the resource is enabled again\n", vm->name);
+    }
+    return kmr_ctl_error_prefix(ret_error, err, "no disk was changed: ");
+}
+
+int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
+                            const struct kmr_ctl_restore *restore,
+                            char **ret_error)
+{
+    int err = kmr_ctl_vm_resource_set_restoring(vm->name, vm->node, ret_error);
 
     /* A start may have come just before the parameter. */
-    err = err ? err : require_disabled(restore->vm, ret_error);
+    err = err ? err : check_again(vm, restore, ret_error);
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
         err =
             kmr_ctl_restore_image_replace(restore->images->pdata[i], ret_error);
     }
-    if (!err && restore->has_replicas) {
-        printf("%s: selecting this node's replica\n", restore->vm);
-        err = kmr_ctl_client_call(KMR_ARGV("force-boot", restore->vm,
-                                           "--accept-data-loss"),
-                                  120000, NULL, ret_error);
+    if (err ||
+        (vm->replicated && (err = check_again(vm, restore, ret_error))) ||
+        (err = kmr_ctl_restore_replicas_select(vm, ret_error))) {
+        return err;
     }
-    return err ? err
-               : kmr_ctl_vm_resource_set_restoring(restore->vm, NULL,
-                                                   ret_error);
+    return kmr_ctl_vm_resource_set_restoring(vm->name, NULL, ret_error);
 }
 
-int kmr_ctl_restore_apply(struct kmr_ctl_restore *restore, char **ret_error)
+void kmr_ctl_restore_clear(void *state)
 {
-    const char *vm = restore->vm;
+    struct kmr_ctl_restore *restore = state;
+
+    if (restore->images) {
+        g_ptr_array_unref(restore->images);
+        g_string_free(restore->named, true);
+    }
+    kmr_domxml_free(restore->dom);
+    kmr_domxml_free(restore->saved);
+    g_free(restore->store);
+    g_free(restore->name);
+}
+
+/* ---- The command ---- */
+
+static bool differs(struct kmr_ctl_operation *op, const xmlNode *disk,
+                    const xmlNode *saved, const char *what, const char *path)
+{
+    const char *now = text_at(disk, path), *then = text_at(saved, path);
+
+    if (now != then) {
+        kmr_ctl_operation_loses(
+            op,
+            "  %s may be ANOTHER DISK: it has the %s '%s', but '%s' in the backup",
+            target_of(disk), what, now, then);
+    }
+    return now != then;
+}
+
+/* Prints each sign that the backup is the wrong one, and returns true if any. */
+static bool is_doubtful(struct kmr_ctl_operation *op,
+                        const struct kmr_ctl_restore *restore)
+{
+    time_t last = kmr_ctl_last_backup_get(op->vm.name);
+    g_autofree char *when = kmr_ctl_timestamp_rfc3339((double)last);
+    bool found =
+        last > kmr_ctl_backup_store_time(restore->store, restore->name);
+
+    if (found) {
+        kmr_ctl_operation_loses(op, "  a newer backup was made at %s", when);
+    }
+    if (is_foreign(restore)) {
+        kmr_ctl_operation_loses(op,
+                                "  the backup is of a VM with another UUID, %s",
+                                kmr_domxml_uuid(restore->saved));
+        found = true;
+    }
+    FOR_EACH_DISK(disk, restore->dom) {
+        const xmlNode *saved = counterpart(restore->saved, disk);
+
+        if (saved) {
+            found |= differs(op, disk, saved, "source",
+                             "source/@file|source/@dev|source/@name");
+            found |= differs(op, disk, saved, "server", "source/host/@name");
+            found |= differs(op, disk, saved, "serial", "serial");
+        }
+    }
+    return found;
+}
+
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *from = kmr_ctl_command_value(op->args, "--from"),
+               *vm = op->vm.name;
+    struct kmr_ctl_restore *restore = op->state;
+    g_autofree char *obstacle = NULL;
     int err;
 
-    for (unsigned i = 0; i < restore->images->len; i++) {
-        if ((err = kmr_ctl_restore_image_unpack(restore->images->pdata[i],
-                                                ret_error))) {
-            return err;
-        }
+    restore->store = kmr_ctl_backup_store_path(op->args->operands[1], vm);
+    if ((err = kmr_ctl_root_dir_check(restore->store, NULL, ret_error))) {
+        return err;
     }
-    if ((err = stop_and_keep(restore, ret_error))) {
-        bool enabled = restore->resource.enabled &&
-                       kmr_ctl_vm_resource_enable(vm, true, NULL) == 0;
+    restore->name =
+        from ? g_strdup(from) : kmr_ctl_backup_store_newest(restore->store);
+    if (!restore->name) {
+        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no backup",
+                                 restore->store);
+    }
+    if ((err = kmr_ctl_site_record_check_boot(vm, &obstacle)) &&
+        op->vm.primary[0]) {
+        return kmr_ctl_error_set(ret_error, err, "%s could not boot again: %s",
+                                 vm, obstacle);
+    }
+    if ((err = kmr_ctl_restore_plan(op, restore, ret_error))) {
+        return err;
+    }
+    if (is_doubtful(op, restore) && !from) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "this may be the wrong backup of %s; to use it anyway, add --from=%s",
+            vm, restore->name);
+    }
+    kmr_ctl_operation_loses(
+        op,
+        "Plan: %s shuts down, loses its writes after %s, and %s. Its old images are kept.",
+        vm, restore->name, obstacle ? "stays off" : "boots");
+    return 0;
+}
 
-        fprintf(stderr, "%s: no disk was changed%s\n", vm,
-                enabled ? ", and the resource is enabled again" : "");
-    } else if ((err = replace(restore, ret_error))) {
-        fprintf(stderr, "%s: the restore is incomplete; repeat the command\n",
-                vm);
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_restore *restore = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
+    g_autofree char *obstacle = NULL;
+    int err;
+
+    /* The earlier attempt may have stopped the guest. */
+    op->unfinished = op->resuming;
+    if ((err = kmr_ctl_restore_stage(vm, restore, ret_error)) ||
+        (err = kmr_ctl_restore_replace(vm, restore, ret_error))) {
+        return err;
+    }
+    if (kmr_ctl_site_record_check_boot(vm->name, &obstacle) != 0) {
+        printf("%s: restored from %s; it stays off: %s\n", vm->name,
+               restore->name, obstacle);
+    } else if (!(err = kmr_ctl_operation_boot(op, ret_error))) {
+        printf(
+            "%s: restored from %s; to follow its synchronization: kemarictl protect %s\n",
+            vm->name, restore->name, vm->name);
     }
     return err;
 }
 
-/* ---- The entry points ---- */
-
-static struct kmr_ctl_restore *new_restore(const char *vm, const char *store)
-{
-    struct kmr_ctl_restore restore = {
-        .vm = vm,
-        .store = g_strdup(store),
-        .images = g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free),
-    };
-
-    return g_memdup2(&restore, sizeof(restore));
-}
-
-void kmr_ctl_restore_cleanup(struct kmr_ctl_restore **variable)
-{
-    struct kmr_ctl_restore *restore = *variable;
-
-    if (restore) {
-        g_ptr_array_unref(restore->images);
-        kmr_domxml_free(restore->dom);
-        kmr_ctl_definition_free(restore->definition);
-        g_free(restore->store);
-        g_free(restore->name);
-        g_free(restore);
-    }
-}
-
-int kmr_ctl_restore_check(const char *vm, char **ret_error)
-{
-    KMR_CTL_RESTORE_AUTO struct kmr_ctl_restore *restore =
-        new_restore(vm, NULL);
-    int err = read_vm(restore, ret_error);
-
-    if (err) {
-        return err;
-    }
-    for (const xmlNode *disk = kmr_domxml_next_writable(restore->dom, NULL);
-         disk; disk = kmr_domxml_next_writable(restore->dom, disk)) {
-        g_autofree char *path = kmr_ctl_chain_location(disk);
-        char target[64];
-
-        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
-                     sizeof(target));
-        if (!path || kmr_xml_child(disk, "shareable")) {
-            return kmr_ctl_error_set(
-                ret_error, -ENOTSUP,
-                "disk %s of %s could not be restored, because it is %s", target,
-                vm,
-                path ? "shareable"
-                     : "not a file, a block device or an NBD export");
-        }
-    }
-    return 0;
-}
-
-/* Returns true if `other` can restore each writable disk of `dom`. */
-static bool has_disks_of(const struct kmr_domxml *other,
-                         const struct kmr_domxml *dom)
-{
-    for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
-         disk = kmr_domxml_next_writable(dom, disk)) {
-        g_autofree char *query = NULL;
-        char target[64];
-
-        kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
-                     sizeof(target));
-        query = g_strdup_printf(
-            "devices/disk[target/@dev='%s'][not(readonly|shareable)]", target);
-        if (!kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(other)), query)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-int kmr_ctl_restore_match(const char *vm, const char *store, const char *name,
-                          char **ret_error)
-{
-    g_autofree char *path = g_build_filename(store, name, NULL);
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_domxml *dom = NULL, *saved = NULL;
-    struct kmr_domxml_error error;
-    int err = kmr_ctl_definition_get(vm, &definition, ret_error);
-
-    if (err || (err = kmr_ctl_backup_store_domain(path, &saved, ret_error))) {
-        return err;
-    }
-    if ((err = kmr_domxml_read_text(definition->xml, strlen(definition->xml),
-                                    vm, &dom, &error))) {
-        kmr_ctl_error_set(ret_error, err, "%s", error.text);
-    } else if (strcmp(kmr_domxml_uuid(dom), kmr_domxml_uuid(saved)) != 0) {
-        err = kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s has another UUID than in %s; undefine it, and define it again",
-            vm, path);
-    } else if (!has_disks_of(dom, saved) || !has_disks_of(saved, dom)) {
-        err = kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s has other disks than in %s; run: kemarictl edit %s", vm, path,
-            vm);
-    }
-    kmr_domxml_free(dom);
-    kmr_domxml_free(saved);
-    return err;
-}
-
-int kmr_ctl_restore_prepare(const char *vm, const char *store, const char *name,
-                            struct kmr_ctl_restore **ret_restore,
-                            char **ret_error)
-{
-    KMR_CTL_RESTORE_AUTO struct kmr_ctl_restore *restore =
-        new_restore(vm, store);
-    int err = prepare(restore, name, ret_error);
-
-    if (err || (err = kmr_ctl_restore_match(vm, store, name, ret_error))) {
-        return err;
-    }
-    *ret_restore = g_steal_pointer(&restore);
-    return 0;
-}
-
-static int restore_main(const struct kmr_ctl_args *args)
-{
-    const char *vm = args->operands[0];
-    g_autofree char *store = kmr_ctl_backup_store_path(args->operands[1], vm);
-    KMR_CTL_RESTORE_AUTO struct kmr_ctl_restore *restore =
-        new_restore(vm, store);
-    g_autofree char *error = NULL;
-
-    setlinebuf(stdout);
-    if (prepare(restore, kmr_ctl_command_value(args, "--from"), &error) != 0) {
-        return kmr_ctl_error_exit_status(error);
-    }
-    if (!kmr_ctl_command_flag(args, "--accept-data-loss")) {
-        fprintf(
-            stderr,
-            "%s would be shut down, and boot without its later writes. The "
-            "old images would be kept.\nTo proceed, add --accept-data-loss\n",
-            vm);
-        return KMR_CTL_USAGE;
-    }
-    if (kmr_ctl_restore_apply(restore, &error) == 0 &&
-        set_running(vm, true, &error) == 0) {
-        printf("%s: restored from %s; to follow its synchronization: kemarictl "
-               "protect %s\n",
-               vm, restore->name, vm);
-    }
-    return kmr_ctl_error_exit_status(error);
-}
-
-static const struct kmr_ctl_option restore_options[] = {
+static const struct kmr_ctl_option options[] = {
     { "--from", "BACKUP", "Restore BACKUP instead of the newest one", false },
-    { "--accept-data-loss", NULL, "Proceed; otherwise only check the backup",
-      false },
     { 0 },
 };
 
 KMR_CTL_COMMAND(restore) = {
     .name = "restore",
     .operands = "VM DIRECTORY",
-    .options = restore_options,
+    .options = options,
     .group = KMR_CTL_GROUP_BACKUP,
     .summary = "Boot a VM from a backup, and keep its old disks",
-    .locks_vm = true,
-    .unprivileged = true,
-    .main = restore_main,
+    .needs = KMR_CTL_NEEDS_DEFINITION | KMR_CTL_NEEDS_RESOURCE,
+    .destructive = true,
+    .leaves = KMR_CTL_UNFINISHED_RESTORE,
+    .finishes = KMR_CTL_UNFINISHED_RESTORE,
+    .state_size = sizeof(struct kmr_ctl_restore),
+    .check = check,
+    .run = run,
+    .clear = kmr_ctl_restore_clear,
 };

@@ -2,39 +2,44 @@
 #ifndef KMR_KEMARICTL_BACKUP_RESTORE_H
 #define KMR_KEMARICTL_BACKUP_RESTORE_H
 
-/* The command that boots a VM from a backup. See kemarictl(8). */
-
-
 /*
- * These are its steps, for a caller that holds the VM's lock. They block, print
- * their progress, and return 0, or else a message to g_free() in `ret_error`
- * and a value that is not 0.
+ * The steps of `kemarictl restore`, which a site's promotion shares. The VM
+ * needs a definition. They block, print their progress, and follow error.h.
  */
-struct kmr_ctl_restore;
+
+#include "hypervisor/domxml.h"
+#include "kemarictl/vm/operation.h"
+
+/* The caller zeroes this, and sets the backup's `store` and `name`. */
+struct kmr_ctl_restore {
+    char *store, *name;
+    struct kmr_domxml *dom, *saved; /* the VM's XML, and the backup's */
+    GPtrArray *images;              /* of struct kmr_ctl_restore_image */
+    struct kmr_ctl_replica own; /* this node's replica, before it is replaced */
+    GString *named;             /* the preview's lines about other replicas */
+};
 
 /* Checks that the VM's configuration allows a restore of all its disks. */
-int kmr_ctl_restore_check(const char *vm, char **ret_error);
+int kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm, char **ret_error);
 
-/* Checks that the backup `name` in `store` has the VM's UUID and disks. */
-int kmr_ctl_restore_match(const char *vm, const char *store, const char *name,
-                          char **ret_error);
+/* Checks that the backup has the VM's UUID, and exactly its disks. */
+int kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
+                          struct kmr_ctl_restore *restore, char **ret_error);
 
-/*
- * Checks that the backup `name` in `store` is intact, and has exactly the VM's
- * disks. This changes nothing. `vm` must outlive the result.
- */
-int kmr_ctl_restore_prepare(const char *vm, const char *store, const char *name,
-                            struct kmr_ctl_restore **ret_restore,
+/* Verifies the backup, and prints the plan with its losses of replicas. */
+int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
+                         struct kmr_ctl_restore *restore, char **ret_error);
+
+/* Unpacks the backup, stops the VM, and keeps its data. No disk is changed. */
+int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
+                          struct kmr_ctl_restore *restore, char **ret_error);
+
+/* Then replaces the disks. The VM stays disabled. */
+int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
+                            const struct kmr_ctl_restore *restore,
                             char **ret_error);
 
-/* Stops the VM, keeps its disks, and replaces them. The VM stays disabled. */
-int kmr_ctl_restore_apply(struct kmr_ctl_restore *restore, char **ret_error);
-
-/* Disables the VM, and waits until no QEMU has its disks open. */
-int kmr_ctl_restore_stop(const char *vm, char **ret_error);
-
-/* Frees a restore, if any, when its variable goes out of scope. */
-void kmr_ctl_restore_cleanup(struct kmr_ctl_restore **variable);
-#define KMR_CTL_RESTORE_AUTO __attribute__((cleanup(kmr_ctl_restore_cleanup)))
+/* Frees the members of a struct kmr_ctl_restore. */
+void kmr_ctl_restore_clear(void *state);
 
 #endif

@@ -1,233 +1,360 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Sends and receives the copies of a VM, which are backups; see site_copy.h. */
-#include "kemarictl/backup/site_copy.h"
-
+/* `site sync` and `site demote` send and receive copies, which are backups. */
 #include <errno.h>
 #include <stdio.h>
 
-#include <glib.h>
-
 #include "kemarictl/backup/backup.h"
-#include "kemarictl/disk/backup_store.h"
-#include "kemarictl/util/root_dir.h"
-#include "kemarictl/vm/client.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/lock.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/backup/restore.h"
 #include "kemarictl/backup/site_ticket.h"
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/root_dir.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/nodes.h"
 
 #define CHAIN_MAX 96u /* one day of kemari-site.timer */
 #define CHAINS_KEPT 2u
 /* With this file in a store, the receiver asks for a new chain. */
 #define DAMAGED "damaged"
 
-/* Tells whether the VM runs. Fails if it does so on another node. */
-static int runs_here(const char *vm, bool *ret_runs, char **ret_error)
+/* The state of both operations is the peer's record. */
+static bool is_superseded(const struct kmr_ctl_operation *op)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const char *node =
-        kmr_ctl_pair_status_node(kmr_ctl_pair_status_find(status, vm),
-                                 "primary");
+    const struct kmr_ctl_site *peer = op->state;
 
-    if (!status) {
-        return kmr_ctl_error_set(ret_error, -ENOTCONN, "%s",
-                                 kmr_ctl_client_strerror(-ENOTCONN));
-    }
-    if (*node && !kmr_ctl_json_is(status, "node", node)) {
-        return kmr_ctl_error_set(ret_error, -EREMOTE,
-                                 "%s runs on %s; run the command there", vm,
-                                 node);
-    }
-    *ret_runs = *node;
-    return 0;
+    return peer->generation > op->vm.site.generation;
 }
 
-/* Makes a backup in the outgoing directory, and notes it in `site`. */
-static int copy(struct kmr_ctl_site *site, struct kmr_ctl_backup backup,
-                char **ret_error)
+static int read_peer(struct kmr_ctl_operation *op, char **ret_error)
 {
-    g_autofree char *store =
-        kmr_ctl_site_record_store(site->outgoing, site->disks);
-    g_autofree char *damaged = kmr_ctl_root_dir_read(store, DAMAGED, NULL);
-    g_autofree char *name = NULL;
-    bool full = damaged;
-    int err;
+    int err = kmr_ctl_site_record_peer(&op->vm.site, op->state, ret_error);
 
-    /* A full final copy would prolong the downtime. */
-    backup.chain_max = full ? 1 : backup.stopped ? 2 * CHAIN_MAX : CHAIN_MAX;
-    if ((err =
-             kmr_ctl_backup_make(site->vm, store, &backup, &name, ret_error))) {
-        return err;
-    }
-    if (full) {
-        kmr_ctl_root_dir_remove(store, DAMAGED);
-    }
-    site->copied = kmr_ctl_backup_store_time(store, name);
-    g_strlcpy(site->final, backup.stopped ? name : "", sizeof(site->final));
-    return 0;
-}
-
-/* The role changes last, so that the next run completes an interrupted one. */
-static int step_down(struct kmr_ctl_site *site, char **ret_error)
-{
-    int err;
-
-    printf("%s: the other site has the VM; this site becomes secondary, "
-           "and keeps its disks\n",
-           site->vm);
-    if (site->role != KMR_CTL_SITE_SECONDARY) {
-        site->copied = 0;
-    }
-    if ((err = kmr_ctl_restore_stop(site->vm, ret_error)) ||
-        (err = kmr_ctl_site_ticket_revoke(site->ticket, ret_error))) {
-        return err;
-    }
-    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY, ret_error);
-}
-
-int kmr_ctl_site_copy_send(struct kmr_ctl_site *site, const char *scratch,
-                           char **ret_error)
-{
-    /* The receiver checks the chain, without the slow link. */
-    const struct kmr_ctl_backup backup = { .scratch = scratch,
-                                           .trust_chain = true };
-    struct kmr_ctl_site peer;
-    bool runs = false;
-    int err = kmr_ctl_site_record_peer(site, &peer, ret_error);
-
-    if (err || peer.generation > site->generation) {
-        return err ? err : step_down(site, ret_error);
-    }
-    if (!kmr_ctl_site_record_is_primary(site)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "this site is still %s %s; repeat the interrupted command",
-            kmr_ctl_site_record_role(site), site->vm);
-    }
-    /* The peer is back, and could be promoted from now on. */
-    if ((err =
-             kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY, ret_error)) ||
-        (err = runs_here(site->vm, &runs, ret_error))) {
-        return err;
-    }
-    if (!runs) {
-        printf("%s is not running, so no copy is sent\n", site->vm);
-        return 0;
-    }
-    err = copy(site, backup, ret_error);
-    return err ? err : kmr_ctl_site_record_save(site, site->role, ret_error);
-}
-
-/* Notes the time of an intact copy, or 0, unless the site has been promoted. */
-static int note_received(const char *vm, json_int_t generation, time_t copied,
-                         char **ret_error)
-{
-    struct kmr_ctl_site site;
-    int err = kmr_ctl_site_record_load(vm, &site, ret_error);
-
-    if (err || site.role != KMR_CTL_SITE_SECONDARY) {
-        return err;
-    }
-    site.copied = copied;
-    err = kmr_ctl_site_record_save(&site, site.role, ret_error);
-    for (unsigned keep = CHAINS_KEPT; !err && copied && generation; keep = 0) {
-        g_autofree char *store =
-            kmr_ctl_site_record_store(site.incoming, generation);
-
-        err = kmr_ctl_backup_store_prune(store, keep, ret_error);
-        generation = kmr_ctl_site_record_newest(site.incoming, generation);
+    if (!err && is_superseded(op)) {
+        printf(
+            "Plan: the other site has %s; this site becomes secondary, and keeps its disks.\n",
+            op->vm.name);
     }
     return err;
 }
 
-int kmr_ctl_site_copy_receive(const struct kmr_ctl_site *site, char **ret_error)
+/* The role changes last, so that the next run completes an interrupted one. */
+static int step_down(struct kmr_ctl_vm *vm, char **ret_error)
 {
+    int err;
+
+    if (vm->site.role != KMR_CTL_SITE_SECONDARY) {
+        vm->site.copied = 0;
+    }
+    if ((err = kmr_ctl_vm_stop(vm, ret_error)) ||
+        (err = kmr_ctl_site_ticket_revoke(vm->site.ticket, ret_error)) ||
+        (vm->unfinished.kind &
+             (KMR_CTL_UNFINISHED_PROMOTE | KMR_CTL_UNFINISHED_DEMOTE) &&
+         (err = kmr_ctl_unfinished_forget(vm->name, ret_error)))) {
+        return err;
+    }
+    return kmr_ctl_site_record_save(&vm->site, KMR_CTL_SITE_SECONDARY,
+                                    ret_error);
+}
+
+static int check_copy(struct kmr_ctl_operation *op, char **ret_error)
+{
+    g_autofree char *store =
+        kmr_ctl_site_record_store(op->vm.site.outgoing, op->vm.site.disks);
+
+    return kmr_ctl_backup_check(op, store, ret_error);
+}
+
+/* Makes a backup in the outgoing directory, and notes it in the site's record. */
+static int copy(struct kmr_ctl_operation *op, bool trust_chain,
+                char **ret_error)
+{
+    struct kmr_ctl_site *site = &op->vm.site;
+    g_autofree char *store =
+        kmr_ctl_site_record_store(site->outgoing, site->disks);
+    g_autofree char *damaged = kmr_ctl_root_dir_read(store, DAMAGED, NULL);
+    g_autofree char *name = NULL;
+    bool final = !op->vm.runs_here;
+    /* A full final copy would prolong the downtime. */
+    unsigned chain_max = damaged ? 1 : final ? 2 * CHAIN_MAX : CHAIN_MAX;
+    int err = kmr_ctl_backup_make(op, store, chain_max, trust_chain, &name,
+                                  ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (damaged) {
+        kmr_ctl_root_dir_remove(store, DAMAGED);
+    }
+    site->copied = kmr_ctl_backup_store_time(store, name);
+    g_strlcpy(site->final, final ? name : "", sizeof(site->final));
+    return 0;
+}
+
+/* ---- site sync ---- */
+
+static int check_sync(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    if (vm->site.role == KMR_CTL_SITE_SECONDARY) {
+        printf(
+            "Plan: the newest copy of %s is verified, and old ones are removed.\n",
+            vm->name);
+        return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error);
+    }
+    if (vm->site.role != KMR_CTL_SITE_PROMOTING &&
+        ((err = read_peer(op, ret_error)) || is_superseded(op))) {
+        return err;
+    }
+    if (vm->unfinished.enforced) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    if (!vm->primary[0]) {
+        printf("%s is not running, so no copy is sent\n", vm->name);
+        return 0;
+    }
+    return check_copy(op, ret_error);
+}
+
+static int receive(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_site *site = &op->vm.site;
     json_int_t generation =
         kmr_ctl_site_record_newest(site->incoming, G_MAXINT64);
-    g_autofree char *store =
-        kmr_ctl_site_record_store(site->incoming, generation);
-    g_autofree char *name = kmr_ctl_backup_store_newest(store), *fault = NULL;
-    struct kmr_ctl_lock *lock;
+    struct kmr_ctl_restore newest = {
+        .store = kmr_ctl_site_record_store(site->incoming, generation)
+    };
+    g_autofree char *fault = NULL;
     time_t copied = 0;
     int err;
 
-    if (!name || generation <= site->disks) {
+    /* The long check must not delay a promotion. */
+    kmr_ctl_operation_unlock(op);
+    newest.name = kmr_ctl_backup_store_newest(newest.store);
+    if (!newest.name || generation <= site->disks) {
         printf("%s: no copy has arrived in %s\n", site->vm, site->incoming);
-    } else if (kmr_ctl_backup_store_verify(store, name, &fault) != 0) {
+    } else if (kmr_ctl_backup_store_verify(newest.store, newest.name, &fault) !=
+               0) {
         printf("%s: asking the other site for a full copy\n", site->vm);
-        kmr_ctl_root_dir_write(store, DAMAGED, fault, NULL);
-    } else if (kmr_ctl_restore_match(site->vm, store, name, &fault) == 0) {
-        printf("%s: the copy %s is intact\n", site->vm, name);
-        copied = kmr_ctl_backup_store_time(store, name);
+        kmr_ctl_root_dir_write(newest.store, DAMAGED, fault, NULL);
+    } else if (kmr_ctl_restore_match(&op->vm, &newest, &fault) == 0) {
+        printf("%s: the copy %s is intact\n", site->vm, newest.name);
+        copied = kmr_ctl_backup_store_time(newest.store, newest.name);
     }
-    lock = kmr_ctl_lock_acquire(site->vm, "site");
-    err = lock
-              ? note_received(site->vm, generation, copied, ret_error)
-              : kmr_ctl_error_set(ret_error, -EBUSY,
-                                  "the check of %s was not recorded", site->vm);
-    kmr_ctl_lock_release(lock);
+    kmr_ctl_restore_clear(&newest);
+    if ((err = kmr_ctl_operation_lock(op, ret_error)) ||
+        site->role != KMR_CTL_SITE_SECONDARY) {
+        return err;
+    }
+    site->copied = copied;
+    err = kmr_ctl_site_record_save(site, site->role, ret_error);
+    for (unsigned keep = CHAINS_KEPT; !err && copied && generation; keep = 0) {
+        g_autofree char *store =
+            kmr_ctl_site_record_store(site->incoming, generation);
+
+        err = kmr_ctl_backup_store_prune(store, keep, ret_error);
+        generation = kmr_ctl_site_record_newest(site->incoming, generation);
+    }
     return !err && fault ? kmr_ctl_error_set(ret_error, -EBADMSG, "%s", fault)
                          : err;
 }
 
-int kmr_ctl_site_copy_demote(struct kmr_ctl_site *site, const char *scratch,
-                             char **ret_error)
+static int run_sync(struct kmr_ctl_operation *op, char **ret_error)
 {
-    struct kmr_ctl_backup backup = { .scratch = scratch };
-    const char *vm = site->vm;
-    struct kmr_ctl_site peer;
-    bool runs = false, held;
-    int err = kmr_ctl_site_record_peer(site, &peer, ret_error);
+    struct kmr_ctl_site *site = &op->vm.site;
+    int err;
 
-    if (err || peer.generation > site->generation) {
-        return err ? err : step_down(site, ret_error);
+    if (site->role == KMR_CTL_SITE_SECONDARY) {
+        return receive(op, ret_error);
+    }
+    if (is_superseded(op)) {
+        return step_down(&op->vm, ret_error);
+    }
+    /* The peer is back, and could be promoted from now on. */
+    err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY, ret_error);
+    /* The receiver checks the chain, without the slow link. */
+    if (err || !op->vm.runs_here || (err = copy(op, true, ret_error))) {
+        return err;
+    }
+    return kmr_ctl_site_record_save(site, site->role, ret_error);
+}
+
+/* The node in charge of a VM runs it, or else is its first online host. */
+static bool is_in_charge(G_GNUC_UNUSED const struct kmr_ctl_args *args,
+                         const struct kmr_ctl_vm *vm)
+{
+    json_auto_t *status = NULL, *hosts = NULL;
+    const json_t *node;
+    size_t i;
+
+    if (vm->primary[0] || kmr_ctl_nodes_hosts(vm->name, &hosts, NULL) != 0) {
+        return vm->runs_here;
+    }
+    status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    json_array_foreach(json_object_get(status, "nodes"), i, node) {
+        const char *name = json_string_value(node);
+
+        if (json_object_get(hosts, name) && strcmp(name, vm->node) < 0) {
+            return false;
+        }
+    }
+    return json_object_get(hosts, vm->node);
+}
+
+/* A guest that runs at both sites must wait for no lock, and for no copy. */
+static int stop_if_superseded(const struct kmr_ctl_args *args, const char *name)
+{
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
+    g_autofree char *error = NULL;
+    struct kmr_ctl_site peer;
+
+    if (!kmr_ctl_command_flag(args, "--dry-run") &&
+        kmr_ctl_site_record_load(name, &vm.site, NULL) == 0 &&
+        (kmr_ctl_site_record_is_primary(&vm.site) ||
+         vm.site.role == KMR_CTL_SITE_DEMOTING) &&
+        kmr_ctl_site_record_peer(&vm.site, &peer, NULL) == 0 &&
+        peer.generation > vm.site.generation) {
+        kmr_ctl_vm_stop(&vm, &error);
+    }
+    return kmr_ctl_error_exit_status(error);
+}
+
+/* The runner's --all would miss a VM that has never run at this site. */
+static int for_each_vm(const struct kmr_ctl_args *args,
+                       int (*step)(const struct kmr_ctl_args *, const char *))
+{
+    json_auto_t *records = NULL;
+    g_autofree char *error = NULL;
+    const json_t *record;
+    bool failed = false;
+    size_t i;
+
+    if (args->operands[0]) {
+        return step(args, args->operands[0]);
+    }
+    kmr_ctl_site_record_list(&records, &error);
+    json_array_foreach(records, i, record) {
+        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = {
+            .name = kmr_ctl_json_str(record, "vm")
+        };
+
+        /* Without kemarid, the step reports that. */
+        if (kmr_ctl_vm_refresh(&vm, NULL) != 0 || is_in_charge(args, &vm)) {
+            failed |= step(args, vm.name) != 0;
+        }
+    }
+    return failed ? KMR_CTL_FAILED : kmr_ctl_error_exit_status(error);
+}
+
+/* The operation repeats a stop that has failed. */
+static int sync_main(const struct kmr_ctl_args *args)
+{
+    for_each_vm(args, stop_if_superseded);
+    return for_each_vm(args, kmr_ctl_operation_run);
+}
+
+static const struct kmr_ctl_option sync_options[] = {
+    { "--all", NULL, "Do so for all VMs that this node is in charge of",
+      false },
+    KMR_CTL_BACKUP_SCRATCH_OPTION,
+    { 0 },
+};
+
+KMR_CTL_COMMAND(site_sync) = {
+    .name = "site sync",
+    .operands = "VM|--all",
+    .options = sync_options,
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Send a copy to the other site, or check the one from there",
+    .main = sync_main,
+    .needs = KMR_CTL_NEEDS_SITE,
+    .tolerates = KMR_CTL_UNFINISHED_ANY, /* A marker prevents only a copy. */
+    .state_size = sizeof(struct kmr_ctl_site),
+    .selects = is_in_charge,
+    .check = check_sync,
+    .run = run_sync,
+};
+
+/* ---- site demote ---- */
+
+static int check_demote(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_site *site = &op->vm.site, *peer = op->state;
+    bool held;
+    int err = read_peer(op, ret_error);
+
+    if (err || is_superseded(op)) {
+        return err;
     }
     if (site->disks == 0 || site->disks != site->generation) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
             "this site is %s, and has nothing of %s to send",
-            kmr_ctl_site_record_role(site), vm);
+            kmr_ctl_site_record_role(site), site->vm);
     }
-    if (peer.role != KMR_CTL_SITE_SECONDARY) {
+    if (peer->role != KMR_CTL_SITE_SECONDARY) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
-            "the other site is not secondary yet; run there: kemarictl site "
-            "sync %s",
-            vm);
+            "the other site is not secondary yet; run there: kemarictl site sync %s",
+            site->vm);
     }
-    if (site->role == KMR_CTL_SITE_STANDALONE &&
-        (err =
-             kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY, ret_error))) {
-        return err;
-    }
-    /* While the guest runs, a first copy proves the link and the chain. */
     if ((err =
              kmr_ctl_site_ticket_held(site->ticket, false, &held, ret_error)) ||
-        (err = runs_here(vm, &runs, ret_error)) ||
-        (err = kmr_ctl_restore_check(vm, ret_error)) ||
-        (runs && (err = copy(site, backup, ret_error)))) {
+        (err = kmr_ctl_restore_check_vm(&op->vm, ret_error)) ||
+        (err = check_copy(op, ret_error))) {
         return err;
     }
-    backup.stopped = true;
-    backup.trust_chain = runs;
+    puts("It shuts down for a final copy, and this site gives up the ticket.");
+    return 0;
+}
+
+static int demote(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_site *site = &vm->site;
+    bool ran = vm->runs_here;
+    int err;
+
+    if (is_superseded(op)) {
+        return step_down(vm, ret_error);
+    }
+    /* While the guest runs, a first copy proves the link and the chain. */
+    if ((site->role == KMR_CTL_SITE_STANDALONE &&
+         (err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PRIMARY,
+                                         ret_error))) ||
+        (ran && (err = copy(op, false, ret_error)))) {
+        return err;
+    }
+    /* The guest may move before it stops, so the data is checked again. */
     if ((err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_DEMOTING,
                                         ret_error)) ||
-        (err = kmr_ctl_restore_stop(vm, ret_error)) ||
-        (err = copy(site, backup, ret_error)) ||
+        (err = kmr_ctl_vm_stop(vm, ret_error)) ||
+        (err = kmr_ctl_vm_check_data(vm, ret_error)) ||
+        (err = copy(op, ran, ret_error)) ||
         (err = kmr_ctl_site_ticket_revoke(site->ticket, ret_error)) ||
         (err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY,
                                         ret_error))) {
-        fprintf(stderr,
-                "%s: the demotion is incomplete; repeat it, or keep "
-                "the VM here with: kemarictl site promote %s\n",
-                vm, vm);
         return err;
     }
     printf("%s is stopped, and the other site has all its data; run there: "
            "kemarictl site promote %s\n",
-           vm, vm);
+           vm->name, vm->name);
     return 0;
 }
+
+KMR_CTL_COMMAND(site_demote) = {
+    .name = "site demote",
+    .operands = "VM",
+    .options = (const struct kmr_ctl_option[]){ KMR_CTL_BACKUP_SCRATCH_OPTION,
+                                                { 0 } },
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Shut a VM down, and send a final copy to the other site",
+    .needs = KMR_CTL_NEEDS_SITE | KMR_CTL_NEEDS_DEFINITION |
+             KMR_CTL_NEEDS_RESOURCE,
+    .leaves = KMR_CTL_UNFINISHED_DEMOTE,
+    .finishes = KMR_CTL_UNFINISHED_DEMOTE,
+    .state_size = sizeof(struct kmr_ctl_site),
+    .check = check_demote,
+    .run = demote,
+};

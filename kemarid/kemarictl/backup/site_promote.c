@@ -3,50 +3,33 @@
  * Starts a VM at this site, from the newest data that the site has.
  *
  * The role becomes `promoting` before a disk is changed, and `primary` before
- * the guest boots. So a repeated command never restores over newer data.
+ * the guest boots. So a repeated command never restores over newer data. The
+ * claim of a new generation stops the other site's guest, and so it follows all
+ * long work.
  */
-#include "kemarictl/backup/site_promote.h"
-
 #include <errno.h>
 #include <stdio.h>
-#include <string.h>
 
-#include <glib.h>
-
-#include "kemarictl/disk/backup_store.h"
-#include "kemarictl/util/command.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/backup/restore.h"
 #include "kemarictl/backup/site_ticket.h"
+#include "kemarictl/disk/backup_store.h"
 #include "kemarictl/util/timestamp.h"
-#include "kemarictl/vm/vm_resource.h"
-#include "kemarictl/vm/protection.h"
-
-#define START_TIMEOUT_MS 600000u
 
 struct promotion {
-    struct kmr_ctl_site *site;
-    struct kmr_ctl_site peer; /* all zero unless it is `reachable` */
-    bool reachable, accepted;
-    bool lossless;
+    struct kmr_ctl_restore copy; /* It has no name if the old disks boot. */
+    struct kmr_ctl_site peer;    /* all zero unless it is `reachable` */
+    bool reachable, lossless;
     json_int_t received; /* the newest generation in the incoming directory */
-    char *store, *name;  /* the copy, or NULL for this site's old disks */
 };
 
-static int confirm(const struct promotion *promotion, char **ret_error)
+/* Otherwise this site has had the VM, and only starts it again. */
+static bool takes_over(const struct kmr_ctl_site *site)
 {
-    const char *vm = promotion->site->vm;
-
-    printf("Make sure that the other site does not run %s. It cannot be "
-           "stopped from here.\n",
-           vm);
-    if (promotion->accepted || kmr_ctl_command_confirm("Start", vm)) {
-        return 0;
-    }
-    return kmr_ctl_error_set(
-        ret_error, -ECANCELED,
-        "nothing was changed; to start %s here, add --accept-data-loss", vm);
+    return site->role == KMR_CTL_SITE_SECONDARY ||
+           site->role == KMR_CTL_SITE_PROMOTING;
 }
+
+/* ---- The plan ---- */
 
 /* Returns the generation that has the copy `name`, or else `newest`. */
 static json_int_t generation_of(const struct kmr_ctl_site *site,
@@ -64,26 +47,27 @@ static json_int_t generation_of(const struct kmr_ctl_site *site,
     return newest;
 }
 
-static int choose_data(struct promotion *promotion, const char *from,
+static int choose_data(const struct kmr_ctl_site *site,
+                       struct promotion *promotion, const char *from,
                        char **ret_error)
 {
-    const struct kmr_ctl_site *site = promotion->site, *peer = &promotion->peer;
+    const struct kmr_ctl_site *peer = &promotion->peer;
+    struct kmr_ctl_restore *copy = &promotion->copy;
     bool stopped = promotion->reachable && peer->role == KMR_CTL_SITE_SECONDARY;
     json_int_t received =
         kmr_ctl_site_record_newest(site->incoming, G_MAXINT64);
 
     promotion->received = received;
     if (stopped && peer->disks > site->disks && peer->final[0] && !from) {
-        promotion->store =
-            kmr_ctl_site_record_store(site->incoming, peer->disks);
-        promotion->name = g_strdup(peer->final);
+        copy->store = kmr_ctl_site_record_store(site->incoming, peer->disks);
+        copy->name = g_strdup(peer->final);
         promotion->lossless = true;
     } else if (received > site->disks) {
-        promotion->store =
+        copy->store =
             kmr_ctl_site_record_store(site->incoming,
                                       generation_of(site, from, received));
-        promotion->name = from ? g_strdup(from)
-                               : kmr_ctl_backup_store_newest(promotion->store);
+        copy->name =
+            from ? g_strdup(from) : kmr_ctl_backup_store_newest(copy->store);
     } else if (site->disks != 0 && !from) {
         promotion->lossless = stopped && peer->disks < site->disks;
     } else {
@@ -94,68 +78,6 @@ static int choose_data(struct promotion *promotion, const char *from,
             site->vm, site->incoming, site->vm);
     }
     return 0;
-}
-
-static void print_loss(const struct promotion *promotion)
-{
-    const char *vm = promotion->site->vm;
-
-    if (promotion->lossless) {
-        printf("%s: the other site has no newer data, so nothing is lost\n",
-               vm);
-    } else if (promotion->name) {
-        time_t began =
-            kmr_ctl_backup_store_time(promotion->store, promotion->name);
-        char when[32], age[32];
-        struct tm tm;
-
-        strftime(when, sizeof(when), "%F %T %z", localtime_r(&began, &tm));
-        kmr_ctl_timestamp_age(began, age, sizeof(age));
-        printf("%s: the copy has all writes up to %s (%s).\n"
-               "ALL LATER WRITES ARE LOST.\n",
-               vm, when, age);
-    } else {
-        printf("%s: no copy has arrived since it last ran here, so it boots "
-               "from its old disks.\nALL WRITES AT THE OTHER SITE ARE LOST.\n",
-               vm);
-    }
-}
-
-/* Each site writes before it reads, so one of two rivals sees the other. */
-static int claim(const struct promotion *promotion, char **ret_error)
-{
-    struct kmr_ctl_site *site = promotion->site, now = { 0 };
-    const struct kmr_ctl_site *before = &promotion->peer;
-    json_int_t known = MAX(before->generation, promotion->received);
-    int err;
-
-    /* The clock orders two promotions that could not see each other. */
-    site->generation = MAX(MAX(known, site->generation) + 1, time(NULL));
-    if ((err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING,
-                                        ret_error))) {
-        return err;
-    }
-    kmr_ctl_site_record_peer(site, &now, NULL);
-    if (now.generation != before->generation || now.role != before->role ||
-        strcmp(now.final, before->final) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EAGAIN,
-            "the other site has changed meanwhile; look at %s there, and "
-            "repeat the command",
-            site->vm);
-    }
-    return 0;
-}
-
-/* A claim that has changed no disk must not stop the other site's guest. */
-static void withdraw(struct kmr_ctl_site before)
-{
-    struct kmr_ctl_vm_resource resource;
-
-    if (kmr_ctl_vm_resource_find(before.vm, &resource, NULL) == 0 &&
-        !resource.restoring[0]) {
-        kmr_ctl_site_record_save(&before, before.role, NULL);
-    }
 }
 
 /* The other site's file server may outlive its cluster, so booth is asked. */
@@ -173,50 +95,38 @@ static int require_peer_idle(const struct kmr_ctl_site *site, char **ret_error)
                 : 0;
 }
 
-static int take_over(struct promotion *promotion, const char *from,
-                     char **ret_error)
+static int check_takeover(struct kmr_ctl_operation *op, const char *from,
+                          char **ret_error)
 {
-    struct kmr_ctl_site *site = promotion->site;
-    const struct kmr_ctl_site before = *site;
-    KMR_CTL_RESTORE_AUTO struct kmr_ctl_restore *restore = NULL;
+    struct promotion *promotion = op->state;
     int err;
 
-    if ((err = require_peer_idle(site, ret_error)) ||
-        (err = choose_data(promotion, from, ret_error))) {
+    if ((err = require_peer_idle(&op->vm.site, ret_error)) ||
+        (err = choose_data(&op->vm.site, promotion, from, ret_error)) ||
+        !promotion->copy.name) {
         return err;
     }
-    if (promotion->name &&
-        (err = kmr_ctl_restore_prepare(site->vm, promotion->store,
-                                       promotion->name, &restore, ret_error))) {
-        if (promotion->lossless && (err == -ENOENT || err == -EBADMSG)) {
-            printf("%s: to get the final copy again, repeat the "
-                   "other site's demotion\n",
-                   site->vm);
-        }
-        return err;
+    err = kmr_ctl_restore_plan(op, &promotion->copy, ret_error);
+    if (promotion->lossless && (err == -ENOENT || err == -EBADMSG)) {
+        puts("To get the final copy again, repeat the other site's demotion.");
     }
-    print_loss(promotion);
-    /* The other site may come back while a person thinks. */
-    if (!promotion->lossless && ((err = confirm(promotion, ret_error)) ||
-                                 (err = require_peer_idle(site, ret_error)))) {
-        return err;
-    }
-    if ((err = claim(promotion, ret_error)) ||
-        (restore && (err = kmr_ctl_restore_apply(restore, ret_error)))) {
-        withdraw(before);
-        return err;
-    }
-    site->disks = site->generation;
-    site->copied = 0;
-    return 0;
+    return err ? err
+               : kmr_ctl_restore_match(&op->vm, &promotion->copy, ret_error);
 }
 
 /* This site's disks have the newest data, unless the peer has taken over. */
-static int resume(struct promotion *promotion, char **ret_error)
+static int check_restart(struct kmr_ctl_operation *op, const char *from,
+                         char **ret_error)
 {
-    const struct kmr_ctl_site *site = promotion->site;
-    int err;
+    const struct kmr_ctl_site *site = &op->vm.site;
+    struct promotion *promotion = op->state;
 
+    if (from) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "this site has the disks of %s already; omit --from, or use kemarictl restore",
+            site->vm);
+    }
     if (promotion->peer.generation > site->generation) {
         return kmr_ctl_error_set(
             ret_error, -ESTALE,
@@ -224,79 +134,250 @@ static int resume(struct promotion *promotion, char **ret_error)
             site->vm);
     }
     promotion->lossless = promotion->reachable;
-    if (promotion->reachable) {
-        return 0;
-    }
-    if ((err = require_peer_idle(site, ret_error))) {
-        return err;
-    }
-    printf("%s: the other site is unreachable. If it has taken over, ALL NEW "
-           "WRITES HERE WILL BE LOST.\n",
-           site->vm);
-    return confirm(promotion, ret_error);
+    return promotion->reachable ? 0 : require_peer_idle(site, ret_error);
 }
 
-static int start(const struct kmr_ctl_site *site, char **ret_error)
+static void ask_about_loss(struct kmr_ctl_operation *op)
 {
-    const char *vm = site->vm;
-    struct kmr_ctl_vm_resource resource;
-    KMR_CTL_VM_AUTO struct kmr_ctl_vm view = { .name = vm };
-    int err = kmr_ctl_site_ticket_grant(site->ticket, ret_error);
+    const struct promotion *promotion = op->state;
+    const struct kmr_ctl_restore *copy = &promotion->copy;
+    const char *vm = op->vm.name;
 
-    if (err) {
-        return err;
+    if (copy->name) {
+        time_t began = kmr_ctl_backup_store_time(copy->store, copy->name);
+        char when[32], age[32];
+        struct tm tm;
+
+        strftime(when, sizeof(when), "%F %T %z", localtime_r(&began, &tm));
+        kmr_ctl_timestamp_age(began, age, sizeof(age));
+        printf("%s: the copy has all writes up to %s (%s).\n", vm, when, age);
+        kmr_ctl_operation_loses(op,
+                                "It boots from %s. ALL LATER WRITES ARE LOST.",
+                                copy->name);
+    } else if (takes_over(&op->vm.site)) {
+        kmr_ctl_operation_loses(
+            op,
+            "%s: no copy has arrived since it last ran here, so it boots "
+            "from its old disks.\nALL WRITES AT THE OTHER SITE ARE LOST.",
+            vm);
+    } else {
+        kmr_ctl_operation_loses(
+            op,
+            "%s: the other site is unreachable. If it has taken over, ALL NEW "
+            "WRITES HERE WILL BE LOST.",
+            vm);
     }
-    printf("%s: starting\n", vm);
-    if ((err = kmr_ctl_vm_resource_enable(vm, true, ret_error)) ||
-        (err =
-             kmr_ctl_vm_resource_wait(vm, true, START_TIMEOUT_MS, ret_error)) ||
-        (err = kmr_ctl_vm_resource_get(vm, &resource, ret_error))) {
-        return err;
+    if (op->resuming && promotion->peer.disks > op->vm.site.disks) {
+        printf(
+            "If the other site works, lose nothing with: kemarictl site cancel %s\n",
+            vm);
     }
-    if (resource.clone[0] &&
-        kmr_ctl_protection_wait_replaced(&view, 0, NULL) != 0) {
-        return kmr_ctl_error_set(ret_error, -EAGAIN,
-                                 "%s runs at this site, but is not protected",
-                                 vm);
-    }
-    printf("%s runs at this site%s\n", vm,
-           resource.clone[0] ? ", and is protected" : "");
-    return 0;
+    printf(
+        "Make sure that the other site does not run %s. It cannot be stopped from here.\n",
+        vm);
+    op->accepted =
+        op->accepted || op->dry_run || kmr_ctl_command_confirm("Start", vm);
 }
 
-int kmr_ctl_site_promote(struct kmr_ctl_site *site, const char *from,
-                         bool accepted, char **ret_error)
+static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
-    struct promotion promotion = { .site = site, .accepted = accepted };
-    bool restores = site->role == KMR_CTL_SITE_SECONDARY ||
-                    site->role == KMR_CTL_SITE_PROMOTING;
+    const char *from = kmr_ctl_command_value(op->args, "--from");
+    const struct kmr_ctl_site *site = &op->vm.site;
+    struct promotion *promotion = op->state;
     bool held;
     int err = kmr_ctl_site_ticket_held(site->ticket, false, &held, ret_error);
 
     if (err) {
         return err;
     }
-    if (from && !restores) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "this site has the disks of %s already; omit --from, "
-            "or use kemarictl restore",
-            site->vm);
-    }
     printf("%s: asking the other site\n", site->vm);
-    promotion.reachable =
-        kmr_ctl_site_record_peer(site, &promotion.peer, NULL) == 0;
-    err = restores ? take_over(&promotion, from, ret_error)
-                   : resume(&promotion, ret_error);
-    g_free(promotion.store);
-    g_free(promotion.name);
-    if (err) {
+    promotion->reachable =
+        kmr_ctl_site_record_peer(site, &promotion->peer, NULL) == 0;
+    if ((err = takes_over(site) ? check_takeover(op, from, ret_error)
+                                : check_restart(op, from, ret_error))) {
         return err;
     }
-    site->final[0] = '\0';
-    err = kmr_ctl_site_record_save(site,
-                                   promotion.lossless ? KMR_CTL_SITE_PRIMARY
-                                                      : KMR_CTL_SITE_STANDALONE,
-                                   ret_error);
-    return err ? err : start(site, ret_error);
+    if (op->vm.resource.restoring[0] && !promotion->copy.name) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    if (promotion->lossless) {
+        printf("%s: the other site has no newer data, so nothing is lost\n",
+               site->vm);
+    } else {
+        ask_about_loss(op);
+    }
+    g_snprintf(op->record.undo, sizeof(op->record.undo),
+               "kemarictl site cancel %s", site->vm);
+    return 0;
 }
+
+/* ---- The promotion ---- */
+
+static int require_peer_unchanged(const struct kmr_ctl_site *site,
+                                  const struct kmr_ctl_site *before,
+                                  char **ret_error)
+{
+    struct kmr_ctl_site now = { 0 };
+
+    kmr_ctl_site_record_peer(site, &now, NULL);
+    if (now.generation != before->generation || now.role != before->role ||
+        strcmp(now.final, before->final) != 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EAGAIN,
+            "the other site has changed meanwhile; look at %s there, and repeat the command",
+            site->vm);
+    }
+    return 0;
+}
+
+/* From now on, this site can only boot a copy that it has fully restored. */
+static int give_up_disks(struct kmr_ctl_site *site, char **ret_error)
+{
+    site->disks = 0;
+    site->final[0] = '\0';
+    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING, ret_error);
+}
+
+/* A generation in which no guest has run can be taken back. */
+static int withdraw(struct kmr_ctl_site *site, char **ret_error)
+{
+    site->generation = site->disks;
+    return kmr_ctl_site_record_save(site, KMR_CTL_SITE_SECONDARY, ret_error);
+}
+
+/* Each site writes before it reads, so one of two rivals sees the other. */
+static int claim(struct kmr_ctl_site *site, const struct promotion *promotion,
+                 char **ret_error)
+{
+    json_int_t known = MAX(promotion->peer.generation, promotion->received);
+    int err;
+
+    /* The other site may have come back during the restore. */
+    if ((err = require_peer_idle(site, ret_error)) ||
+        (err = require_peer_unchanged(site, &promotion->peer, ret_error))) {
+        return err;
+    }
+    kmr_ctl_operation_hold_signals(true);
+    /* The clock orders two promotions that could not see each other. */
+    site->generation = MAX(MAX(known, site->generation) + 1, time(NULL));
+    err = kmr_ctl_site_record_save(site, KMR_CTL_SITE_PROMOTING, ret_error);
+    return err ? err
+               : require_peer_unchanged(site, &promotion->peer, ret_error);
+}
+
+static int take_over(struct kmr_ctl_vm *vm, struct promotion *promotion,
+                     char **ret_error)
+{
+    int err;
+
+    if (promotion->copy.name &&
+        ((err = kmr_ctl_restore_stage(vm, &promotion->copy, ret_error)) ||
+         (err = give_up_disks(&vm->site, ret_error)) ||
+         (err = kmr_ctl_restore_replace(vm, &promotion->copy, ret_error)))) {
+        return err;
+    }
+    if ((err = claim(&vm->site, promotion, ret_error))) {
+        withdraw(&vm->site, NULL);
+        return err;
+    }
+    vm->site.disks = vm->site.generation;
+    vm->site.copied = 0;
+    return 0;
+}
+
+static int promote(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_site *site = &op->vm.site;
+    struct promotion *promotion = op->state;
+    int err;
+
+    if (takes_over(site) && (err = take_over(&op->vm, promotion, ret_error))) {
+        return err;
+    }
+    op->unfinished = true;
+    site->final[0] = '\0';
+    if ((err = kmr_ctl_site_record_save(site,
+                                        promotion->lossless
+                                            ? KMR_CTL_SITE_PRIMARY
+                                            : KMR_CTL_SITE_STANDALONE,
+                                        ret_error)) ||
+        (err = kmr_ctl_site_ticket_grant(site->ticket, ret_error)) ||
+        (err = kmr_ctl_operation_boot(op, ret_error))) {
+        return err;
+    }
+    printf("%s runs at this site\n", site->vm);
+    op->await_protection = op->vm.resource.clone[0];
+    return 0;
+}
+
+static const struct kmr_ctl_option options[] = {
+    { "--from", "COPY", "Use COPY instead of the newest one", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(site_promote) = {
+    .name = "site promote",
+    .operands = "VM",
+    .options = options,
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Start a VM at this site; ask first if data would be lost",
+    .needs = KMR_CTL_NEEDS_SITE | KMR_CTL_NEEDS_DEFINITION |
+             KMR_CTL_NEEDS_RESOURCE,
+    .destructive = true,
+    .leaves = KMR_CTL_UNFINISHED_PROMOTE,
+    .finishes = KMR_CTL_UNFINISHED_PROMOTE | KMR_CTL_UNFINISHED_DEMOTE |
+                KMR_CTL_UNFINISHED_RESTORE,
+    .state_size = sizeof(struct promotion),
+    .check = check,
+    .run = promote,
+    .clear = kmr_ctl_restore_clear, /* for the first member */
+};
+
+/* ---- Its cancellation ---- */
+
+static int check_cancel(struct kmr_ctl_operation *op, char **ret_error)
+{
+    if (!op->resuming) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "%s has no unfinished promotion", op->vm.name);
+    }
+    printf(
+        takes_over(&op->vm.site)
+            ? "Plan: the other site keeps the VM. If it is stopped, run there: kemarictl site promote %s\n"
+            : "Plan: this site has the VM already. To give it back, run: kemarictl site demote %s\n",
+        op->vm.name);
+    return 0;
+}
+
+static int cancel(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_site *site = &op->vm.site;
+    int err;
+
+    if (op->vm.resource.restoring[0] &&
+        ((err = give_up_disks(site, ret_error)) ||
+         (err =
+              kmr_ctl_vm_resource_set_restoring(site->vm, NULL, ret_error)))) {
+        return err;
+    }
+    /* The promotion may have stored a role, but not published it. */
+    err = takes_over(site)
+              ? withdraw(site, ret_error)
+              : kmr_ctl_site_record_save(site, site->role, ret_error);
+    if (!err) {
+        printf("%s: this site is %s\n", site->vm,
+               kmr_ctl_site_record_role(site));
+    }
+    return err;
+}
+
+KMR_CTL_COMMAND(site_cancel) = {
+    .name = "site cancel",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Give up an interrupted promotion",
+    .needs = KMR_CTL_NEEDS_SITE,
+    .finishes = KMR_CTL_UNFINISHED_PROMOTE,
+    .check = check_cancel,
+    .run = cancel,
+};

@@ -10,11 +10,11 @@
 
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
 
 #define TOOL_TIMEOUT_MS 10000u
 /* booth may look at a manual ticket only once a minute. */
-#define COMMIT_TIMEOUT_US (90 * G_USEC_PER_SEC)
-#define POLL_US 500000u
+#define COMMIT_TIMEOUT_MS 90000u
 
 static int run(const char *const *argv, char **ret_out, char **ret_error)
 {
@@ -37,7 +37,7 @@ int kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held,
     if (run(KMR_ARGV("booth", "list", option), &list, &error) != 0 ||
         run(KMR_ARGV("booth", "peers", option), &peers, &error) != 0) {
         return kmr_ctl_error_set(
-            ret_error, -ENOTCONN,
+            ret_error, -EHOSTDOWN,
             "booth does not answer (%s); check its resource with `pcs status`; "
             "on Linux 6.9 or later, it needs version 1.2",
             error);
@@ -69,11 +69,11 @@ int kmr_ctl_site_ticket_held(const char *ticket, bool other, bool *ret_held,
 static int change(const char *const *argv, const char *ticket, bool granted,
                   char **ret_error)
 {
-    int64_t deadline_us = g_get_monotonic_time() + COMMIT_TIMEOUT_US;
+    struct kmr_ctl_wait wait = { .timeout_ms = COMMIT_TIMEOUT_MS };
 
     printf("asking booth to %s the ticket %s\n", argv[1], ticket);
     run(argv, NULL, NULL);
-    while (g_get_monotonic_time() < deadline_us) {
+    while (kmr_ctl_wait_next(&wait)) {
         g_autofree char *out = NULL;
 
         if (run(KMR_ARGV("crm_ticket", "--ticket", ticket, "--get-attr=granted",
@@ -82,7 +82,6 @@ static int change(const char *const *argv, const char *ticket, bool granted,
             g_str_has_prefix(out, "true") == granted) {
             return 0;
         }
-        g_usleep(POLL_US);
     }
     return kmr_ctl_error_set(
         ret_error, -ETIMEDOUT,

@@ -72,15 +72,6 @@ time_t kmr_ctl_backup_store_time(const char *store, const char *name)
                 : 0;
 }
 
-bool kmr_ctl_backup_store_has_disk(const char *path, const char *target)
-{
-    g_autofree char *name =
-        g_strconcat(target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
-    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_open(path, name, NULL);
-
-    return fd != -ENOENT;
-}
-
 int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
                                 char **ret_error)
 {

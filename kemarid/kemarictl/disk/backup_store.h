@@ -42,9 +42,6 @@ int kmr_ctl_backup_store_chain(const char *path, const char *target,
                                struct kmr_ctl_chain **ret_chain,
                                uint64_t *ret_bytes, char **ret_error);
 
-/* Returns false if the backup `path` certainly lacks the disk `target`. */
-bool kmr_ctl_backup_store_has_disk(const char *path, const char *target);
-
 /* Reads the domain XML of the backup `path`, for kmr_domxml_free(). */
 int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
                                 char **ret_error);

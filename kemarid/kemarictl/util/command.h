@@ -73,6 +73,7 @@ enum kmr_ctl_need {
     KMR_CTL_NEEDS_RESOURCE = 1 << 1, /* which Pacemaker manages now */
     KMR_CTL_NEEDS_GUEST = 1 << 2,    /* running on any node */
     KMR_CTL_NEEDS_DATA = 1 << 3,     /* on this node: kmr_ctl_vm_check_data() */
+    KMR_CTL_NEEDS_SITE = 1 << 4,     /* a second one, with usable directories */
 };
 
 struct kmr_ctl_operation;

@@ -184,6 +184,20 @@ static int call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op,
     return phase ? phase(op, ret_error) : 0;
 }
 
+int kmr_ctl_operation_boot(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err;
+
+    if ((err = kmr_ctl_vm_resource_enable(op->vm.name, true, ret_error)) ||
+        (err = kmr_ctl_unfinished_forget(op->vm.name, ret_error))) {
+        return err;
+    }
+    op->record.kind = 0;
+    set_last_words(NULL);
+    kmr_ctl_operation_hold_signals(false);
+    return kmr_ctl_vm_start(&op->vm, ret_error);
+}
+
 /* Deletes the record after a failure, or else adds its advice to `error`. */
 static void end_failed(struct kmr_ctl_operation *op, char **error)
 {

@@ -67,6 +67,12 @@ int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error);
 /* Releases any lock. */
 void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op);
 
+/*
+ * Ends `run` with kmr_ctl_vm_start(). The record is deleted before the wait, so
+ * that nobody is told to repeat the operation on the new guest.
+ */
+int kmr_ctl_operation_boot(struct kmr_ctl_operation *op, char **ret_error);
+
 /* Returns the error that refuses `op` because of `vm.unfinished`. */
 int kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op,
                              char **ret_error);

@@ -125,14 +125,9 @@ static void add_restore(GHashTable *all, const xmlNode *primitive)
 {
     struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
     g_autofree char *vm = kmr_ctl_vm_resource_vm(&resource);
-    struct kmr_ctl_unfinished *entry;
 
     if (resource.restoring[0]) {
         add_marker(all, vm, resource.restoring, &restoring);
-        /* A promotion that has begun to replace the disks has to finish. */
-        if ((entry = g_hash_table_lookup(all, vm))) {
-            entry->undo[0] = '\0';
-        }
     }
 }
 

@@ -41,6 +41,7 @@ static void add_replica(struct kmr_ctl_vm *vm, const json_t *node,
         .current = kmr_ctl_json_contains(current, node),
         .reported = report != NULL,
         .intact = kmr_ctl_json_bool(report, "intact"),
+        .empty = kmr_ctl_json_bool(report, "empty"),
         .open = kmr_ctl_json_bool(report, "open"),
         .diverged = kmr_ctl_json_bool(report, "diverged"),
     };
@@ -208,7 +209,14 @@ int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
                 : "%s has no Pacemaker resource; see: kemarictl start --help",
             name);
     }
-    if (needs & KMR_CTL_NEEDS_DEFINITION) {
+    if (needs & KMR_CTL_NEEDS_SITE) {
+        err = vm->has_site
+                  ? 0
+                  : kmr_ctl_site_record_load(name, &vm->site, ret_error);
+        err = err ? err
+                  : kmr_ctl_site_record_require_usable(&vm->site, ret_error);
+    }
+    if (!err && (needs & KMR_CTL_NEEDS_DEFINITION)) {
         err = require_definition(vm, ret_error);
     }
     return !err && (needs & KMR_CTL_NEEDS_DATA)

@@ -93,7 +93,8 @@ def test_restore_into_a_vm_that_never_ran(guest):
     saved.touch()
     restore("node1", guest.name, status=1, text="has a saved state")
     saved.unlink()
-    pair.shell("node1", f"mount -t tmpfs -o size=64k x {guest.directory}")
+    pair.shell("node1", f"mount -t tmpfs -o size=64k x {guest.directory}\n"
+                        f"truncate -s 1M {below}")
     restore("node1", guest.name, status=1, text="another UUID")
     chosen = f"--from={backup.name}"
     restore("node1", guest.name, chosen, 1, "not enough space")

@@ -170,7 +170,7 @@ def test_interrupted_switch_of_sites(sites):
     assert done.returncode == 1
     assert '"generation":0' in (b.incoming / VM / "site.json").read_text()
     kill_at(b, "promote", "qemu-img", "measure")
-    kill_at(b, "promote", "cibadmin", "restoring")
+    kill_at(b, "promote", "cibadmin", "delete*restoring")
     kill_at(b, "promote", "booth", "grant")
     b.run("promote", VM)
     assert_runs(b, a.guest.ledger)
@@ -268,3 +268,52 @@ def test_site_that_was_only_isolated(sites):
     assert_refused(a, "", 2, "ALL WRITES AT THE OTHER SITE ARE LOST")
     a.run("promote", VM, FORCE)
     assert_runs(a, a.guest.ledger)
+
+
+def test_canceled_promotion_spares_the_other_site(sites):
+    a, b = sites
+    record = b.incoming / VM / "site.json"
+
+    def interrupt(*step):
+        done = b.backups.intercept("node1", f"site promote {VM} {FORCE}", *step)
+        assert done.returncode < 0, done.stdout + done.stderr
+
+    def assert_spared():
+        sites.connect()
+        a.run("sync", VM, text="backed up to")
+        assert a.guest.status()["primary"]["instance"] == sites.primary
+        sites.connect(False)
+
+    assert_spared()
+    interrupt("qemu-img", "measure", "kill -INT $KEMARICTL")
+    assert_spared()
+    interrupt("cibadmin", "delete*restoring")
+    assert_spared()
+    b.run("sync", VM, status=1, text=f"kemarictl site cancel {VM}")
+
+    # Only SIGKILL can leave a claim behind.
+    interrupt("cibadmin", "quorum",
+              f"grep -q 'generation.:0' {record} || kill -9 $KEMARICTL")
+    assert '"generation":0' not in record.read_text()
+    b.pair.assert_kemarictl("node2", f"site cancel {VM}", 0, "is secondary")
+    assert_spared()
+    b.run("sync", VM, text="is intact")
+
+    a.pair.on(a.node(VM), "kemarictl", "backup", VM, two_sites.ROOT)
+    b.pair.assert_kemarictl("node1", f"restore {VM} {two_sites.ROOT} {FORCE}",
+                            0, "stays off")
+    assert "disabled" in b.pair.output("node1", "crm_mon -1 --inactive")
+    assert_refused(b, f"{FORCE} --dry-run", 0, "WRITES ARE LOST")
+
+    # After the claim, Ctrl-C is too late.
+    interrupt("booth", "grant", "kill -INT $KEMARICTL")
+    b.guest.wait_protected()
+    assert_runs(b, a.guest.ledger)
+
+    # The superseded guest stops, even while a backup has its lock.
+    sites.connect()
+    done = a.backups.intercept(
+        a.node(VM), f"backup {VM} {two_sites.ROOT}", "virsh", "backup-begin",
+        f"kemarictl site sync {VM} </dev/null >&2")
+    assert "is locked by" in done.stderr and not a.guest.qemu_nodes()
+    assert "becomes secondary" in a.timer()

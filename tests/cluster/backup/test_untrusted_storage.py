@@ -214,7 +214,7 @@ def test_restore_bypasses_a_stale_page_cache(guest, lun):
     lun["node3"].read()
     guest.write(protected=False)
     newest = guest.ledger.encode()
-    kept, = restore("node3", guest.name)
+    kept, = restore("node3", guest.name, f"--from={backup.name}")
     assert_same(guest.file("node1"), backup.image)
     assert outside(kept).read_bytes().startswith(newest, ledger.LEDGER_OFFSET)
 

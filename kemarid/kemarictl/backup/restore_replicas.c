@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Decides which replicas a restore may give up; see restore_replicas.h. */
+#include "kemarictl/backup/restore_replicas.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/pacemaker.h"
+
+#define FORCE_BOOT_TIMEOUT_MS 120000
+
+static bool is_replicated(const struct kmr_ctl_vm *vm)
+{
+    return vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
+}
+
+/* kemarid cannot select a replica of a VM that it has never started. */
+static bool needs_new_origin(const struct kmr_ctl_vm *vm)
+{
+    return is_replicated(vm) && !vm->replicated &&
+           g_strcmp0(vm->definition->origin, vm->node) != 0;
+}
+
+int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
+                                        char **ret_error)
+{
+    g_autofree char *drained =
+        g_strdup_printf("node[@name='%s'][@standby='true']", vm->node);
+
+    if (is_replicated(vm) &&
+        kmr_xml_find(kmr_ctl_pacemaker_section("nodes"), drained)) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "%s could not boot on this drained node; use another one, or run: pcs node unstandby %s",
+            vm->name, vm->node);
+    }
+    /* While the marker is set, no other command could replace a lost origin. */
+    if (needs_new_origin(vm) &&
+        (!vm->unfinished.enforced || vm->definition->file)) {
+        return kmr_ctl_error_set(
+            ret_error, -ESTALE,
+            "%s has never run here; run the restore on its origin, %s, or change the origin",
+            vm->name, vm->definition->origin);
+    }
+    return 0;
+}
+
+int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
+                                   const struct kmr_ctl_replica *own,
+                                   GString *losses, char **ret_error)
+{
+    bool complete = own->current && own->intact;
+    /* An earlier attempt has kept the local replica, and then changed it. */
+    bool begun = strcmp(vm->resource.restoring, vm->node) == 0;
+
+    for (unsigned i = 0; is_replicated(vm) && i < vm->replica_count; i++) {
+        const struct kmr_ctl_replica *other = &vm->replicas[i];
+
+        if (strcmp(other->node, vm->node) == 0 || other->empty) {
+            continue;
+        }
+        if (other->current && other->reported && !complete &&
+            (!own->current || (!begun && (own->empty || other->intact)))) {
+            return kmr_ctl_error_set(
+                ret_error, -ESTALE,
+                "%s lacks the newest data of %s, and so could not keep it; run the restore on %s",
+                vm->node, vm->name, other->node);
+        }
+        if (other->diverged) {
+            return kmr_ctl_error_set(
+                ret_error, -EBUSY,
+                "the replica on %s has data of its own, which the restore would "
+                "overwrite; discard it or move its images aside, see: kemarictl status %s",
+                other->node, vm->name);
+        }
+        if (!complete ||
+            (other->current && other->reported && !other->intact)) {
+            g_string_append_printf(
+                losses,
+                other->reported
+                    ? "  the replica on %s is overwritten, and NOT kept; it may have data that this node lacks\n"
+                    : "  the newest data stays on %s, which is offline, and will NOT boot again\n",
+                other->node);
+        }
+    }
+    return 0;
+}
+
+int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_definition moved = *vm->definition;
+
+    if (vm->replicated) {
+        printf("%s: selecting this node's replica\n", vm->name);
+        return kmr_ctl_client_call(KMR_ARGV("force-boot", vm->name,
+                                            "--accept-data-loss"),
+                                   FORCE_BOOT_TIMEOUT_MS, NULL, ret_error);
+    }
+    moved.origin = vm->node;
+    return needs_new_origin(vm) ? kmr_ctl_definition_set(&moved, ret_error) : 0;
+}

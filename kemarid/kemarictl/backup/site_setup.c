@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sets a VM up for two sites; see docs/design/sites.md. */
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "kemarictl/backup/backup.h"
+#include "kemarictl/backup/restore.h"
+#include "kemarictl/backup/site_ticket.h"
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/root_dir.h"
+
+static int set_directory(const char *directory, const char *vm, char *ret_path,
+                         size_t size, char **ret_error)
+{
+    g_autofree char *path = kmr_ctl_backup_store_path(directory, vm);
+
+    if (!g_utf8_validate(path, -1, NULL) ||
+        g_strlcpy(ret_path, path, size) >= size) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "the path %s is too long, or not UTF-8", path);
+    }
+    return kmr_ctl_backup_check_store(path, ret_error);
+}
+
+/* Two mounts of one export have different paths and device numbers. */
+static int require_two_directories(const struct kmr_ctl_site *site,
+                                   char **ret_error)
+{
+    g_autofree char *name = g_uuid_string_random();
+    g_autofree char *here = g_build_filename(site->incoming, name, NULL);
+    g_autofree char *there = g_build_filename(site->outgoing, name, NULL);
+    bool same =
+        kmr_ctl_root_dir_make(here, NULL) == 0 && access(there, F_OK) == 0;
+
+    kmr_ctl_root_dir_remove(site->incoming, name);
+    return same ? kmr_ctl_error_set(
+                      ret_error, -EINVAL,
+                      "%s and %s are one directory; each site needs one "
+                      "on its own storage",
+                      site->incoming, site->outgoing)
+                : 0;
+}
+
+/* The demotion of one VM would stop all others that have its ticket. */
+static int require_own_ticket(const struct kmr_ctl_site *site, char **ret_error)
+{
+    json_auto_t *records = NULL;
+    int err = kmr_ctl_site_record_list(&records, ret_error);
+    const json_t *record;
+    bool held;
+    size_t i;
+
+    json_array_foreach(records, i, record) {
+        if (kmr_ctl_json_is(record, "ticket", site->ticket) &&
+            !kmr_ctl_json_is(record, "vm", site->vm)) {
+            return kmr_ctl_error_set(
+                ret_error, -EEXIST,
+                "the ticket %s belongs to %s; give each VM its own",
+                site->ticket, kmr_ctl_json_str(record, "vm"));
+        }
+    }
+    return err ? err
+               : kmr_ctl_site_ticket_held(site->ticket, false, &held,
+                                          ret_error);
+}
+
+/* With swapped directories, this would be the other site's record. */
+static int require_unused(const struct kmr_ctl_site *site, char **ret_error)
+{
+    g_autofree char *path =
+        g_build_filename(site->incoming, KMR_CTL_SITE_FILE, NULL);
+
+    if (access(path, F_OK) == 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "%s exists; name this site's directory first, or delete the "
+            "file if its cluster is gone",
+            path);
+    }
+    return 0;
+}
+
+/* Only the peer's record can show that it has no newer data. */
+static int plan_primary(struct kmr_ctl_site *site, char **ret_error)
+{
+    struct kmr_ctl_site peer;
+    int err = kmr_ctl_site_record_peer(site, &peer, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (peer.generation > site->generation) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "the other site has newer data of %s; disable its resource here",
+            site->vm);
+    }
+    if (site->generation == 0) {
+        site->generation = site->disks = time(NULL);
+    }
+    site->role = KMR_CTL_SITE_PRIMARY;
+    return 0;
+}
+
+/* Fills in the new record. A repeated setup keeps the role. */
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *ticket = kmr_ctl_command_value(op->args, "--ticket");
+    const char *vm = op->vm.name, *const *operands = op->args->operands;
+    struct kmr_ctl_site *site = &op->vm.site;
+    bool primary = site->generation == 0 ? op->vm.resource.enabled
+                                         : kmr_ctl_site_record_is_primary(site);
+    int err;
+
+    if (site->unconfirmed) {
+        printf(
+            "Plan: the record of %s is trusted, if it has these directories.\n",
+            vm);
+        return 0;
+    }
+    g_strlcpy(site->vm, vm, sizeof(site->vm));
+    if (ticket || !op->vm.has_site) {
+        g_strlcpy(site->ticket, ticket ? ticket : vm, sizeof(site->ticket));
+    }
+    if ((err = kmr_ctl_restore_check_vm(&op->vm, ret_error)) ||
+        (err = require_own_ticket(site, ret_error)) ||
+        (err = set_directory(operands[1], vm, site->incoming,
+                             sizeof(site->incoming), ret_error)) ||
+        (err = set_directory(operands[2], vm, site->outgoing,
+                             sizeof(site->outgoing), ret_error)) ||
+        (!op->vm.has_site && (err = require_unused(site, ret_error))) ||
+        (primary && (err = plan_primary(site, ret_error)))) {
+        return err;
+    }
+    printf("Plan: this site is %s, and %s needs the ticket %s.\n",
+           kmr_ctl_site_record_role(site), vm, site->ticket);
+    return 0;
+}
+
+static int set_up(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_vm_resource *resource = &op->vm.resource;
+    const char *id = resource->clone[0] ? resource->clone : resource->id;
+    struct kmr_ctl_site *site = &op->vm.site;
+    int err;
+
+    if (site->unconfirmed) {
+        return kmr_ctl_site_record_confirm(site, op->args->operands[1],
+                                           op->args->operands[2], ret_error);
+    }
+    if ((err = kmr_ctl_root_dir_make(site->incoming, ret_error)) ||
+        (err = kmr_ctl_root_dir_make(site->outgoing, ret_error)) ||
+        (err = require_two_directories(site, ret_error))) {
+        return err;
+    }
+    /* Without the ticket, the constraint would stop the guest. */
+    if ((kmr_ctl_site_record_is_primary(site) &&
+         (err = kmr_ctl_site_ticket_grant(site->ticket, ret_error))) ||
+        (err = kmr_ctl_site_ticket_require(site->ticket, id, ret_error)) ||
+        (err = kmr_ctl_site_record_save(site, site->role, ret_error))) {
+        return err;
+    }
+    puts("On each host, run: systemctl enable --now kemari-site.timer");
+    return 0;
+}
+
+static const struct kmr_ctl_option options[] = {
+    { "--ticket", "NAME", "Use this ticket of booth (default: the VM's name)",
+      false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(site_setup) = {
+    .name = "site setup",
+    .operands = "VM IN OUT",
+    .options = options,
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Keep a copy of a VM at a second site",
+    .details =
+        "This site receives copies in the directory IN, and sends them to OUT.",
+    .needs = KMR_CTL_NEEDS_DEFINITION | KMR_CTL_NEEDS_RESOURCE,
+    /* To finish another operation, the directories may have to change. */
+    .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
+    .check = check,
+    .run = set_up,
+};

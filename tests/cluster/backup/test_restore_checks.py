@@ -1,0 +1,185 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A restore gives up only what it has named, and can always be finished."""
+
+import re
+import sys
+
+import pytest
+
+from kmrtest.lab import cluster, faults, ledger, pair
+from kmrtest.lab.backups import (Backup, assert_same, edit_xml, fill, intercept,
+                                 outside, restore)
+from kmrtest.lab.base import SHARED
+from kmrtest.lab.disks import live_path
+from kmrtest.lab.pair import assert_kemarictl
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+HOSTS = ledger.NODES[:2]
+# This closes the command's terminal at a word, and then keeps sending SIGHUP.
+HANG_UP = """
+import os, pty, signal, sys, time
+pid, terminal = pty.fork()
+if pid == 0:
+    os.execvp("kemarictl", ["kemarictl", *sys.argv[2:]])
+printed = b""
+while sys.argv[1].encode() not in printed:
+    printed += os.read(terminal, 1)
+os.close(terminal)
+while not (result := os.waitpid(pid, os.WNOHANG))[0]:
+    os.killpg(pid, signal.SIGHUP)
+    time.sleep(0.05)
+sys.exit(os.waitstatus_to_exitcode(result[1]))
+"""
+
+
+def preview(guest, node, options=""):
+    return assert_kemarictl(node, f"restore {guest.name} {SHARED} {options}", 2)
+
+
+def change(guest, node):
+    guest.qemu_io(node, "write -P 1 60M 4k")
+    for observer in ledger.NODES:
+        guest.wait_for_output(observer, "status", f"on {node} was changed")
+
+
+def add_disk(guest, extra=""):
+    edit_xml(guest, "</disk>", "</disk>" + ledger.DISK.format(
+        form="qcow2", path=guest.image("node1", 1), target="vdb"
+    ).replace("</disk>", extra + "</disk>"))
+    for node in ledger.NODES:
+        guest.create_image(node, disk=1)
+
+
+def test_stale_node_does_not_replace_changed_replicas(guest):
+    guest.deploy()
+    Backup("node1", guest.name)
+    guest.stop()
+    add_disk(guest)
+    guest.start()
+    fill(guest, 7, 1, 1, disk=1)
+    guest.stop()
+    guest.create_image("node3")
+    for node in HOSTS:
+        change(guest, node)
+    restore("node3", guest.name, status=1, text="run the restore on node")
+
+    guest.file("node1", 1).rename(guest.file("node1", 2))
+    restore("node1", guest.name, status=1, text="vdb is not restored")
+    guest.file("node1", 2).rename(guest.file("node1", 1))
+    assert "node2 is overwritten, and NOT kept" in preview(guest, "node1")
+    restore("node1", guest.name)
+    for node in guest.wait_protected():
+        guest.qemu_io(node, "read -P 7 1M 1M", "-rU", disk=1)
+
+
+def test_replica_that_changes_after_the_preview_is_spared(guest):
+    guest.deploy()
+    Backup("node1", guest.name)
+    guest.write()
+    guest.stop()
+    assert "node2" not in preview(guest, "node1")
+    gate = outside(SHARED) / f"{guest.name}.gate"
+    with cluster.spawn("node2", "sh", "-c", f"""
+            until [ -e {SHARED}/{gate.name} ]; do sleep 0.1; done
+            qemu-io -c 'write -P 1 60M 4k' {guest.image('node2')}"""):
+        done = intercept(
+            "node1", f"restore {guest.name} {SHARED} --accept-data-loss",
+            "crm_resource", "Stopped",
+            f"touch {SHARED}/{gate.name}; until kemarictl status {guest.name} "
+            "| grep -q 'node2 was changed'; do sleep 0.2; done")
+        gate.touch()
+    assert done.returncode == 1 and "replica on node2" in done.stderr
+    assert guest.ledger_on("node1") == guest.ledger
+
+
+@pytest.mark.parametrize("old, new, text", [
+    ("</disk>", "<serial>database</serial></disk>", "serial 'database'"),
+    ("disk0", "disk1", "disk0.qcow2' in the backup"),
+    (r"(?<=<uuid>)\w+", "00000000", "another UUID")],
+    ids=["serial", "source", "uuid"])
+def test_backup_of_something_else(guest, old, new, text):
+    guest.deploy()
+    backup = Backup("node1", guest.name)
+    xml = live_path("node1", guest.xml)
+    original = xml.read_text()
+    xml.write_text(re.sub(old, new, original))
+    assert text in preview(guest, "node1", f"--from={backup.name}")
+    restore("node1", guest.name, status=1, text=f"add --from={backup.name}")
+    xml.write_text(original)
+
+
+def test_newer_backup_in_another_directory(guest):
+    guest.deploy()
+    old = Backup("node1", guest.name)
+    guest.write()
+    Backup("node1", guest.name, directory=guest.directory)
+    assert "a newer backup" in preview(guest, "node1", f"--from={old.name}")
+    restore("node1", guest.name, status=1, text=f"add --from={old.name}")
+
+
+def test_skipped_disks_and_dry_runs(guest):
+    def state():
+        return (sorted(outside(SHARED).glob(f"{guest.name}/**/")),
+                sorted(live_path("node1", guest.directory).iterdir()),
+                pair.on("node1", "cibadmin", "-Q", "--scope=configuration"))
+
+    def dry_run(command, options=""):
+        before = state()
+        assert_kemarictl("node1", f"{command} {guest.name} {SHARED} --dry-run "
+                         + options, 0, "has changed nothing")
+        assert state() == before
+
+    guest.define()
+    add_disk(guest, "<readonly/>")
+    guest.install("node1")
+    guest.create()
+    guest.write(protected=False)
+    assert "vdb is NOT backed up" in Backup("node1", guest.name).text
+    dry_run("backup", "--full --keep=1")
+    dry_run("restore", "--accept-data-loss")
+
+
+def test_lost_terminal_harms_neither_backup_nor_restore(guest):
+    def hang_up(word, command, *options):
+        pair.on("node1", sys.executable, "-c", HANG_UP, word, command,
+                guest.name, SHARED, *options)
+
+    guest.deploy()
+    fill(guest, 1, 20, 30)
+    hang_up("starting", "backup")
+    image, = outside(SHARED).glob(f"{guest.name}/*-full/vda.qcow2")
+    assert_same(image, guest.file("node1"))
+    guest.write()
+    hang_up("unpacking", "restore", "--accept-data-loss")
+    for node in guest.wait_protected():
+        assert_same(image, guest.file(node))
+
+
+def test_restore_is_finished_without_its_node(guest):
+    name = guest.name
+    guest.deploy()
+    Backup("node1", name)
+    old_ledger = guest.ledger
+    guest.write()
+    done = intercept("node1", f"restore {name} {SHARED} --accept-data-loss",
+                     "cibadmin", "delete*restoring")
+    assert "selecting" in done.stdout and done.returncode == -9
+    advice = f"on node1: kemarictl restore {name} {SHARED}"
+    for command in f"cancel {name}", f"start {name}", f"backup {name} {SHARED}":
+        assert_kemarictl("node2", command, 1, advice)
+    pair.on("node1", "pcs", "node", "standby", "node1")
+    restore("node1", name, status=1, text="pcs node unstandby node1")
+    pair.on("node1", "pcs", "node", "unstandby", "node1")
+
+    faults.power_off("node1")
+    guest.wait("to miss node1", lambda: all(
+        item["node"] != "node1" for item in guest.replicas()))
+    assert "node1, which is offline" in preview(guest, "node2")
+    restore("node2", name)
+    guest.ledger = old_ledger
+    guest.write(protected=False)
+    faults.power_on("node1")
+    cluster.wait_for_cluster()
+    guest.wait("to keep node1's replica", lambda: guest.kept() == {"node1"})
