@@ -123,24 +123,32 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
                : "has its standby on a node that is out of service";
 }
 
+/* An unfinished operation may have to boot its VM on `node`. */
+static int check_operations(const json_t *overview, const char *node,
+                            char **ret_error)
+{
+    const json_t *all = json_object_get(overview, "operations");
+    const json_t *found = kmr_ctl_json_find(all, "node", node);
+
+    found = found ? found : kmr_ctl_json_find(all, "node", "");
+    return found ? kmr_ctl_error_set(ret_error, -EBUSY,
+                                     "%s cannot be drained now: %s", node,
+                                     kmr_ctl_json_str(found, "text"))
+                 : 0;
+}
+
 /* Prints the plan. The error has a line for each obstacle. */
 static int check_guests(const json_t *overview, const xmlDoc *plan,
                         const char *node, char **ret_error)
 {
     g_autoptr(GString) errors = g_string_new(NULL);
-    const json_t *pair, *operation;
+    const json_t *pair;
     size_t i;
 
     if (kmr_ctl_json_is(find_host(overview, node), "state", "maintenance")) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
             "Pacemaker moves nothing in maintenance mode; end that first");
-    }
-    json_array_foreach(json_object_get(overview, "operations"), i, operation) {
-        if (kmr_ctl_json_is(operation, "node", node)) {
-            g_string_append_printf(errors, "\n%s",
-                                   kmr_ctl_json_str(operation, "text"));
-        }
     }
     json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
         const char *obstacle = find_obstacle(overview, pair, node);
@@ -258,7 +266,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         return err;
     }
     /* Another node may fail or be drained during the simulation. */
-    if (!(err = simulate(node, &plan, ret_error)) &&
+    if (!(err = check_operations(overview, node, ret_error)) &&
+        !(err = simulate(node, &plan, ret_error)) &&
         !(err = collect(node, &overview, ret_error))) {
         err = check_guests(overview, plan, node, ret_error);
     }
