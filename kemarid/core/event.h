@@ -321,6 +321,11 @@ struct kmr_event_damage {
     enum kmr_damage kind;
 };
 
+/* The local replica is to become the only current one. */
+struct kmr_event_force_boot {
+    bool keep_others; /* Nobody has consented to overwrite another replica. */
+};
+
 /* The comparison of the guest's network on both nodes has a new result. */
 struct kmr_event_network {
     enum kmr_network_move move;
@@ -364,6 +369,7 @@ struct kmr_event {
         struct kmr_event_guest guest;
         struct kmr_event_replica replica;
         struct kmr_event_damage damage;
+        struct kmr_event_force_boot force_boot;
         struct kmr_event_network network;
     };
 };

@@ -212,7 +212,8 @@ static void choose_local_replica(struct kmr_step *step)
     for (unsigned i = 0; i < KMR_PEERS_MAX && count < KMR_REPLACES_MAX; i++) {
         const struct kmr_replica *theirs = &pair->peers[i].replica;
 
-        if (theirs->stamp != 0 && !theirs->empty) {
+        if (theirs->stamp != 0 && !theirs->empty &&
+            !step->event->force_boot.keep_others) {
             meta.replaces[count++] = kmr_replica_fingerprint(theirs);
         }
     }

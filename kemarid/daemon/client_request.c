@@ -212,6 +212,16 @@ static bool has_option(const struct request *req, const char *option)
     return false;
 }
 
+static void check_replica(const struct request *req)
+{
+    kmr_replica_admin_check(req->vm, req->client);
+}
+
+static void choose_replica(const struct request *req)
+{
+    kmr_replica_admin_choose(req->vm, req->client);
+}
+
 static void discard(const struct request *req)
 {
     kmr_replica_admin_discard(req->vm, req->client,
@@ -352,6 +362,8 @@ static const struct route {
     bool (*haclient)(const struct request *req);
 } routes[] = {
     { "check-move", check_move, .args = 2, .vm = true, .haclient = always },
+    { "check-replica", check_replica, .args = 1, .vm = true },
+    { "choose-replica", choose_replica, .args = 1, .vm = true },
     { "discard", discard, .args = 1, .vm = true },
     { "doctor", doctor, .args = 0, .haclient = always },
     { "emulators", emulators, .args = 0, .haclient = always },

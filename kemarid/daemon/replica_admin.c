@@ -15,10 +15,12 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <string.h>
+#include <sysexits.h>
 
 #include <glib.h>
 #include <jansson.h>
 
+#include "core/claim.h"
 #include "core/replica.h"
 #include "daemon/broadcast.h"
 #include "daemon/json_text.h"
@@ -27,6 +29,8 @@
 
 #define FAILED 1
 #define NOT_ACCEPTED 2 /* exit status without --accept-data-loss */
+
+static const struct kmr_event inspect = { .type = KMR_EVENT_INSPECT };
 
 /* An entry pairs a replica with the name of its node. */
 struct entry {
@@ -279,10 +283,10 @@ static void reply(struct kmr_ipc_client *client, int code, const char *format,
  * Sends an event to the VM's state machine, and calls `cb` once the resulting
  * work on the local replica is done. INSPECT checks the images for changes.
  */
-static void step_then(struct kmr_vm *vm, enum kmr_event_type type,
+static void step_then(struct kmr_vm *vm, struct kmr_event event,
                       kmr_local_replica_cb cb, struct kmr_ipc_client *client)
 {
-    kmr_vm_step(vm, &(struct kmr_event){ .type = type });
+    kmr_vm_step(vm, &event);
     if (!kmr_local_replica_when_idle(vm, KMR_REPLICA_WAITER_COMMAND, cb,
                                      client)) {
         reply(client, FAILED,
@@ -320,6 +324,31 @@ static bool may_force_boot(const struct kmr_vm *vm,
         return true;
     }
     return false;
+}
+
+static void on_checked(struct kmr_vm *vm, void *client)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    enum kmr_blocker blocker = kmr_claim_blocker(pair, KMR_CLAIM_BOOT);
+
+    if (kmr_pair_owns(pair)) {
+        blocker = pair->disks.damage == KMR_DAMAGE_NONE ? KMR_BLOCKER_NONE
+                                                        : KMR_BLOCKER_UNUSABLE;
+    }
+    if (blocker == KMR_BLOCKER_NONE) {
+        kmr_ipc_reply(client, 0, "", "");
+    } else {
+        reply(client, kmr_blocker_is_data_error(blocker) ? FAILED : EX_TEMPFAIL,
+              "%s",
+              blocker == KMR_BLOCKER_UNUSABLE ? pair->disks.problem
+                                              : kmr_blocker_text(blocker));
+    }
+}
+
+void kmr_replica_admin_check(struct kmr_vm *vm, struct kmr_ipc_client *client)
+{
+    kmr_local_replica_check(vm);
+    step_then(vm, inspect, on_checked, client);
 }
 
 /* Tells the operator what force-boot would do with --accept-data-loss. */
@@ -376,8 +405,10 @@ static void on_force_boot_done(struct kmr_vm *vm, void *client)
 }
 
 /* Overrides the ownership record. */
-static void force_boot(struct kmr_vm *vm, void *client)
+static void override(struct kmr_vm *vm, void *client, bool keep_others)
 {
+    const struct kmr_event event = { .type = KMR_EVENT_FORCE_BOOT,
+                                     .force_boot.keep_others = keep_others };
     int err;
 
     if (!may_force_boot(vm, client)) {
@@ -387,15 +418,29 @@ static void force_boot(struct kmr_vm *vm, void *client)
         reply(client, FAILED, "cannot write the audit log forced.log: %s",
               strerror(-err));
     } else {
-        step_then(vm, KMR_EVENT_FORCE_BOOT, on_force_boot_done, client);
+        step_then(vm, event, on_force_boot_done, client);
     }
+}
+
+static void choose(struct kmr_vm *vm, void *client)
+{
+    override(vm, client, true);
+}
+
+void kmr_replica_admin_choose(struct kmr_vm *vm, struct kmr_ipc_client *client)
+{
+    step_then(vm, inspect, choose, client);
+}
+
+static void force_boot(struct kmr_vm *vm, void *client)
+{
+    override(vm, client, false);
 }
 
 void kmr_replica_admin_force_boot(struct kmr_vm *vm,
                                   struct kmr_ipc_client *client, bool accepted)
 {
-    step_then(vm, KMR_EVENT_INSPECT, accepted ? force_boot : preview_force_boot,
-              client);
+    step_then(vm, inspect, accepted ? force_boot : preview_force_boot, client);
 }
 
 /*
@@ -454,13 +499,13 @@ static void on_discard_done(struct kmr_vm *vm, void *client)
 static void discard(struct kmr_vm *vm, void *client)
 {
     if (may_discard(&vm->pair, client)) {
-        step_then(vm, KMR_EVENT_DISCARD, on_discard_done, client);
+        step_then(vm, (struct kmr_event){ .type = KMR_EVENT_DISCARD },
+                  on_discard_done, client);
     }
 }
 
 void kmr_replica_admin_discard(struct kmr_vm *vm, struct kmr_ipc_client *client,
                                bool accepted)
 {
-    step_then(vm, KMR_EVENT_INSPECT, accepted ? discard : preview_discard,
-              client);
+    step_then(vm, inspect, accepted ? discard : preview_discard, client);
 }

@@ -29,6 +29,18 @@ void kmr_replica_admin_force_boot(struct kmr_vm *vm,
                                   struct kmr_ipc_client *client, bool accepted);
 
 /*
+ * Does the same without any consent, so that a resync still overwrites only an
+ * empty replica or an older version of this one.
+ */
+void kmr_replica_admin_choose(struct kmr_vm *vm, struct kmr_ipc_client *client);
+
+/*
+ * Inspects the local images, and replies whether a new QEMU could run the guest
+ * on them: with 0, with 1 and the obstacle, or with EX_TEMPFAIL if that may pass.
+ */
+void kmr_replica_admin_check(struct kmr_vm *vm, struct kmr_ipc_client *client);
+
+/*
  * Allows a resync to overwrite the local replica. Without `accepted`, it only
  * describes what would be lost. The reply may come later.
  */

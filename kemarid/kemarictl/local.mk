@@ -42,6 +42,7 @@ kemarictl_SOURCES = \
 	%D%/vm/vm.c %D%/vm/vm.h \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
 	%D%/define/check.c %D%/define/check.h \
+	%D%/define/checksum.c %D%/define/checksum.h \
 	%D%/define/convert.c %D%/define/convert.h \
 	%D%/define/define.c \
 	%D%/define/definition_conflict.c %D%/define/definition_conflict.h \
@@ -86,6 +87,7 @@ kemarictl_SOURCES = \
 	%D%/operate/verify.c \
 	%D%/adopt/adopt.c \
 	%D%/adopt/adopt_plan.c %D%/adopt/adopt_plan.h \
+	%D%/adopt/pending_changes.c %D%/adopt/pending_changes.h \
 	%D%/adopt/release.c %D%/adopt/release.h \
 	%D%/adopt/transfer_roms.c %D%/adopt/transfer_roms.h \
 	%D%/adopt/transfer_save.c %D%/adopt/transfer_save.h \

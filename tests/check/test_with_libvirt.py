@@ -140,7 +140,7 @@ def test_import_from_libvirt(on_host, kemarictl, workdir):
     assert "failed to get domain" in kemarictl(*command, status=1)
     on_host("virsh", "define", original)
     try:
-        assert ("--keep-nvram --keep-tpm web1\n  pcs resource create web1"
+        assert ("--keep-nvram --keep-tpm web1\n  kemarictl start web1"
                 in kemarictl(*command))
         assert "can be protected" in kemarictl("check", result)
         assert "already exists" in kemarictl(*command, status=1)

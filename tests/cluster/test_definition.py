@@ -67,9 +67,9 @@ def test_edit_reaches_a_node_that_was_away(defined):
 
     admin.run("systemctl stop pacemaker", "node2")
     assert "next boots" in edit(guest, "s/>16</>24</")
-    assert "replicated images" in edit(guest, "s/vda/vdb/")
+    assert "writable disks" in edit(guest, "s/vda/vdb/")
     assert_kemarictl("node1", f"define {guest.xml} --disks=shared", 1,
-                     "pcs resource disable")
+                     "kemarictl stop")
     assert_kemarictl("node1", f"undefine {guest.name}", 1, "a resource uses")
     admin.run("systemctl start pacemaker", "node2")
     guest.write()
@@ -145,6 +145,19 @@ def test_bad_edits_change_nothing(defined):
                      "no node node9")
     assert dumpxml(defined) == before
     assert "s3cret" not in admin.run("cibadmin --query")
+
+
+def test_dry_runs_change_nothing(defined):
+    query = "cibadmin --query --scope configuration; ls /run/{*.xml,a} || true"
+    before = admin.run(query)
+    admin.run(f"sed -i 's/>16</>24</' {defined.xml}")
+    for line in (f"define {defined.xml}", f"edit {defined.name}",
+                 f"undefine {defined.name}", f"release {defined.name}",
+                 f"import {defined.xml} --disks=replicated --output=/run/a"):
+        assert "dry run" in admin.run(
+            "TMPDIR=/run EDITOR='sed -i /memory/s/16/24/' "
+            f"kemarictl {line} --dry-run")
+    assert admin.run(query) == before
 
 
 def test_copy_needs_its_own_uuid_and_image(defined):

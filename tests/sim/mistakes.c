@@ -270,6 +270,7 @@ static bool one_of_two_voters_is_lost(const struct sim *sim)
 static void answer_boot(struct sim *sim)
 {
     const struct kmr_record *record = &sim->node[0].pair.consensus.record;
+    struct kmr_event event = { .type = KMR_EVENT_FORCE_BOOT };
     unsigned best = 0;
     bool all = true, current = false;
     bool lost = sim->faults.mistakes && one_of_two_voters_is_lost(sim);
@@ -298,10 +299,14 @@ static void answer_boot(struct sim *sim)
     sim_trace_log(sim, "%s: the operator forces the boot",
                   sim->node[best].name);
     sim->data.questions++;
+    /* `kemarictl adopt` and `release` force the record without a consent. */
+    event.force_boot.keep_others = sim->faults.mistakes && sim->seed % 2 == 0;
     for (unsigned n = 0; n < sim->nodes; n++) {
-        consent(&sim->node[n].replica);
+        if (n == best || !event.force_boot.keep_others) {
+            consent(&sim->node[n].replica);
+        }
     }
-    sim_daemon_event(sim, best, KMR_EVENT_FORCE_BOOT);
+    sim_daemon_step(sim, best, &event);
 }
 
 static bool stores_are_idle(const struct sim *sim)

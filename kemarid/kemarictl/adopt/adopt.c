@@ -6,43 +6,31 @@
  * promotes the resource. After a failure, release.c gives the guest back.
  */
 #include <errno.h>
-#include <poll.h>
 #include <stdio.h>
 
 #include <glib.h>
 
 #include "common/clock.h"
 #include "common/file.h"
-#include "common/ipc.h"
-#include "core/ownership_record.h"
 #include "core/phase.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/adopt/adopt_plan.h"
-#include "kemarictl/vm/client.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/local_domain.h"
-#include "kemarictl/vm/nodes.h"
-#include "kemarictl/vm/pair_status.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/define/provision.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
-#include "kemarictl/vm/vm_resource.h"
-#include "kemarictl/util/command.h"
-#include "kemarictl/vm/operation.h"
-#include "kemarictl/vm/protection.h"
+#include "kemarictl/define/provision.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
 #define REQUEST_TIMEOUT_MS 60000
-#define POLL_MS 300
 
 struct adoption {
-    const struct kmr_ctl_args *args;
-    const char *vm, *node;
-    bool dry_run;
+    struct kmr_ctl_vm *vm;
+    struct kmr_ctl_local_domain domain; /* as the phase `check` has found it */
     uint64_t began_ms; /* Earlier events belong to another attempt. */
     struct kmr_ctl_transfer transfer;
     struct kmr_ctl_adopt_plan plan;
@@ -65,8 +53,8 @@ static struct history read_history(const struct adoption *adoption)
     size_t i;
 
     json_array_foreach(events, i, event) {
-        if (!kmr_ctl_json_is(event, "vm", adoption->vm) ||
-            !kmr_ctl_json_is(event, "node", adoption->node) ||
+        if (!kmr_ctl_json_is(event, "vm", adoption->vm->name) ||
+            !kmr_ctl_json_is(event, "node", adoption->vm->node) ||
             (uint64_t)kmr_ctl_json_int(event, "mono_us") / 1000 <
                 adoption->began_ms) {
             continue;
@@ -85,22 +73,18 @@ static struct history read_history(const struct adoption *adoption)
     return history;
 }
 
-static int time_out(const struct adoption *adoption, const char *action,
-                    char **ret_error)
+static int time_out(struct kmr_ctl_vm *vm, const char *action, char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_status_find(status, adoption->vm);
-    struct kmr_ctl_vm_resource resource = { 0 };
-
-    kmr_ctl_vm_resource_get(adoption->vm, &resource, NULL);
-    return kmr_ctl_error_set(
-        ret_error, -ETIMEDOUT, "Pacemaker does not %s %s on %s: %s", action,
-        adoption->vm, adoption->node,
-        resource.failure[0] ? resource.failure
-        : resource.active && kmr_ctl_json_is(pair, "reason_code", "blocked")
-            ? kmr_ctl_json_str(pair, "reason")
-            : "see `pcs status` and `kemarictl doctor`");
+    kmr_ctl_vm_load(vm, NULL);
+    return kmr_ctl_error_set(ret_error, -ETIMEDOUT,
+                             "Pacemaker does not %s %s on %s: %s", action,
+                             vm->name, vm->node,
+                             vm->resource.failure[0] ? vm->resource.failure
+                             : vm->resource.active &&
+                                     kmr_ctl_json_is(vm->pair, "reason_code",
+                                                     "blocked")
+                                 ? kmr_ctl_json_str(vm->pair, "reason")
+                                 : "see `pcs status` and `kemarictl doctor`");
 }
 
 /*
@@ -108,8 +92,8 @@ static int time_out(const struct adoption *adoption, const char *action,
  */
 static int start_unpromoted(const struct adoption *adoption, char **ret_error)
 {
-    g_autofree char *clone = g_strconcat(adoption->vm, "-clone", NULL);
-    uint64_t since_ms = kmr_now_ms();
+    g_autofree char *clone = g_strconcat(adoption->vm->name, "-clone", NULL);
+    struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
 
     if (kmr_ctl_program_run(KMR_ARGV("crm_resource", "--resource", clone,
                                      "--meta", "--set-parameter=target-role",
@@ -117,40 +101,36 @@ static int start_unpromoted(const struct adoption *adoption, char **ret_error)
                             NULL, REQUEST_TIMEOUT_MS, NULL, ret_error) != 0) {
         return -EIO;
     }
-    while (read_history(adoption).phase != KMR_PHASE_IDLE) {
-        if (kmr_now_ms() >= since_ms + PACEMAKER_TIMEOUT_MS) {
-            return time_out(adoption, "start", ret_error);
+    while (kmr_ctl_wait_next(&wait)) {
+        if (read_history(adoption).phase == KMR_PHASE_IDLE) {
+            return 0;
         }
-        poll(NULL, 0, POLL_MS);
     }
-    return 0;
+    return time_out(adoption->vm, "start", ret_error);
 }
 
 /* Returns when kemarid runs the guest, or has certainly failed to start it. */
 static int promote(const struct adoption *adoption, char **ret_error)
 {
-    uint64_t since_ms = kmr_now_ms();
-    int err = kmr_ctl_vm_resource_enable(adoption->vm, true, ret_error);
+    struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
+    int err = kmr_ctl_vm_resource_enable(adoption->vm->name, true, ret_error);
 
-    while (!err) {
+    while (!err && kmr_ctl_wait_next(&wait)) {
         struct history history = read_history(adoption);
-        bool busy = history.phase == KMR_PHASE_BOOTING ||
-                    history.phase == KMR_PHASE_KILLING;
 
         if (history.phase == KMR_PHASE_DEGRADED) {
-            break;
+            return 0;
         }
-        if (!busy && history.failure[0]) {
+        if (history.phase == KMR_PHASE_BOOTING ||
+            history.phase == KMR_PHASE_KILLING) {
+            kmr_ctl_wait_restart(&wait);
+        } else if (history.failure[0]) {
             return kmr_ctl_error_set(ret_error, -EIO,
                                      "kemarid cannot start %s: %s",
-                                     adoption->vm, history.failure);
+                                     adoption->vm->name, history.failure);
         }
-        if (!busy && kmr_now_ms() >= since_ms + PACEMAKER_TIMEOUT_MS) {
-            return time_out(adoption, "promote", ret_error);
-        }
-        poll(NULL, 0, POLL_MS);
     }
-    return err;
+    return err ? err : time_out(adoption->vm, "promote", ret_error);
 }
 
 /* ---- The steps ---- */
@@ -158,24 +138,19 @@ static int promote(const struct adoption *adoption, char **ret_error)
 static int create_resource(struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    const struct kmr_ctl_provision images = {
-        .xml = adoption->plan.definition->xml,
-        .source = adoption->node,
-        .replicated = true,
-        .apply = true
-    };
     int err;
 
     if (transfer->replicated) {
         puts("Creating the replicas");
-        if ((err = kmr_ctl_provision(&images, ret_error))) {
+        adoption->plan.provision.apply = true;
+        if ((err = kmr_ctl_provision(&adoption->plan.provision, ret_error))) {
             return err;
         }
     }
     puts("Creating the resource");
     if ((err = kmr_ctl_definition_set(adoption->plan.definition, ret_error)) ||
-        (err = kmr_ctl_vm_resource_create(adoption->vm, ret_error)) ||
-        (err = kmr_ctl_transfer_pin(transfer, adoption->node, ret_error)) ||
+        (err = kmr_ctl_vm_resource_create(adoption->vm->name, ret_error)) ||
+        (err = kmr_ctl_transfer_pin(transfer, adoption->vm->node, ret_error)) ||
         (err = kmr_ctl_transfer_store(transfer, ret_error))) {
         return err;
     }
@@ -232,7 +207,7 @@ static int take_from_libvirt(struct adoption *adoption, char **ret_error)
      */
     if (!err && !adoption->plan.live && transfer->running) {
         puts("Shutting the guest down");
-        err = kmr_ctl_local_domain_shut_down(adoption->vm, ret_error);
+        err = kmr_ctl_local_domain_shut_down(adoption->vm->name, ret_error);
     }
     kmr_ctl_operation_hold_signals(true);
     if (err || (err = undefine(transfer, ret_error)) || !adoption->plan.live) {
@@ -244,30 +219,17 @@ static int take_from_libvirt(struct adoption *adoption, char **ret_error)
 
 /*
  * The ownership record of a released VM describes data that libvirt has changed
- * since. Overriding it loses nothing: the plan has found no other QEMU, and
- * only empty replicas.
+ * since. It may be replaced, because the plan has found no other QEMU.
  */
 static int accept_images(struct adoption *adoption, char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *pair = kmr_ctl_pair_status_find(status, adoption->vm);
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    g_autofree char *out = NULL, *error = NULL;
-    int code = 0;
+    struct kmr_ctl_vm *vm = adoption->vm;
+    int err = kmr_ctl_vm_refresh(vm, ret_error);
 
-    if (!transfer->accepted && kmr_ctl_json_int(pair, "generation") > 0 &&
-        (transfer->replicated || kmr_ctl_pair_status_disks(pair))) {
-        code = kmr_ipc_call(3,
-                            KMR_ARGV("force-boot", adoption->vm,
-                                     "--accept-data-loss"),
-                            REQUEST_TIMEOUT_MS, &out, &error);
-    }
-    if (code != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EIO,
-            "cannot replace the old ownership record of %s: %s", adoption->vm,
-            code < 0 ? kmr_ctl_client_strerror(code) : error);
+    if (err || (!transfer->accepted && vm->generation > 0 && vm->replicated &&
+                (err = kmr_ctl_vm_choose_replica(vm, ret_error)))) {
+        return err;
     }
     transfer->accepted = true;
     return kmr_ctl_transfer_store(transfer, ret_error);
@@ -277,7 +239,7 @@ static int start_in_cluster(struct adoption *adoption, char **ret_error)
 {
     int err;
 
-    puts(kmr_saved_state_exists(adoption->vm)
+    puts(kmr_saved_state_exists(adoption->vm->name)
              ? "Restoring the guest in Kemari's QEMU"
              : "Booting the guest in Kemari's QEMU");
     err = accept_images(adoption, ret_error);
@@ -287,62 +249,118 @@ static int start_in_cluster(struct adoption *adoption, char **ret_error)
     return err;
 }
 
-/* Lets the other nodes join, once kemarid has the guest. */
-static int finish(struct adoption *adoption, char **ret_error)
+/* Deletes the pin. A kept replica may be the only place for a standby. */
+static int admit_others(struct kmr_ctl_operation *op, char **ret_error)
 {
+    struct adoption *adoption = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = kmr_ctl_transfer_end(&adoption->transfer, ret_error);
+
+    if (err || (err = kmr_ctl_vm_load(vm, ret_error))) {
+        return err;
+    }
+    op->await_protection = vm->resource.enabled && vm->resource.clone[0];
+    if (!vm->resource.enabled) {
+        printf("It is stopped; to boot it, run: kemarictl start %s\n",
+               vm->name);
+    }
+    for (unsigned i = 0; vm->runs_here && i < vm->replica_count; i++) {
+        if (vm->replicas[i].diverged) {
+            printf("%s may lack a standby, because %s.\n"
+                   "To overwrite it, on %s: kemarictl discard %s\n",
+                   vm->name, vm->replicas[i].text, vm->replicas[i].node,
+                   vm->name);
+            op->await_protection = false;
+        }
+    }
+    return 0;
+}
+
+/* Lets the other nodes join, once kemarid has the guest. */
+static int finish(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct adoption *adoption = op->state;
+    const char *vm = op->vm.name;
     struct kmr_ctl_local_domain domain;
     int err;
 
     puts("Starting a standby");
-    /*
-     * A kemarid that was restarted during the restore leaves the guest paused.
-     */
-    if ((err = kmr_ctl_vm_resource_wait(adoption->vm, true,
-                                        PACEMAKER_TIMEOUT_MS, ret_error)) ||
-        (err = kmr_ctl_local_domain_get(adoption->vm, &domain, ret_error))) {
+    if ((err = kmr_ctl_vm_resource_wait(vm, true, PACEMAKER_TIMEOUT_MS,
+                                        ret_error)) ||
+        (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
         return err;
     }
     if (!domain.managed) {
         return kmr_ctl_error_set(ret_error, -ESRCH,
-                                 "%s has stopped; see `kemarictl events`",
-                                 adoption->vm);
+                                 "%s has stopped; see `kemarictl events`", vm);
     }
     kmr_ctl_transfer_tpm_end(&adoption->transfer);
-    err = kmr_ctl_transfer_save_resume(adoption->vm, domain.state, ret_error);
-    return err ? err : kmr_ctl_transfer_end(&adoption->transfer, ret_error);
+    /* A kemarid that has restarted during the restore leaves it paused. */
+    err = kmr_ctl_transfer_save_resume(vm, domain.state, ret_error);
+    return err ? err : admit_others(op, ret_error);
 }
 
-/*
- * Prints `*error`, gives the guest back, and replaces `*error` by the outcome.
- */
-static int undo(struct adoption *adoption, char **error)
+/* Prints `*error`, gives the guest back, and replaces it by the outcome. */
+static int undo(struct kmr_ctl_operation *op, char **error)
 {
-    bool saved = kmr_saved_state_exists(adoption->vm);
+    struct adoption *adoption = op->state;
+    bool saved = kmr_saved_state_exists(op->vm.name);
     int err;
 
     fprintf(stderr, "%s\nUndoing the adoption\n", *error);
     g_clear_pointer(error, g_free);
-    err = kmr_ctl_release_finish(&adoption->transfer, error);
+    err = kmr_ctl_release_finish(op, &adoption->transfer, error);
     return err ? err
                : kmr_ctl_error_set(
                      error, -ECANCELED,
                      "%s was not adopted, and is back in libvirt%s",
-                     adoption->vm,
+                     op->vm.name,
                      saved ? "; if its memory cannot be restored in Kemari's "
                              "QEMU, add --reboot"
                            : "");
 }
 
-/* ---- The command ---- */
+/* ---- The phases ---- */
 
-static int begin(struct adoption *adoption, char **ret_error)
+static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
-    int err =
-        kmr_ctl_adopt_plan(adoption->args, adoption->node, &adoption->transfer,
-                           &adoption->plan, ret_error);
+    struct adoption *adoption = op->state;
+    struct kmr_ctl_local_domain *domain = &adoption->domain;
+    struct kmr_ctl_vm *vm = adoption->vm = &op->vm;
+    int err;
 
-    if (err || adoption->dry_run ||
-        (err = kmr_ctl_transfer_store(&adoption->transfer, ret_error))) {
+    adoption->began_ms = kmr_now_ms();
+    g_snprintf(op->record.undo, sizeof(op->record.undo), "kemarictl release %s",
+               vm->name);
+    if ((err = kmr_ctl_release_open(op, &adoption->transfer, domain,
+                                    ret_error))) {
+        return err;
+    }
+    if (op->resuming) {
+        printf("Plan: an interrupted command ends with %s in the cluster.\n",
+               vm->name);
+        return 0;
+    }
+    if ((vm->has_resource || vm->definition) &&
+        (domain->managed ||
+         (!domain->persistent && domain->state == KMR_CTL_RUN_OFF))) {
+        printf("%s is already in the cluster.\n", vm->name);
+        return 0;
+    }
+    return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan,
+                              ret_error);
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct adoption *adoption = op->state;
+    int err;
+
+    /* The VM is in the cluster, but a killed command may have left its pin. */
+    if (!adoption->plan.definition) {
+        return admit_others(op, ret_error);
+    }
+    if ((err = kmr_ctl_transfer_store(&adoption->transfer, ret_error))) {
         return err;
     }
     adoption->began_ms = kmr_now_ms();
@@ -350,112 +368,51 @@ static int begin(struct adoption *adoption, char **ret_error)
         check_unchanged(&adoption->transfer, ret_error) != 0 ||
         take_from_libvirt(adoption, ret_error) != 0 ||
         start_in_cluster(adoption, ret_error) != 0) {
-        return undo(adoption, ret_error);
+        return undo(op, ret_error);
     }
-    return finish(adoption, ret_error);
+    return finish(op, ret_error);
 }
 
-/* Continues after a command that was killed. */
-static int recover(struct adoption *adoption,
-                   const struct kmr_ctl_local_domain *domain, char **ret_error)
+static int resume(struct kmr_ctl_operation *op, char **ret_error)
 {
+    struct adoption *adoption = op->state;
+    const struct kmr_ctl_local_domain *domain = &adoption->domain;
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     int err;
 
-    if (domain->managed) {
-        return finish(adoption, ret_error);
+    if (domain->managed && op->vm.resource.enabled) {
+        return finish(op, ret_error);
     }
-    kmr_ctl_operation_hold_signals(true);
-    /*
-     * A domain that libvirt still has may have changed, and needs a new plan.
-     */
+    /* A domain that libvirt has may have changed, and needs a new plan. */
     if (transfer->to_libvirt || !transfer->pinned || domain->persistent ||
         domain->state != KMR_CTL_RUN_OFF) {
-        /* A guest that is off need not boot twice. */
-        transfer->running = false;
-        err = kmr_ctl_release_finish(transfer, ret_error);
+        transfer->running = false; /* A guest that is off boots only once. */
+        err = kmr_ctl_release_finish(op, transfer, ret_error);
         kmr_ctl_operation_hold_signals(false);
-        return err ? err : begin(adoption, ret_error);
+        if (err || (err = kmr_ctl_vm_load(&op->vm, ret_error)) ||
+            (err = kmr_ctl_adopt_plan(op, transfer, &adoption->plan,
+                                      ret_error))) {
+            return err;
+        }
+        return run(op, ret_error);
     }
-    err = kmr_ctl_transfer_save_check(transfer, ret_error);
-    if (err) {
+    kmr_ctl_operation_hold_signals(true);
+    if ((err = kmr_ctl_transfer_save_check(transfer, ret_error))) {
         return err;
     }
-    return start_in_cluster(adoption, ret_error) == 0
-               ? finish(adoption, ret_error)
-               : undo(adoption, ret_error);
+    return start_in_cluster(adoption, ret_error) == 0 ? finish(op, ret_error)
+                                                      : undo(op, ret_error);
 }
 
-static int run(struct adoption *adoption, char **ret_error)
+static void clear(void *state)
 {
-    const char *vm = adoption->vm;
-    struct kmr_ctl_vm_resource resource;
-    struct kmr_ctl_local_domain domain;
-    int err;
+    struct adoption *adoption = state;
 
-    if ((err = kmr_ctl_transfer_open(&adoption->transfer, adoption->node,
-                                     ret_error)) ||
-        (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
-        return err;
-    }
-    if (adoption->transfer.libvirt_xml) {
-        printf("Plan: an interrupted command ends with %s in the cluster.\n",
-               vm);
-        return adoption->dry_run ? 0 : recover(adoption, &domain, ret_error);
-    }
-    if (kmr_ctl_vm_resource_find(vm, &resource, NULL) != 0) {
-        return begin(adoption, ret_error);
-    }
-    if (!domain.managed &&
-        (domain.persistent || domain.state != KMR_CTL_RUN_OFF)) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "the cluster already has a VM named %s; rename this domain", vm);
-    }
-    printf("%s is already in the cluster.\n", vm);
-    /* A command may have been killed just before it deleted the pin. */
-    return adoption->dry_run
-               ? 0
-               : kmr_ctl_transfer_end(&adoption->transfer, ret_error);
-}
-
-static int adopt_main(const struct kmr_ctl_args *args)
-{
-    g_autofree char *node = kmr_ctl_nodes_local(), *error = NULL;
-    struct adoption adoption = {
-        .args = args,
-        .vm = args->operands[0],
-        .node = node,
-        .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
-        .began_ms = kmr_now_ms(),
-        .transfer.vm = args->operands[0],
-    };
-    int err;
-
-    if (!node) {
-        return KMR_CTL_NO_KEMARID;
-    }
-    setlinebuf(stdout);
-    err = run(&adoption, &error);
-    if (err) {
-        fprintf(stderr, "%s\n", error);
-    }
-    if (err && adoption.transfer.pinned) {
-        fputs("The adoption is unfinished; repeat this command.\n", stderr);
-    }
-    kmr_ctl_transfer_clear(&adoption.transfer);
-    kmr_ctl_definition_free(adoption.plan.definition);
-    kmr_ctl_operation_hold_signals(false);
-    if (err || adoption.dry_run) {
-        return err ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
-    }
-    kmr_ctl_protection_wait(&(struct kmr_ctl_vm){ .name = adoption.vm },
-                            &error);
-    return kmr_ctl_error_exit_status(error);
+    kmr_ctl_transfer_clear(&adoption->transfer);
+    kmr_ctl_definition_free(adoption->plan.definition);
 }
 
 static const struct kmr_ctl_option adopt_options[] = {
-    { "--dry-run", NULL, "Only check, and show the plan", false },
     { "--reboot", NULL, "Shut the guest down, and boot it again", false },
     { "--disks=replicated", NULL,
       "Replicate the disks (default if one is local)", false },
@@ -471,7 +428,11 @@ KMR_CTL_COMMAND(adopt) = {
     .options = adopt_options,
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Protect a domain of this node's libvirt",
-    .locks_vm = true,
-    .unprivileged = true,
-    .main = adopt_main,
+    .leaves = KMR_CTL_UNFINISHED_TRANSFER,
+    .finishes = KMR_CTL_UNFINISHED_TRANSFER,
+    .state_size = sizeof(struct adoption),
+    .check = check,
+    .run = run,
+    .resume = resume,
+    .clear = clear,
 };

@@ -16,18 +16,17 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
+#include "kemarictl/adopt/pending_changes.h"
+#include "kemarictl/adopt/release.h"
+#include "kemarictl/adopt/transfer_save.h"
+#include "kemarictl/define/checksum.h"
 #include "kemarictl/define/convert.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/vm/local_domain.h"
-#include "kemarictl/define/provision.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/settings.h"
-#include "kemarictl/adopt/transfer_save.h"
-#include "kemarictl/adopt/transfer_tpm.h"
-#include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/local_domain.h"
 
 #define RESTORE_MIB_S 300u /* a cautious rate for loading a saved state */
 
@@ -111,22 +110,25 @@ static int check_virtual_domains(const char *vm, char **ret_error)
     return err;
 }
 
-static int check_cluster(const char *vm, char **ret_error)
+static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_error)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    int err = kmr_ctl_definition_get(vm, &definition, ret_error);
+    int err;
 
-    if (err != -ENOENT) {
-        return err ? err
-                   : kmr_ctl_error_set(
-                         ret_error, -EEXIST,
-                         "the cluster already has a definition of %s; rename "
-                         "the domain, or run: kemarictl undefine %s",
-                         vm, vm);
+    /* The view does not show a damaged definition. */
+    if (vm->has_resource ||
+        kmr_ctl_definition_load(vm->name, &definition, NULL) != -ENOENT) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "the cluster already has a VM named %s; rename "
+            "the domain, or run: kemarictl undefine %s",
+            vm->name, vm->name);
     }
-    g_clear_pointer(ret_error, g_free);
-    err = check_virtual_domains(vm, ret_error);
-    return err ? err : kmr_ctl_vm_resource_check_id(vm, ret_error);
+    if ((err = kmr_ctl_release_check_site(vm, ret_error)) ||
+        (err = check_virtual_domains(vm->name, ret_error))) {
+        return err;
+    }
+    return kmr_ctl_vm_resource_check_id(vm->name, ret_error);
 }
 
 /* ---- The new definition ---- */
@@ -243,13 +245,6 @@ static int build_definition(const struct kmr_ctl_args *args,
 
 /* ---- The plan ---- */
 
-static int refuse(const char *vm, char **ret_error)
-{
-    return kmr_ctl_error_set(
-        ret_error, -EINVAL,
-        "%s cannot be adopted; fix the errors above, and try again", vm);
-}
-
 static int ask_to_reboot(const char *vm, char **ret_error)
 {
     if (kmr_ctl_command_confirm("Reboot", vm)) {
@@ -260,23 +255,26 @@ static int ask_to_reboot(const char *vm, char **ret_error)
         "%s was not adopted; to allow the reboot, add --reboot", vm);
 }
 
-int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
+int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                        struct kmr_ctl_transfer *transfer,
                        struct kmr_ctl_adopt_plan *plan, char **ret_error)
 {
-    const char *vm = transfer->vm;
+    const char *vm = op->vm.name, *node = op->vm.node;
     g_autofree char *reason = NULL;
     int err;
 
     puts("Checking the domain");
     if ((err = inspect_domain(transfer, node, ret_error)) ||
-        (err = check_cluster(vm, ret_error)) ||
+        (err = check_cluster(&op->vm, ret_error)) ||
         (err = kmr_ctl_transfer_save_check(transfer, ret_error)) ||
-        (err = build_definition(args, transfer, plan, &reason, ret_error))) {
+        (err =
+             build_definition(op->args, transfer, plan, &reason, ret_error))) {
         return err;
     }
     if (!plan->definition->xml) {
-        return refuse(vm, ret_error);
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "%s cannot be adopted; fix the errors above, and try again", vm);
     }
     if (transfer->replicated) {
         plan->definition->storage = KMR_CTL_STORAGE_REPLICATED;
@@ -284,17 +282,24 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
     }
     if ((err = kmr_ctl_definition_pin(plan->definition, NULL, ret_error)) ||
         (err = kmr_ctl_definition_validate(plan->definition, ret_error)) ||
-        (err = kmr_ctl_transfer_tpm_check(plan->definition->xml, ret_error)) ||
+        (err = kmr_ctl_definition_pin_check_tpm(plan->definition->xml,
+                                                ret_error)) ||
         (err =
              kmr_ctl_definition_conflict_check(plan->definition, ret_error))) {
         return err;
     }
     puts("Checking the nodes");
-    if ((err = kmr_ctl_provision(
-             &(struct kmr_ctl_provision){ .xml = plan->definition->xml,
-                                          .source = node,
-                                          .replicated = transfer->replicated },
-             ret_error))) {
+    plan->provision = (struct kmr_ctl_provision){
+        .xml = plan->definition->xml,
+        .source = node,
+        .replicated = transfer->replicated,
+        /* A release that is undone has left its replicas on the hosts. */
+        .keep_data = op->vm.unfinished.kind && op->vm.generation > 0,
+    };
+    if ((err = kmr_ctl_provision(&plan->provision, ret_error)) ||
+        (err = kmr_ctl_checksum_compare(plan->definition, NULL, ret_error)) ||
+        (plan->live && !transfer->transient &&
+         (err = kmr_ctl_pending_changes_print(vm, ret_error)))) {
         return err;
     }
     printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
@@ -303,9 +308,7 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
            transfer->autostart ? ", with its autostart," : "");
     if (reason) {
         printf("The guest has to reboot, because %s.\n", reason);
-        return kmr_ctl_command_flag(args, "--dry-run")
-                   ? 0
-                   : ask_to_reboot(vm, ret_error);
+        return op->dry_run ? 0 : ask_to_reboot(vm, ret_error);
     }
     puts(plan->live ? "The guest pauses while its memory is saved and restored."
          : transfer->running ? "The guest is shut down, and boots again."

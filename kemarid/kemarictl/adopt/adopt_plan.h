@@ -4,21 +4,22 @@
 
 /* Decides whether and how a libvirt domain can be adopted. */
 
-#include "kemarictl/util/command.h"
-#include "kemarictl/vm/definition.h"
+#include "kemarictl/define/provision.h"
+#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
 struct kmr_ctl_adopt_plan {
     struct kmr_ctl_definition *definition; /* The caller frees it. */
+    struct kmr_ctl_provision provision;
     bool live; /* The guest is saved and restored, and does not boot. */
 };
 
 /*
- * Checks the domain on this `node` and all hosts, prints the plan, and asks for
+ * Checks the domain on this node and all hosts, prints the plan, and asks for
  * consent if the guest has to reboot. Fills in `transfer` and `plan`, and
  * changes nothing else. Returns 0, or -errno and a message to g_free().
  */
-int kmr_ctl_adopt_plan(const struct kmr_ctl_args *args, const char *node,
+int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                        struct kmr_ctl_transfer *transfer,
                        struct kmr_ctl_adopt_plan *plan, char **ret_error);
 

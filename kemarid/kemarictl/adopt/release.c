@@ -7,41 +7,28 @@
 #include "kemarictl/adopt/release.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <stdio.h>
 
 #include <glib.h>
 
-#include "common/clock.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/client.h"
-#include "kemarictl/vm/definition.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/local_domain.h"
-#include "kemarictl/vm/nodes.h"
-#include "kemarictl/vm/pair_status.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/util/settings.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/adopt/transfer_xml.h"
-#include "kemarictl/vm/vm_resource.h"
-#include "kemarictl/util/command.h"
-#include "kemarictl/vm/operation.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/settings.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/pair_status.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
-#define POLL_MS 300
 
 struct release {
     struct kmr_ctl_transfer transfer;
-    const char *node;
-    bool reboot, dry_run;
-    bool has_resource;
+    bool done;      /* An interrupted command has left only its record. */
     char *live_xml; /* the domain in which the guest resumes, or NULL */
 };
 
@@ -126,19 +113,24 @@ static int start_in_libvirt(struct kmr_ctl_transfer *transfer, char **ret_error)
     return err;
 }
 
-int kmr_ctl_release_finish(struct kmr_ctl_transfer *transfer, char **ret_error)
+int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
+                           struct kmr_ctl_transfer *transfer, char **ret_error)
 {
     const char *vm = transfer->vm;
+    struct kmr_ctl_vm_resource resource;
     struct kmr_ctl_local_domain domain;
     int err;
 
+    kmr_ctl_operation_hold_signals(true);
+    op->unfinished = true;
     /* From now on, kemarid does not begin to restore the saved state. */
     transfer->to_libvirt = true;
     if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
         (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
         return err;
     }
-    if (domain.managed) {
+    if (domain.managed && (kmr_ctl_vm_resource_get(vm, &resource, NULL) != 0 ||
+                           resource.enabled)) {
         return kmr_ctl_error_set(ret_error, -EBUSY,
                                  "kemarid has started %s meanwhile", vm);
     }
@@ -152,66 +144,69 @@ int kmr_ctl_release_finish(struct kmr_ctl_transfer *transfer, char **ret_error)
     transfer->pinned = false; /* The pin is deleted with the resource. */
     if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
         (err = kmr_ctl_vm_resource_delete(vm, ret_error)) ||
-        (err = kmr_ctl_definition_remove(vm, ret_error))) {
+        (err = kmr_ctl_definition_remove(vm, ret_error)) ||
+        (err = kmr_ctl_transfer_end(transfer, ret_error))) {
         return err;
     }
-    return kmr_ctl_transfer_end(transfer, ret_error);
+    op->unfinished = false;
+    return 0;
 }
 
 /* ---- The plan ---- */
 
-static bool has_current_replica(const json_t *pair, const char *node)
+int kmr_ctl_release_open(struct kmr_ctl_operation *op,
+                         struct kmr_ctl_transfer *transfer,
+                         struct kmr_ctl_local_domain *ret_domain,
+                         char **ret_error)
 {
-    const json_t *each;
-    size_t i;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err;
 
-    json_array_foreach(json_object_get(kmr_ctl_pair_status_disks(pair),
-                                       "current"),
-                       i, each) {
-        if (g_strcmp0(json_string_value(each), node) == 0) {
-            return true;
-        }
+    if (op->resuming && strcmp(vm->unfinished.node, vm->node) != 0) {
+        return kmr_ctl_operation_refuse(op, ret_error);
     }
-    return false;
+    transfer->vm = vm->name;
+    err = kmr_ctl_transfer_open(transfer, vm->node, ret_error);
+    op->resuming = transfer->libvirt_xml;
+    return err ? err
+               : kmr_ctl_local_domain_get(vm->name, ret_domain, ret_error);
+}
+
+int kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return !vm->has_site
+               ? 0
+               : kmr_ctl_error_set(
+                     ret_error, -EBUSY,
+                     "%s has a second site, and this one is %s; first see "
+                     "\"Removing the second site\" in the manual",
+                     vm->name, kmr_ctl_site_record_role(&vm->site));
 }
 
 /* Requires that this node has the guest or, if that is stopped, its data. */
-static int check_node(const struct release *release,
-                      const struct kmr_ctl_definition *definition, bool stopped,
-                      char **ret_error)
+static int check_cluster(struct kmr_ctl_vm *vm, char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const char *vm = definition->vm, *node = release->node;
-    const json_t *pair = kmr_ctl_pair_status_find(status, vm);
-    const char *primary = kmr_ctl_pair_status_node(pair, "primary");
-    bool has_booted = !status || kmr_ctl_json_int(pair, "generation") > 0;
+    unsigned needs = KMR_CTL_NEEDS_DEFINITION |
+                     (vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0);
+    int err;
 
-    if (primary[0] && strcmp(primary, node) != 0) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s runs on %s; run this command there", vm,
-                                 primary);
+    if ((err = kmr_ctl_vm_require(vm, needs, ret_error)) ||
+        (err = kmr_ctl_release_check_site(vm, ret_error))) {
+        return err;
     }
-    if (!primary[0] && !stopped) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "%s is neither running nor disabled; run: pcs "
-                                 "resource disable %s --wait",
-                                 vm, vm);
-    }
-    if (!primary[0] && definition->storage == KMR_CTL_STORAGE_REPLICATED &&
-        !(has_booted ? has_current_replica(pair, node)
-                     : g_strcmp0(definition->origin, node) == 0)) {
+    if (!vm->primary[0] && (vm->resource.enabled || vm->resource.active)) {
         return kmr_ctl_error_set(
-            ret_error, -ESTALE,
-            "the replica on %s is stale; run this command where `kemarictl "
-            "status %s` shows a current one",
-            node, vm);
+            ret_error, -EBUSY,
+            "%s is neither running nor disabled; run: kemarictl stop %s",
+            vm->name, vm->name);
     }
-    return 0;
+    err = kmr_ctl_vm_check_images(vm, ret_error);
+    return err || !vm->resource.enabled
+               ? err
+               : kmr_ctl_vm_resource_check_dependents(&vm->resource, ret_error);
 }
 
-static int check_domain(const struct release *release,
-                        const struct kmr_ctl_definition *definition,
+static int check_domain(const struct kmr_ctl_definition *definition,
                         const struct kmr_ctl_local_domain *domain,
                         char **ret_error)
 {
@@ -233,9 +228,9 @@ static int check_domain(const struct release *release,
                                  vm, vm);
     }
     if (domain->managed && domain->state != KMR_CTL_RUN_RUNNING) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY, "%s is paused on %s; see `kemarictl status %s`",
-            vm, release->node, vm);
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s is paused; see: kemarictl status %s", vm,
+                                 vm);
     }
     saved = kmr_ctl_local_domain_is(vm, "--with-managed-save", ret_error);
     return saved <= 0
@@ -322,40 +317,32 @@ static int prepare_live(struct release *release, char **ret_error)
     return err;
 }
 
-/* Checks everything, and fills in `release`. Nothing is changed. */
-static int plan(struct release *release,
+static int plan(struct kmr_ctl_operation *op,
                 const struct kmr_ctl_local_domain *domain, char **ret_error)
 {
+    struct release *release = op->state;
     struct kmr_ctl_transfer *transfer = &release->transfer;
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_ctl_vm_resource resource = { 0 };
-    const char *vm = transfer->vm;
-    int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = check_cluster(vm, ret_error);
 
-    if (err && err != -ENOENT) {
+    if (err) {
         return err;
     }
-    g_clear_pointer(ret_error, g_free);
-    release->has_resource = !err;
-    if ((err = kmr_ctl_definition_get(vm, &definition, ret_error))) {
-        return err;
-    }
-    transfer->replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED;
-    if ((err = check_node(release, definition,
-                          !resource.enabled && !resource.active, ret_error)) ||
-        (err = check_domain(release, definition, domain, ret_error)) ||
-        (resource.enabled &&
-         (err = kmr_ctl_vm_resource_check_dependents(&resource, ret_error))) ||
-        (err = prepare_definition(release, definition->xml, ret_error)) ||
-        (domain->managed && resource.enabled && !release->reboot &&
+    kmr_ctl_transfer_clear(transfer);
+    transfer->replicated =
+        vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    transfer->to_libvirt = true;
+    transfer->running = domain->managed;
+    if ((err = check_domain(vm->definition, domain, ret_error)) ||
+        (err = prepare_definition(release, vm->definition->xml, ret_error)) ||
+        (domain->managed && vm->resource.enabled &&
+         !kmr_ctl_command_flag(op->args, "--reboot") &&
          (err = prepare_live(release, ret_error)))) {
         return err;
     }
-    transfer->to_libvirt = true;
-    transfer->running = domain->managed;
     printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
            "%s.\n%s\n",
-           vm, release->node,
+           vm->name, vm->node,
            release->live_xml
                ? "The guest pauses while its memory is saved and restored."
            : transfer->running ? "The guest is shut down, and boots again."
@@ -363,33 +350,52 @@ static int plan(struct release *release,
     return 0;
 }
 
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct release *release = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_local_domain domain = { 0 };
+    int err = kmr_ctl_release_open(op, &release->transfer, &domain, ret_error);
+
+    if (err) {
+        return err;
+    }
+    /* A guest that still runs in the cluster needs a new plan. */
+    op->resuming &= !(domain.managed && vm->resource.enabled);
+    release->done = !op->resuming && vm->unfinished.kind && !vm->definition &&
+                    !vm->has_resource;
+    if (op->resuming || release->done) {
+        printf("Plan: an interrupted command ends with %s in plain libvirt.\n",
+               vm->name);
+    } else {
+        err = plan(op, &domain, ret_error);
+    }
+    g_snprintf(op->record.undo, sizeof(op->record.undo), "kemarictl adopt %s%s",
+               vm->name,
+               release->done                  ? ""
+               : release->transfer.replicated ? " --disks=replicated"
+                                              : " --disks=shared");
+    return err;
+}
+
 /* ---- Taking the guest from kemarid ---- */
 
 /* The pin stops the other instances. A standby would take over after a save. */
-static int wait_until_alone(const struct release *release, char **ret_error)
+static int wait_until_alone(struct kmr_ctl_vm *vm, char **ret_error)
 {
-    uint64_t deadline_ms = kmr_now_ms() + STANDBY_TIMEOUT_MS;
-    const char *vm = release->transfer.vm;
+    struct kmr_ctl_wait wait = { .timeout_ms = STANDBY_TIMEOUT_MS };
 
-    while (true) {
-        json_auto_t *status =
-            kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-        const json_t *pair = kmr_ctl_pair_status_find(status, vm);
-
-        if (strcmp(kmr_ctl_pair_status_node(pair, "primary"), release->node) !=
-                0 ||
-            kmr_now_ms() >= deadline_ms) {
-            return kmr_ctl_error_set(
-                ret_error, -EBUSY,
-                "%s has moved, or keeps its standby; see `kemarictl status %s`",
-                vm, vm);
-        }
-        if (kmr_ctl_pair_status_is(pair, "unprotected") &&
-            !*kmr_ctl_pair_status_node(pair, "standby")) {
+    while (kmr_ctl_wait_next(&wait) && kmr_ctl_vm_refresh(vm, NULL) == 0 &&
+           vm->runs_here) {
+        if (kmr_ctl_pair_status_is(vm->pair, "unprotected") &&
+            !vm->standby[0]) {
             return 0;
         }
-        poll(NULL, 0, POLL_MS);
     }
+    return kmr_ctl_error_set(
+        ret_error, -EBUSY,
+        "%s has moved, or keeps its standby; see: kemarictl status %s",
+        vm->name, vm->name);
 }
 
 /*
@@ -415,15 +421,16 @@ static int reset_migration(const char *vm, char **ret_error)
     return err;
 }
 
-static int stop_guest(struct release *release, char **ret_error)
+static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
+                      char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &release->transfer;
     int err;
 
     puts("Stopping the standby");
     /* The transfer is stored only when this node alone has the guest. */
-    if ((err = kmr_ctl_transfer_pin(transfer, release->node, ret_error)) ||
-        (err = wait_until_alone(release, ret_error))) {
+    if ((err = kmr_ctl_transfer_pin(transfer, vm->node, ret_error)) ||
+        (err = wait_until_alone(vm, ret_error))) {
         return err;
     }
     kmr_ctl_operation_hold_signals(true);
@@ -438,93 +445,77 @@ static int stop_guest(struct release *release, char **ret_error)
                : kmr_ctl_transfer_save(transfer, release->live_xml, ret_error);
 }
 
-/* Leaves the VM without a QEMU, or else lets the cluster protect it again. */
-static int take_from_cluster(struct release *release, char **ret_error)
+/* A clean stop leaves a second current replica, which must never boot again. */
+static int outdate_others(const struct kmr_ctl_vm *vm, char **ret_error)
 {
-    struct kmr_ctl_transfer *transfer = &release->transfer;
-    struct kmr_ctl_local_domain domain;
-    int err;
-
-    if (!transfer->running) {
-        return release->has_resource
-                   ? kmr_ctl_transfer_pin(transfer, release->node, ret_error)
-                   : 0;
-    }
-    err = stop_guest(release, ret_error);
-    if (err && kmr_ctl_local_domain_get(transfer->vm, &domain, NULL) == 0 &&
-        (domain.state == KMR_CTL_RUN_RUNNING ||
-         !kmr_saved_state_exists(transfer->vm))) {
-        kmr_ctl_transfer_end(transfer, NULL);
-    }
-    return err;
-}
-
-static int run(struct release *release, char **ret_error)
-{
-    struct kmr_ctl_transfer *transfer = &release->transfer;
-    const char *vm = transfer->vm;
-    struct kmr_ctl_local_domain domain;
-    bool replicated;
-    int err;
-
-    if ((err = kmr_ctl_transfer_open(transfer, release->node, ret_error)) ||
-        (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
-        return err;
-    }
-    if (transfer->libvirt_xml && !domain.managed) {
-        printf("Plan: an interrupted command ends with %s in plain libvirt.\n",
-               vm);
-    } else {
-        kmr_ctl_transfer_clear(transfer);
-        err = plan(release, &domain, ret_error);
-        if (!err && !release->dry_run) {
-            err = take_from_cluster(release, ret_error);
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        if (vm->replicas[i].current &&
+            strcmp(vm->replicas[i].node, vm->node) != 0) {
+            return kmr_ctl_vm_choose_replica(vm, ret_error);
         }
     }
-    if (err || release->dry_run) {
+    return 0;
+}
+
+static int give_back(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct release *release = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err = release->done
+                  ? 0
+                  : kmr_ctl_release_finish(op, &release->transfer, ret_error);
+
+    if (err) {
         return err;
     }
-    replicated = transfer->replicated;
-    kmr_ctl_operation_hold_signals(true);
-    err = kmr_ctl_release_finish(transfer, ret_error);
-    if (!err) {
-        printf("%s is a plain libvirt domain on %s.\n%s", vm, release->node,
-               replicated ? "Its images on the other nodes are stale now, and "
-                            "can be deleted.\n"
-                          : "");
+    printf("%s is a plain libvirt domain on %s.\n", vm->name, vm->node);
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        const struct kmr_ctl_replica *other = &vm->replicas[i];
+
+        if (other->diverged) {
+            printf("Check before you delete it: %s.\n", other->text);
+        } else if (other->intact && strcmp(other->node, vm->node) != 0) {
+            printf("Its images on %s are stale now, and can be deleted.\n",
+                   other->node);
+        }
     }
-    return err;
+    return 0;
 }
 
-static int release_main(const struct kmr_ctl_args *args)
+static int run(struct kmr_ctl_operation *op, char **ret_error)
 {
-    g_autofree char *node = kmr_ctl_nodes_local(), *error = NULL;
-    struct release release = {
-        .transfer.vm = args->operands[0],
-        .node = node,
-        .reboot = kmr_ctl_command_flag(args, "--reboot"),
-        .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
-    };
-    int err;
+    struct release *release = op->state;
+    struct kmr_ctl_transfer *transfer = &release->transfer;
+    struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_local_domain domain;
+    int err = 0;
 
-    if (!node) {
-        return KMR_CTL_NO_KEMARID;
+    if (transfer->running) {
+        err = stop_guest(release, vm, ret_error);
+    } else if (!release->done) {
+        err = vm->has_resource
+                  ? kmr_ctl_transfer_pin(transfer, vm->node, ret_error)
+                  : 0;
+        err = err ? err : outdate_others(vm, ret_error);
     }
-    setlinebuf(stdout);
-    err = run(&release, &error);
-    if (err) {
-        fprintf(stderr, "%s\n", error);
+    /* Unless the guest is saved, the cluster may protect it again. */
+    if (err && kmr_ctl_local_domain_get(vm->name, &domain, NULL) == 0 &&
+        (domain.state == KMR_CTL_RUN_RUNNING ||
+         !kmr_saved_state_exists(vm->name))) {
+        kmr_ctl_transfer_end(transfer, NULL);
     }
-    if (err && release.transfer.pinned) {
-        fputs("The release is unfinished; repeat this command.\n", stderr);
-    }
-    kmr_ctl_transfer_clear(&release.transfer);
-    g_free(release.live_xml);
-    return err ? KMR_CTL_FAILED : KMR_CTL_SUCCESS;
+    return err ? err : give_back(op, ret_error);
 }
 
-static const struct kmr_ctl_option release_options[] = {
-    { "--dry-run", NULL, "Only check, and show the plan", false },
+static void clear(void *state)
+{
+    struct release *release = state;
+
+    kmr_ctl_transfer_clear(&release->transfer);
+    g_free(release->live_xml);
+}
+
+static const struct kmr_ctl_option options[] = {
     { "--reboot", NULL, "Shut the guest down, and boot it again", false },
     { 0 },
 };
@@ -532,10 +523,14 @@ static const struct kmr_ctl_option release_options[] = {
 KMR_CTL_COMMAND(release) = {
     .name = "release",
     .operands = "VM",
-    .options = release_options,
+    .options = options,
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Give a VM on this node back to plain libvirt",
-    .locks_vm = true,
-    .unprivileged = true,
-    .main = release_main,
+    .leaves = KMR_CTL_UNFINISHED_TRANSFER,
+    .finishes = KMR_CTL_UNFINISHED_TRANSFER,
+    .state_size = sizeof(struct release),
+    .check = check,
+    .run = run,
+    .resume = give_back,
+    .clear = clear,
 };

@@ -2,16 +2,31 @@
 #ifndef KMR_KEMARICTL_ADOPT_RELEASE_H
 #define KMR_KEMARICTL_ADOPT_RELEASE_H
 
-/* `kemarictl release`, which gives a VM back to plain libvirt. */
+/* The steps of `kemarictl release` that `adopt` shares. They follow error.h. */
 
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
 
 /*
- * Ends a transfer at any stage, with the VM in plain libvirt and unknown to
- * Pacemaker. It fails while kemarid runs the guest. Prints its progress, and
- * returns 0, or -errno and a message to g_free(). It may be repeated.
+ * Begins the phase `check`. It reads this node's transfer and domain, and sets
+ * `op->resuming` to whether there is such a transfer.
  */
-int kmr_ctl_release_finish(struct kmr_ctl_transfer *transfer, char **ret_error);
+int kmr_ctl_release_open(struct kmr_ctl_operation *op,
+                         struct kmr_ctl_transfer *transfer,
+                         struct kmr_ctl_local_domain *ret_domain,
+                         char **ret_error);
+
+/* Refuses a VM that has a second site, which would not learn of the transfer. */
+int kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm, char **ret_error);
+
+/*
+ * Ends a transfer at any stage, with the VM in plain libvirt and unknown to
+ * Pacemaker. It fails while an enabled resource runs the guest. It prints its
+ * progress, and may be repeated.
+ */
+int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
+                           struct kmr_ctl_transfer *transfer, char **ret_error);
 
 #endif

@@ -9,10 +9,9 @@
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/definition.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/disk/swtpm.h"
 #include "kemarictl/disk/tpm_image.h"
+#include "kemarictl/vm/definition.h"
 
 /* Returns the domain's UUID to g_free(), or NULL if it has no TPM. */
 static char *uuid_with_tpm(const struct kmr_ctl_transfer *transfer)
@@ -27,26 +26,6 @@ static char *uuid_with_tpm(const struct kmr_ctl_transfer *transfer)
     }
     kmr_domxml_free(dom);
     return uuid;
-}
-
-int kmr_ctl_transfer_tpm_check(const char *xml, char **ret_error)
-{
-    xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
-    const xmlNode *disk = kmr_domxml_tpm_image(xmlDocGetRootElement(doc));
-    g_autofree char *name = kmr_xml_text(
-        kmr_xml_find(disk, "source/@file | source/@dev | source/@name"));
-    g_autoptr(GBytes) state = NULL;
-    int err = disk ? kmr_ctl_tpm_image_read(disk, &state, ret_error) : 0;
-
-    xmlFreeDoc(doc);
-    if (state) {
-        return kmr_ctl_error_set(
-            ret_error, -EEXIST,
-            "%s has a TPM state, which would replace the guest's; "
-            "move that image aside",
-            name);
-    }
-    return err;
 }
 
 int kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer,

@@ -12,9 +12,6 @@
 
 #include "kemarictl/vm/transfer.h"
 
-/* Refuses the new definition `xml` if its image already has a state. */
-int kmr_ctl_transfer_tpm_check(const char *xml, char **ret_error);
-
 /* Copies swtpm's file, which libvirt deletes when an undefined domain stops. */
 int kmr_ctl_transfer_tpm_keep(const struct kmr_ctl_transfer *transfer,
                               char **ret_error);

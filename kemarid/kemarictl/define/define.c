@@ -15,23 +15,18 @@
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/check.h"
-#include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/definition.h"
+#include "kemarictl/define/checksum.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/vm/lock.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/adopt/transfer_tpm.h"
-#include "kemarictl/vm/vm_resource.h"
-#include "kemarictl/util/command.h"
-
-#define TOOL_TIMEOUT_MS 10000u
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/operation.h"
 
 struct request {
-    const char *path;                        /* the file with the new XML */
-    const char *disks, *origin;              /* the options, or NULL */
-    const struct kmr_ctl_definition *edited; /* what `edit` began with */
+    char *path;                        /* the file with the new XML */
+    struct kmr_ctl_definition *new;    /* NULL if an edit has changed nothing */
+    struct kmr_ctl_definition *edited; /* what `edit` began with */
+    bool done; /* The edited file is no longer needed. */
 };
 
 /* ---- The storage mode ---- */
@@ -51,38 +46,29 @@ static int check_origin(const char *node, char **ret_error)
     return err;
 }
 
-/* An option that is not given keeps the value of `old`, which may be NULL. */
-static int choose_storage(struct kmr_ctl_definition *new,
-                          const struct kmr_ctl_definition *old,
-                          const struct request *request, char **ret_error)
+/* An option that is not given keeps its present value. */
+static int choose_storage(const struct kmr_ctl_operation *op,
+                          struct kmr_ctl_definition *new, char **ret_error)
 {
+    const char *disks = kmr_ctl_command_value(op->args, "--disks");
+    const char *origin = kmr_ctl_command_value(op->args, "--origin");
+    const struct kmr_ctl_definition *old = op->vm.definition;
+
     new->storage = old ? old->storage : KMR_CTL_STORAGE_SHARED;
-    if (request->disks &&
-        !kmr_ctl_definition_parse_storage(request->disks, &new->storage)) {
+    if (disks && !kmr_ctl_definition_parse_storage(disks, &new->storage)) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
             "--disks must be shared, replicated or reserved");
     }
     if (new->storage != KMR_CTL_STORAGE_REPLICATED) {
-        return request->origin
-                   ? kmr_ctl_error_set(ret_error, -EINVAL,
-                                       "--origin needs --disks=replicated")
-                   : 0;
+        return origin ? kmr_ctl_error_set(ret_error, -EINVAL,
+                                          "--origin needs --disks=replicated")
+                      : 0;
     }
-    if (request->origin) {
-        new->origin = g_strdup(request->origin);
-        return check_origin(new->origin, ret_error);
-    }
-    if (old && old->origin) {
-        new->origin = g_strdup(old->origin);
-        return 0;
-    }
-    if (kmr_ctl_program_run(KMR_ARGV("crm_node", "--name"), NULL,
-                            TOOL_TIMEOUT_MS, &new->origin, ret_error) != 0) {
-        return -EIO;
-    }
-    g_strchomp(new->origin);
-    return 0;
+    new->origin = g_strdup(origin               ? origin
+                           : old && old->origin ? old->origin
+                                                : op->vm.node);
+    return origin ? check_origin(origin, ret_error) : 0;
 }
 
 /* ---- Changes of an existing definition ---- */
@@ -94,87 +80,60 @@ static void append_found(GString *text, const xmlNode *node, const char *path)
     g_string_append_printf(text, "%s\n", value ? value : "");
 }
 
-/* Returns a text that identifies the images of a replica, to g_free(). */
-static char *describe_replica(const struct kmr_domxml *dom)
+/* Returns a text that identifies what the guest writes to, to g_free(). */
+static char *describe_disks(const struct kmr_domxml *dom)
 {
     GString *text = g_string_new(NULL);
     const xmlNode *disk = NULL;
 
     append_found(text, xmlDocGetRootElement(kmr_domxml_doc(dom)), "os/nvram");
     while ((disk = kmr_domxml_next_writable(dom, disk))) {
+        g_autofree char *images = kmr_ctl_definition_conflict_images(disk);
+
         append_found(text, disk, "target/@dev");
         append_found(text, disk, "driver/@type");
-        append_found(text, disk, "source/@file | source/@dev");
+        g_string_append(text, images);
     }
     return g_string_free(text, FALSE);
 }
 
 /*
- * Returns what differs between two definitions that must not change while the
- * resource is active, or NULL. A new standby combines the running domain with
- * the images in the definition, so it could not start after such a change.
+ * The definition must name the disks that the guest is writing to. A new standby,
+ * the conflict check, the libvirt hook and a site's final copy all rely on that.
  */
-static const char *find_offline_change(const struct kmr_ctl_definition *old,
-                                       const struct kmr_ctl_definition *new)
+static int check_change(const struct kmr_ctl_vm *vm,
+                        const struct kmr_ctl_definition *new, char **ret_error)
 {
-    struct kmr_domxml *before = NULL, *after = NULL;
-    const char *what = NULL;
+    const struct kmr_ctl_definition *old = vm->definition;
+    struct kmr_domxml *before = kmr_ctl_definition_conflict_parse(old);
+    struct kmr_domxml *after = kmr_ctl_definition_conflict_parse(new);
+    g_autofree char *old_disks = before ? describe_disks(before) : NULL;
+    g_autofree char *new_disks = after ? describe_disks(after) : NULL;
+    bool active = vm->resource.active || vm->resource.enabled || vm->primary[0];
+    int err = 0;
 
-    if (old->storage != new->storage ||
-        g_strcmp0(old->origin, new->origin) != 0) {
-        return "storage mode or origin";
-    }
-    if (new->storage == KMR_CTL_STORAGE_REPLICATED &&
-        kmr_domxml_read_text(old->xml, strlen(old->xml), "", &before, NULL) ==
-            0 &&
-        kmr_domxml_read_text(new->xml, strlen(new->xml), "", &after, NULL) ==
-            0) {
-        g_autofree char *old_images = describe_replica(before);
-        g_autofree char *new_images = describe_replica(after);
-
-        what = strcmp(old_images, new_images) != 0 ? "replicated images" : NULL;
+    if (before && after &&
+        strcmp(kmr_domxml_uuid(before), kmr_domxml_uuid(after)) != 0) {
+        err = kmr_ctl_error_set(ret_error, -EEXIST,
+                                "%s already exists with the UUID %s; keep "
+                                "that <uuid>, or choose another <name>",
+                                vm->name, kmr_domxml_uuid(before));
+    } else if (active && (old->storage != new->storage ||
+                          g_strcmp0(old->origin, new->origin) != 0)) {
+        err = kmr_ctl_error_set(ret_error, -EBUSY,
+                                "to change the storage mode or origin of %s, "
+                                "first run: kemarictl stop %s",
+                                vm->name, vm->name);
+    } else if (active && before && g_strcmp0(old_disks, new_disks) != 0) {
+        err = kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "to change the writable disks of %s, use `kemarictl attach` and "
+            "`detach`, or first run: kemarictl stop %s",
+            vm->name, vm->name);
     }
     kmr_domxml_free(before);
     kmr_domxml_free(after);
-    return what;
-}
-
-/* Returns the UUID to g_free(), or NULL if the XML is invalid. */
-static char *uuid_of(const struct kmr_ctl_definition *definition)
-{
-    struct kmr_domxml *dom;
-    char *uuid;
-
-    if (kmr_domxml_read_text(definition->xml, strlen(definition->xml), "", &dom,
-                             NULL) != 0) {
-        return NULL;
-    }
-    uuid = g_strdup(kmr_domxml_uuid(dom));
-    kmr_domxml_free(dom);
-    return uuid;
-}
-
-static int check_change(const struct kmr_ctl_definition *old,
-                        const struct kmr_ctl_definition *new,
-                        const struct kmr_ctl_vm_resource *resource,
-                        char **ret_error)
-{
-    g_autofree char *old_uuid = uuid_of(old), *new_uuid = uuid_of(new);
-    const char *what = find_offline_change(old, new);
-
-    if (old_uuid && g_strcmp0(old_uuid, new_uuid) != 0) {
-        return kmr_ctl_error_set(ret_error, -EEXIST,
-                                 "%s already exists with the UUID %s; keep "
-                                 "that <uuid>, or choose another <name>",
-                                 new->vm, old_uuid);
-    }
-    if (what && (resource->active || resource->enabled)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "to change the %s of %s, first run: pcs resource disable %s --wait",
-            what, new->vm, resource->id);
-    }
-    return 0;
+    return err;
 }
 
 /* ---- define ---- */
@@ -205,9 +164,7 @@ static void print_next_step(const struct kmr_ctl_definition *new,
            new->origin ? " and the origin " : "",
            new->origin ? new->origin : "");
     if (!resource->id[0]) {
-        printf("To start it, run: pcs resource create %s ocf:kemari:vm "
-               "promotable\n",
-               new->vm);
+        printf("To start it, run: kemarictl start %s\n", new->vm);
     } else if (strcmp(resource->id, new->vm) != 0) {
         printf("The resource %s still uses %s. Replace it by a resource named "
                "%s, without parameters.\n",
@@ -222,25 +179,54 @@ static void print_next_step(const struct kmr_ctl_definition *new,
     }
 }
 
-/* Gets the present definition. `ret_old` is untouched if there is none. */
-static int get_old(const char *vm, const struct request *request,
-                   struct kmr_ctl_definition **ret_old, char **ret_error)
+/* An ownership record outlives the resource and the definition. */
+static void warn_of_record(const struct kmr_ctl_vm *vm, const char *origin)
 {
-    g_autofree char *error = NULL;
-    int err = kmr_ctl_definition_get(vm, ret_old, &error);
-    /* A damaged definition cannot supply the storage mode. */
-    bool is_new = err == -ENOENT || (err == -EUCLEAN && request->disks);
+    if (!origin || !vm->replicated || vm->generation == 0 ||
+        (vm->definition && g_strcmp0(vm->definition->origin, origin) == 0)) {
+        return;
+    }
+    printf("warning: %s has run in this cluster before. Unless its UUID is "
+           "new, that overrides the origin:\n",
+           vm->name);
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        if (vm->replicas[i].reported) {
+            printf("  %s\n", vm->replicas[i].text);
+        }
+    }
+    printf("To boot the images on %s, run there before the start: "
+           "kemarictl force-boot %s\n",
+           origin, vm->name);
+}
 
-    if (err && !is_new) {
+/* Checks that the present definition, if any, may be replaced. */
+static int check_old(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct request *request = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
+    g_autofree char *error = NULL;
+    int err = vm->definition
+                  ? 0
+                  : kmr_ctl_definition_get(vm->name, &vm->definition, &error);
+
+    /* A damaged definition cannot supply the storage mode. */
+    if (err && err != -ENOENT &&
+        !(err == -EUCLEAN && kmr_ctl_command_value(op->args, "--disks"))) {
         return kmr_ctl_error_set(ret_error, err, "%s", error);
     }
+    /* An unfinished operation allows only the repair of a lost definition. */
+    if (!err && vm->unfinished.kind) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
     if (request->edited &&
-        (err || strcmp((*ret_old)->xml, request->edited->xml) != 0)) {
+        (err || strcmp(vm->definition->xml, request->edited->xml) != 0)) {
         return kmr_ctl_error_set(
             ret_error, -ESTALE,
-            "another command has changed %s meanwhile; edit it again", vm);
+            "another command has changed %s meanwhile; edit it again",
+            vm->name);
     }
-    return 0;
+    return vm->has_resource ? 0
+                            : kmr_ctl_vm_resource_check_id(vm->name, ret_error);
 }
 
 /* Returns the file of the TPM state image to g_free(), or NULL. */
@@ -269,7 +255,7 @@ static int pin(struct kmr_ctl_definition *new,
         g_strcmp0(pinned, previous) == 0) {
         return err;
     }
-    err = kmr_ctl_transfer_tpm_check(new->xml, &error);
+    err = kmr_ctl_definition_pin_check_tpm(new->xml, &error);
     return err ? kmr_ctl_error_set(
                      ret_error, err,
                      "%s. If the image is this guest's current "
@@ -278,85 +264,96 @@ static int pin(struct kmr_ctl_definition *new,
                : 0;
 }
 
-/* Completes, checks and stores `new`. The caller holds the VM's lock. */
-static int define_locked(struct kmr_ctl_definition *new,
-                         const struct request *request, char **ret_error)
+static int read_file(struct kmr_ctl_operation *op, char **ret_error)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *old = NULL;
-    struct kmr_ctl_vm_resource resource = { 0 };
-    g_autofree char *error = NULL;
-    int err = kmr_ctl_vm_resource_get(new->vm, &resource, &error);
+    struct request *request = op->state;
+    struct kmr_domxml_error error = { 0 };
+    struct kmr_domxml *dom;
 
-    if (err == -ENOENT) {
-        err = kmr_ctl_vm_resource_check_id(new->vm, ret_error);
-    } else if (err) {
-        *ret_error = g_steal_pointer(&error);
+    if (kmr_domxml_read_file(request->path, &dom, &error) != 0) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG, "%s", error.text);
     }
-    if (err || (err = get_old(new->vm, request, &old, ret_error)) ||
-        (err = choose_storage(new, old, request, ret_error)) ||
+    request->new = g_new0(struct kmr_ctl_definition, 1);
+    request->new->vm =
+        g_strdup(op->vm.name ? op->vm.name : kmr_domxml_name(dom));
+    request->new->xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
+    op->vm.name = request->new->vm;
+    kmr_domxml_free(dom);
+    return request->new->xml
+               ? 0
+               : kmr_ctl_error_set(ret_error, -ENOMEM, "out of memory");
+}
+
+static int parse_define(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct request *request = op->state;
+
+    request->path = g_strdup(op->args->operands[0]);
+    return read_file(op, ret_error);
+}
+
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct request *request = op->state;
+    struct kmr_ctl_definition *new = request->new;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err = 0;
+
+    if (!new || (err = check_old(op, ret_error)) ||
+        (err = choose_storage(op, new, ret_error)) ||
         (err = kmr_ctl_definition_validate(new, ret_error)) ||
-        (err = pin(new, old, ret_error)) ||
-        (old && (err = check_change(old, new, &resource, ret_error))) ||
+        (err = pin(new, vm->definition, ret_error)) ||
+        (vm->definition && (err = check_change(vm, new, ret_error))) ||
         (err = kmr_ctl_definition_conflict_check(new, ret_error)) ||
         (err = check_file(request->path, new, ret_error)) ||
-        (err = kmr_ctl_definition_set(new, ret_error))) {
+        (err = kmr_ctl_checksum_compare(new, request->edited, ret_error))) {
         return err;
     }
-    print_next_step(new, &resource);
+    printf("Plan: the definition of %s is %s.\n", vm->name,
+           vm->definition ? "replaced" : "created");
+    warn_of_record(vm, new->origin);
+    request->done = op->dry_run;
     return 0;
 }
 
-static int define(const struct request *request, const char *command)
+static int store(struct kmr_ctl_operation *op, char **ret_error)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *new =
-        g_new0(struct kmr_ctl_definition, 1);
-    struct kmr_domxml_error xml_error = { 0 };
-    g_autofree char *error = NULL;
-    struct kmr_ctl_lock *lock;
-    struct kmr_domxml *dom;
+    struct request *request = op->state;
+    int err = 0;
 
-    if (kmr_domxml_read_file(request->path, &dom, &xml_error) != 0) {
-        return kmr_ctl_error_exit_status(xml_error.text);
+    if (request->new &&
+        !(err = kmr_ctl_definition_set(request->new, ret_error))) {
+        print_next_step(request->new, &op->vm.resource);
     }
-    new->vm =
-        g_strdup(request->edited ? request->edited->vm : kmr_domxml_name(dom));
-    new->xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
-    kmr_domxml_free(dom);
-    if (!new->xml) {
-        return kmr_ctl_error_exit_status(strerror(ENOMEM));
-    }
-    lock = kmr_ctl_lock_acquire(new->vm, command);
-    if (!lock) {
-        return KMR_CTL_FAILED;
-    }
-    define_locked(new, request, &error);
-    kmr_ctl_lock_release(lock);
-    return kmr_ctl_error_exit_status(error);
+    request->done = !err;
+    return err;
 }
 
-static int define_main(const struct kmr_ctl_args *args)
+static void clear(void *state)
 {
-    const struct request request = {
-        .path = args->operands[0],
-        .disks = kmr_ctl_command_value(args, "--disks"),
-        .origin = kmr_ctl_command_value(args, "--origin"),
-    };
+    struct request *request = state;
 
-    return define(&request, args->command->name);
+    if (request->edited && request->done) {
+        unlink(request->path);
+    } else if (request->edited && request->path) {
+        fprintf(stderr, "Your version is kept in %s\n", request->path);
+    }
+    kmr_ctl_definition_free(request->new);
+    kmr_ctl_definition_free(request->edited);
+    g_free(request->path);
 }
 
 /* ---- edit ---- */
 
-/* Lets the user edit `xml` in a new private file. Returns its path, or NULL. */
-static char *run_editor(const char *xml, char **ret_error)
+/* Lets the user edit `xml` in a new private file, and gets its path. */
+static int run_editor(const char *xml, char **ret_path, char **ret_error)
 {
     g_autoptr(GError) error = NULL;
     g_autofree char *path = NULL;
     int fd = g_file_open_tmp("kemari-XXXXXX.xml", &path, &error), err = 0;
 
     if (fd < 0) {
-        kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
-        return NULL;
+        return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
     }
     if (dprintf(fd, "%s", xml) < 0) {
         err = kmr_ctl_error_set(ret_error, -EIO, "cannot write %s: %s", path,
@@ -374,32 +371,32 @@ static char *run_editor(const char *xml, char **ret_error)
     }
     if (err) {
         unlink(path);
-        return NULL;
+        return err;
     }
-    return g_steal_pointer(&path);
+    *ret_path = g_steal_pointer(&path);
+    return 0;
 }
 
 /* The VM is locked only afterward, or an open editor would block backups. */
-static int edit_main(const struct kmr_ctl_args *args)
+static int parse_edit(struct kmr_ctl_operation *op, char **ret_error)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *old = NULL;
-    g_autofree char *error = NULL, *path = NULL, *xml = NULL;
+    struct request *request = op->state;
+    g_autofree char *xml = NULL;
 
-    if (kmr_ctl_definition_get(args->operands[0], &old, &error) != 0 ||
-        (old->file && kmr_ctl_definition_validate(old, &error) != 0) ||
-        !(path = run_editor(old->xml, &error))) {
-        return kmr_ctl_error_exit_status(error);
+    if (kmr_ctl_definition_get(op->vm.name, &request->edited, ret_error) != 0 ||
+        (request->edited->file &&
+         kmr_ctl_definition_validate(request->edited, ret_error) != 0) ||
+        run_editor(request->edited->xml, &request->path, ret_error) != 0) {
+        return -EIO; /* None of these is a usage error. */
     }
-    if (g_file_get_contents(path, &xml, NULL, NULL) &&
-        strcmp(xml, old->xml) == 0) {
-        printf("%s is unchanged.\n", old->vm);
-    } else if (define(&(struct request){ .path = path, .edited = old },
-                      args->command->name) != KMR_CTL_SUCCESS) {
-        fprintf(stderr, "Your version is kept in %s\n", path);
-        return KMR_CTL_FAILED;
+    g_file_get_contents(request->path, &xml, NULL, NULL);
+    if (g_strcmp0(xml, request->edited->xml) != 0) {
+        return read_file(op, ret_error);
     }
-    unlink(path);
-    return KMR_CTL_SUCCESS;
+    printf("%s is unchanged.\n", op->vm.name);
+    op->locking = KMR_CTL_LOCK_NONE;
+    request->done = true;
+    return 0;
 }
 
 /* ---- dumpxml and undefine ---- */
@@ -416,28 +413,39 @@ static int dumpxml_main(const struct kmr_ctl_args *args)
     return kmr_ctl_error_exit_status(error);
 }
 
-static int undefine_main(const struct kmr_ctl_args *args)
+static int check_undefine(struct kmr_ctl_operation *op, char **ret_error)
 {
-    const char *vm = args->operands[0];
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_ctl_vm_resource resource;
-    g_autofree char *error = NULL;
-    int err = kmr_ctl_vm_resource_find(vm, &resource, &error);
+    const struct kmr_ctl_vm *vm = &op->vm;
 
-    if (err && err != -ENOENT) {
-        return kmr_ctl_error_exit_status(error);
+    if (vm->has_resource && !vm->resource.config[0]) {
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "a resource uses the definition of %s; first "
+                                 "run: pcs resource delete %s",
+                                 vm->name, vm->resource.id);
     }
-    g_clear_pointer(&error, g_free);
-    if (!err && !resource.config[0]) {
-        error = g_strdup_printf("a resource uses the definition of %s; first "
-                                "run: pcs resource delete %s",
-                                vm, resource.id);
-    } else if (kmr_ctl_definition_load(vm, &definition, NULL) == -ENOENT) {
-        error = g_strdup_printf("%s is not defined", vm);
-    } else if (kmr_ctl_definition_remove(vm, &error) == 0) {
-        printf("%s is no longer defined. Its disks are kept.\n", vm);
+    if (kmr_ctl_definition_load(vm->name, &definition, NULL) == -ENOENT) {
+        return kmr_ctl_error_set(ret_error, -ENOENT, "%s is not defined",
+                                 vm->name);
     }
-    return kmr_ctl_error_exit_status(error);
+    /* The definition keeps other VMs from the guest's disks. */
+    if (!vm->has_resource && vm->primary[0]) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY, "%s still runs on %s; see: kemarictl status %s",
+            vm->name, vm->primary, vm->name);
+    }
+    printf("Plan: the definition of %s is removed.\n", vm->name);
+    return 0;
+}
+
+static int undefine(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = kmr_ctl_definition_remove(op->vm.name, ret_error);
+
+    if (!err) {
+        printf("%s is no longer defined. Its disks are kept.\n", op->vm.name);
+    }
+    return err;
 }
 
 static const struct kmr_ctl_option define_options[] = {
@@ -455,7 +463,12 @@ KMR_CTL_COMMAND(define) = {
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Store a VM's domain XML for the whole cluster",
     .unprivileged = true,
-    .main = define_main,
+    .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
+    .state_size = sizeof(struct request),
+    .parse = parse_define,
+    .check = check,
+    .run = store,
+    .clear = clear,
 };
 
 KMR_CTL_COMMAND(edit) = {
@@ -464,7 +477,11 @@ KMR_CTL_COMMAND(edit) = {
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Edit a VM's domain XML, for its next boot",
     .unprivileged = true,
-    .main = edit_main,
+    .state_size = sizeof(struct request),
+    .parse = parse_edit,
+    .check = check,
+    .run = store,
+    .clear = clear,
 };
 
 KMR_CTL_COMMAND(dumpxml) = {
@@ -479,9 +496,9 @@ KMR_CTL_COMMAND(dumpxml) = {
 KMR_CTL_COMMAND(undefine) = {
     .name = "undefine",
     .operands = "VM",
-    .locks_vm = true,
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Remove a VM's definition, and keep its disks",
     .unprivileged = true,
-    .main = undefine_main,
+    .check = check_undefine,
+    .run = undefine,
 };

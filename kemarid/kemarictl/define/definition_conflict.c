@@ -3,6 +3,7 @@
 #include "kemarictl/define/definition_conflict.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <glib.h>
@@ -10,6 +11,8 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/vm_resource.h"
 
 /* Appends the text at `path` to `key`, after `label`, if there is one. */
 static void append(GString *key, const char *label, const xmlNode *node,
@@ -22,8 +25,33 @@ static void append(GString *key, const char *label, const xmlNode *node,
     }
 }
 
-/* Names each thing that a <domain> cannot share, for g_strfreev(). */
-static GStrv list_exclusive(const xmlNode *root)
+/* `image` is a <disk> or a <backingStore>. */
+static void append_image(GString *text, const xmlNode *image)
+{
+    const xmlNode *host = kmr_xml_find(image, "source/host");
+
+    append(text, "\nthe image ", image, "source/@file | source/@dev");
+    /* Without a <host>, ceph.conf names the monitors. */
+    append(text, "\nthe export ", image, "source[not(host)]/@protocol");
+    do {
+        append(text, "\nthe export ", host, "@name | @socket");
+        append(text, ":", host, "@port[.!=10809]");
+        append(text, "/", image, "source/@name");
+    } while ((host = kmr_xml_find(host, "following-sibling::host")));
+}
+
+char *kmr_ctl_definition_conflict_images(const xmlNode *disk)
+{
+    GString *text = g_string_new(NULL);
+
+    for (; disk; disk = kmr_xml_child(disk, "backingStore")) {
+        append_image(text, disk);
+    }
+    return g_string_free(text, FALSE);
+}
+
+/* Names what a <domain> uses, or only what it cannot share, for g_strfreev(). */
+static GStrv list_used(const xmlNode *root, bool exclusive)
 {
     g_autoptr(GString) text = g_string_new(NULL);
 
@@ -31,15 +59,13 @@ static GStrv list_exclusive(const xmlNode *root)
     append(text, "\nthe UUID ", root, "uuid");
     append(text, "\nthe image ", root, "os/nvram");
     for (const xmlNode *disk = kmr_xml_find(root, "devices/disk"); disk;
-         disk = disk->next) {
-        if (kmr_xml_is(disk, "disk") && kmr_domxml_is_writable(disk)) {
-            append(text, "\nthe image ", disk, "source/@file | source/@dev");
-            /* Without a <host>, ceph.conf names the monitors. */
-            append(text, "\nthe export ", disk, "source[not(host)]/@protocol");
-            append(text, "\nthe export ", disk,
-                   "source/host/@name | source/host/@socket");
-            append(text, ":", disk, "source/host/@port[.!=10809]");
-            append(text, "/", disk, "source/@name");
+         disk = kmr_xml_find(disk, "following-sibling::disk")) {
+        if (!exclusive) {
+            g_autofree char *images = kmr_ctl_definition_conflict_images(disk);
+
+            g_string_append(text, images);
+        } else if (kmr_domxml_is_writable(disk)) {
+            append_image(text, disk);
         }
     }
     return g_strsplit(text->str, "\n", -1);
@@ -62,7 +88,7 @@ struct kmr_domxml *kmr_ctl_definition_conflict_parse(
 
 char *kmr_ctl_definition_conflict_find(const xmlNode *one, const xmlNode *other)
 {
-    g_auto(GStrv) ours = list_exclusive(one), theirs = list_exclusive(other);
+    g_auto(GStrv) ours = list_used(one, true), theirs = list_used(other, false);
 
     for (char **each = theirs; *each; each++) {
         if (g_strv_contains((const char *const *)ours, *each)) {
@@ -77,27 +103,63 @@ static const xmlNode *root_of(const struct kmr_domxml *dom)
     return dom ? xmlDocGetRootElement(kmr_domxml_doc(dom)) : NULL;
 }
 
-static int compare(const struct kmr_domxml *ours, const char *vm,
-                   char **ret_error)
+static int compare(const struct kmr_domxml *ours,
+                   const struct kmr_ctl_definition *other, char **ret_error)
+{
+    struct kmr_domxml *theirs = kmr_ctl_definition_conflict_parse(other);
+    g_autofree char *what =
+        kmr_ctl_definition_conflict_find(root_of(ours), root_of(theirs));
+
+    if (!what) {
+        what = kmr_ctl_definition_conflict_find(root_of(theirs), root_of(ours));
+    }
+    kmr_domxml_free(theirs);
+    return what ? kmr_ctl_error_set(ret_error, -EEXIST,
+                                    "%s belongs to the VM %s; choose another",
+                                    what, other->vm)
+                : 0;
+}
+
+static int compare_defined(const struct kmr_domxml *ours, const char *vm,
+                           char **ret_error)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other = NULL;
-    g_autofree char *error = NULL, *what = NULL;
-    struct kmr_domxml *theirs;
+    g_autofree char *error = NULL;
     int err = kmr_ctl_definition_load(vm, &other, &error);
 
     if (err == -ENOENT || err == -EUCLEAN || err == -EINVAL) {
         return 0; /* Such a VM cannot boot. */
     }
-    if (err) {
-        return kmr_ctl_error_set(ret_error, err, "%s", error);
+    return err ? kmr_ctl_error_set(ret_error, err, "%s", error)
+               : compare(ours, other, ret_error);
+}
+
+/* Compares this node's file of each resource that has the parameter `config`. */
+static int compare_files(const struct kmr_domxml *ours, const char *vm,
+                         char **ret_error)
+{
+    xmlDoc *doc = NULL;
+    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                                "//" KMR_CTL_CIB_VM
+                                "[*/nvpair[@name='config']/@value!='']",
+                                &doc, ret_error);
+
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc));
+         n && !err; n = xmlNextElementSibling(n)) {
+        KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other =
+            kmr_ctl_definition_of_primitive(n);
+        struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(n);
+        g_autofree char *name = kmr_ctl_vm_resource_vm(&resource);
+
+        if (!other) {
+            printf("warning: cannot read %s; check that %s has other disks\n",
+                   resource.config, name);
+        } else if (strcmp(name, vm) != 0) {
+            err = compare(ours, other, ret_error);
+        }
     }
-    theirs = kmr_ctl_definition_conflict_parse(other);
-    what = kmr_ctl_definition_conflict_find(root_of(ours), root_of(theirs));
-    kmr_domxml_free(theirs);
-    return what ? kmr_ctl_error_set(ret_error, -EEXIST,
-                                    "%s belongs to the VM %s; choose another",
-                                    what, vm)
-                : 0;
+    xmlFreeDoc(doc);
+    return err;
 }
 
 int kmr_ctl_definition_conflict_check(
@@ -109,9 +171,10 @@ int kmr_ctl_definition_conflict_check(
 
     for (char **vm = vms; !err && *vm; vm++) {
         if (strcmp(*vm, definition->vm) != 0) {
-            err = compare(ours, *vm, ret_error);
+            err = compare_defined(ours, *vm, ret_error);
         }
     }
+    err = err ? err : compare_files(ours, definition->vm, ret_error);
     kmr_domxml_free(ours);
     return err;
 }

@@ -20,14 +20,17 @@ struct kmr_domxml *kmr_ctl_definition_conflict_parse(
     const struct kmr_ctl_definition *definition);
 
 /*
- * Returns what two <domain> elements have in common, such as "the image PATH",
- * to g_free(). Returns NULL if they can run side by side.
+ * Returns what the <domain> `one` needs for itself although `other` uses it,
+ * such as "the image PATH", to g_free(). Returns NULL if there is nothing.
  */
 char *kmr_ctl_definition_conflict_find(const xmlNode *one,
                                        const xmlNode *other);
 
+/* Returns a text that identifies the images of a <disk>, to g_free(). */
+char *kmr_ctl_definition_conflict_images(const xmlNode *disk);
+
 /*
- * Compares a valid `definition` with those of all other VMs in the CIB. Images
+ * Compares a valid `definition` with those of all other VMs. Images
  * are compared by name. The call blocks. Returns 0, or -errno and a message to
  * g_free().
  */

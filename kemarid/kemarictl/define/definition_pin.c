@@ -14,6 +14,7 @@
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/emulator.h"
 #include "kemarictl/check/libvirt.h"
+#include "kemarictl/disk/tpm_image.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
@@ -168,4 +169,24 @@ int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
     g_free(definition->xml);
     definition->xml = xml;
     return 0;
+}
+
+int kmr_ctl_definition_pin_check_tpm(const char *xml, char **ret_error)
+{
+    xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
+    const xmlNode *disk = kmr_domxml_tpm_image(xmlDocGetRootElement(doc));
+    g_autofree char *name = kmr_xml_text(
+        kmr_xml_find(disk, "source/@file | source/@dev | source/@name"));
+    g_autoptr(GBytes) state = NULL;
+    int err = disk ? kmr_ctl_tpm_image_read(disk, &state, ret_error) : 0;
+
+    xmlFreeDoc(doc);
+    if (state) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "%s has a TPM state, which would replace the guest's; "
+            "move that image aside",
+            name);
+    }
+    return err;
 }

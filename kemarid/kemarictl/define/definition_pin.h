@@ -20,4 +20,7 @@ int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,
                            const struct kmr_ctl_definition *previous,
                            char **ret_error);
 
+/* Refuses a new definition's `xml` if its TPM state image has a state. */
+int kmr_ctl_definition_pin_check_tpm(const char *xml, char **ret_error);
+
 #endif

@@ -22,6 +22,7 @@ struct import {
     bool from_libvirt;  /* false if the source is a file */
     bool replicated_disks;
     bool allow_guest_changes;
+    bool dry_run;
 };
 
 /* Returns the persistent definition of `vm`, or NULL after an error message. */
@@ -65,7 +66,7 @@ static void print_next_steps(const struct import *import)
                "--keep-nvram --keep-tpm %s\n",
                name, name);
     }
-    printf("  pcs resource create %s ocf:kemari:vm promotable\n"
+    printf("  kemarictl start %s\n"
            "  kemarictl protect %s\n",
            name, name);
 }
@@ -95,9 +96,10 @@ static bool convert(xmlDoc *doc, const struct import *import)
                         import->allow_guest_changes);
     g_autoptr(GError) error = NULL;
     bool ok =
-        result.xml &&
-        g_file_set_contents_full(import->output, result.xml, -1,
-                                 G_FILE_SET_CONTENTS_CONSISTENT, 0600, &error);
+        result.xml && (import->dry_run ||
+                       g_file_set_contents_full(import->output, result.xml, -1,
+                                                G_FILE_SET_CONTENTS_CONSISTENT,
+                                                0600, &error));
 
     fputs(result.report->str, stdout);
     kmr_ctl_convert_clear(&result);
@@ -106,6 +108,9 @@ static bool convert(xmlDoc *doc, const struct import *import)
     } else if (!ok) {
         printf("%s was not imported; fix the errors above, and try again\n",
                import->name);
+    } else if (import->dry_run) {
+        printf("This was a dry run, which has not written %s.\n",
+               import->output);
     } else {
         print_next_steps(import);
     }
@@ -128,6 +133,7 @@ static int import_main(const struct kmr_ctl_args *args)
         const struct import import = {
             .name = name,
             .output = output ? output : path,
+            .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
             .from_libvirt = from_libvirt,
             .replicated_disks = kmr_ctl_check_is_replicated(args),
             .allow_guest_changes =
@@ -143,6 +149,7 @@ static int import_main(const struct kmr_ctl_args *args)
 }
 
 static const struct kmr_ctl_option import_options[] = {
+    { "--dry-run", NULL, "Only check, and show the changes", false },
     { "--output", "FILE", "Write to FILE instead of /etc/kemari/VM.xml",
       false },
     { "--disks=replicated", NULL, "Assume replicated, not shared disks",

@@ -80,11 +80,11 @@ static int build_request(const struct kmr_ctl_provision *provision,
                                  error);
     }
     *ret_request =
-        json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b}", "xml",
+        json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b, s:b}", "xml",
                   provision->xml, "source", provision->source, "hosts", hosts,
                   "sizes", sizes, "replicated", provision->replicated, "new",
                   !provision->disk, "grow", provision->grow_bytes != 0, "apply",
-                  provision->apply);
+                  provision->apply, "keep_data", provision->keep_data);
     return 0;
 }
 

@@ -21,6 +21,7 @@ struct kmr_ctl_provision {
     const char *disk;
     uint64_t grow_bytes; /* the size to which `disk` will grow, or 0 */
     uint64_t old_bytes;  /* its size before that */
+    bool keep_data;      /* An image with data is no error. */
     bool apply;          /* Create the missing images. */
 };
 

@@ -20,19 +20,21 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/define/check.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/define/check.h"
+#include "kemarictl/define/checksum.h"
 #include "kemarictl/disk/image_tool.h"
+#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/local_domain.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/vm/local_domain.h"
 
 #define SCAN_TIMEOUT_MS 5000u
 
 struct task {
     const json_t *request;
+    const char *node;
     bool is_source; /* This node has the VM's data. */
     json_t *errors, *actions;
     json_t *claimed; /* the bytes that the disks so far need, by file system */
@@ -312,12 +314,18 @@ static void check_image(struct task *task, const struct image *image,
                           grow ? 0 : SCAN_TIMEOUT_MS, &found, error) != 0) {
         add(task->errors, "disk %s: %s; it must be a %s image of %lld bytes",
             image->target, error, image->format, image->bytes);
-    } else if (!grow && (found.in_use || found.data == KMR_IMAGE_DATA)) {
+    } else if (!grow && found.in_use) {
         add(task->errors,
-            "disk %s: %s %s, and is not overwritten; unless the nodes share "
-            "it, replace it with an empty image",
-            image->target, image->path,
-            found.in_use ? "is in use" : "has data");
+            "disk %s: %s is in use, and is not overwritten; "
+            "a replicated disk needs its own image on each host",
+            image->target, image->path);
+    } else if (!grow && found.data == KMR_IMAGE_DATA &&
+               !has_flag(task, "keep_data")) {
+        add(task->errors,
+            "disk %s: %s has data, and is not overwritten; if that is the "
+            "right data, first copy it from %s to %s; then move it aside, unless the nodes share it",
+            image->target, image->path, task->node,
+            kmr_ctl_json_str(task->request, "source"));
     } else if (!resizable && found.virtual_bytes != (uint64_t)image->bytes) {
         add(task->errors, "disk %s: %s has %ju bytes; resize it to %lld",
             image->target, image->path, (uintmax_t)found.virtual_bytes,
@@ -370,12 +378,13 @@ static void provide_disk(struct task *task, const xmlNode *disk)
     }
 }
 
-json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
+static json_t *provide(const char *node, const json_t *request)
 {
     const char *xml = kmr_ctl_json_str(request, "xml");
     json_auto_t *claimed = json_object();
     struct task task = {
         .request = request,
+        .node = node,
         .is_source = kmr_ctl_json_is(request, "source", node),
         .errors = json_array(),
         .actions = json_array(),
@@ -404,4 +413,12 @@ json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
     }
     kmr_domxml_free(dom);
     return result;
+}
+
+json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
+{
+    const json_t *checksum = json_object_get(request, "checksum");
+
+    return checksum ? kmr_ctl_checksum_node(node, checksum)
+                    : provide(node, request);
 }

@@ -14,6 +14,9 @@
  *   new         whether the cluster does not manage the VM yet
  *   grow        whether the disks in `sizes` exist, and will grow
  *   apply       whether to create the missing images
+ *   keep_data   whether an image may have data
+ *
+ * Or it has only "checksum", a request for kmr_ctl_checksum_node().
  */
 
 #include <jansson.h>

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/define/checksum.h"
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/program.h"
 
@@ -68,10 +69,12 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     change->done = path ? kmr_xml_prop_is(source, "file", path) : !source;
     set_medium(live, path);
     set_medium(defined, path);
-    err = kmr_ctl_device_change_store(change, false, ret_error);
-    return err || !path
-               ? err
-               : kmr_ctl_device_change_provision(change, false, ret_error);
+    if ((err = kmr_ctl_device_change_store(change, false, ret_error)) ||
+        !path ||
+        (err = kmr_ctl_device_change_provision(change, false, ret_error))) {
+        return err;
+    }
+    return kmr_ctl_checksum_compare_disk(op->vm.definition, defined, ret_error);
 }
 
 static int change_medium(struct kmr_ctl_operation *op, char **ret_error)

@@ -17,9 +17,10 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/define/check.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/define/check.h"
+#include "kemarictl/define/checksum.h"
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -185,14 +186,14 @@ static int check_storage(const struct kmr_ctl_device_change *change,
     if (change->op->vm.definition->storage == KMR_CTL_STORAGE_RESERVED) {
         return kmr_ctl_error_set(ret_error, -EINVAL,
                                  "disks are reserved only at a boot; "
-                                 "add this one with: kemarictl edit %s",
+                                 "stop the VM, and run: kemarictl edit %s",
                                  change->vm);
     }
     if (kmr_xml_find(disk, "source[@protocol='rbd']")) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
             "the fencing of an RBD image is set up only at a boot; "
-            "add this one with: kemarictl edit %s",
+            "stop the VM, and run: kemarictl edit %s",
             change->vm);
     }
     /* R9: an unknown base would make each other node keep its replica. */
@@ -316,8 +317,13 @@ static int check_attach(struct kmr_ctl_operation *op, char **ret_error)
         change->provision.disk =
             kmr_domxml_is_writable(change->device) ? name : "";
     }
-    return err ? err
-               : kmr_ctl_device_change_provision(change, false, ret_error);
+    if (err ||
+        (err = kmr_ctl_device_change_provision(change, false, ret_error)) ||
+        !kmr_xml_is(change->device, "disk")) {
+        return err;
+    }
+    return kmr_ctl_checksum_compare_disk(op->vm.definition, change->device,
+                                         ret_error);
 }
 
 /* Restores the definition, if libvirt has certainly not attached the device. */

@@ -108,16 +108,3 @@ int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error)
     *ret_hosts = hosts;
     return 0;
 }
-
-char *kmr_ctl_nodes_local(void)
-{
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-
-    if (!status) {
-        fputs("kemarid does not answer; run: systemctl status kemarid\n",
-              stderr);
-        return NULL;
-    }
-    return g_strdup(kmr_ctl_json_str(status, "node"));
-}

@@ -27,7 +27,4 @@ int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
 /* Gets a new object whose keys are the nodes that may host `vm`, online or not. */
 int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error);
 
-/* Returns this node's name, to g_free(), or NULL after an error message. */
-char *kmr_ctl_nodes_local(void);
-
 #endif

@@ -190,11 +190,9 @@ int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
     int err = find_pin(vm, pinned, ret_error);
 
     if (!err && pinned[0] && strcmp(pinned, node) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "an adoption or release of %s is unfinished; repeat it on %s. If "
-            "that node is lost, run: pcs constraint delete " PIN_ID,
-            vm, pinned, vm);
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s is pinned to %s; see: kemarictl status %s",
+                                 vm, pinned, vm);
     }
     if (err || (err = load(transfer, ret_error))) {
         return err;

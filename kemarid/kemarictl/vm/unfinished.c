@@ -112,6 +112,9 @@ static void add_marker(GHashTable *all, const char *vm, const char *node,
         g_hash_table_replace(all, entry->vm, entry);
     }
     entry->enforced = true;
+    if (marker == &pin && g_str_has_prefix(entry->undo, "kemarictl adopt ")) {
+        return; /* The record also has the command's options. */
+    }
     entry->undo[0] = '\0';
     if (marker->undo) {
         bool undoing = strcmp(entry->command, marker->undo) == 0;
@@ -196,16 +199,25 @@ int kmr_ctl_unfinished_get(const char *vm, struct kmr_ctl_unfinished *ret_found,
 char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
 {
     const char *node = unfinished->node[0] ? unfinished->node : "a host";
-    const char *undo = unfinished->undo;
+    const char *undo = unfinished->undo, *vm = unfinished->vm;
+    g_autofree char *lost = NULL;
 
     if (unfinished->running) {
         return g_strdup_printf("the %s of %s is running on %s",
                                unfinished->command, unfinished->vm, node);
     }
+    /* Only its own node can finish or undo a transfer. */
+    if (unfinished->kind == KMR_CTL_UNFINISHED_TRANSFER) {
+        g_autofree char *unpin =
+            g_strdup_printf("pcs constraint delete " PIN_ID "%s; ", vm);
+
+        lost = g_strdup_printf("; if %s is lost: %skemarictl cancel %s", node,
+                               unfinished->enforced ? unpin : "", vm);
+    }
     return g_strdup_printf(
-        "the %s of %s is unfinished; to finish it, on %s: %s%s%s",
+        "the %s of %s is unfinished; to finish it, on %s: %s%s%s%s",
         unfinished->command, unfinished->vm, node, unfinished->finish,
-        *undo ? "; to give it up, there: " : "", undo);
+        *undo ? "; to give it up, there: " : "", undo, lost ? lost : "");
 }
 
 static json_t *to_json(const struct kmr_ctl_unfinished *entry)

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <sysexits.h>
 #include <unistd.h>
 
 #include "kemarictl/util/error.h"
@@ -15,6 +16,9 @@
 #include "kemarictl/vm/pair_status.h"
 
 #define RESOURCE_TIMEOUT_MS 600000u
+#define INSPECT_TIMEOUT_MS 120000
+#define SETTLE_TIMEOUT_MS 15000u
+#define REPLICA_FILE KMR_LOCALSTATEDIR "/lib/kemari/%s.replica"
 #define STUCK_TIMEOUT_MS 60000u
 #define HANDOVER_TIMEOUT_MS 25000 /* kemarid gives up first. */
 #define COPY(member, text) g_strlcpy(member, text, sizeof(member))
@@ -147,43 +151,81 @@ static int require_definition(struct kmr_ctl_vm *vm, char **ret_error)
                : kmr_ctl_definition_get(vm->name, &vm->definition, ret_error);
 }
 
-int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error)
+/* kemarid learns of the replicas only when Pacemaker starts the resource. */
+static int check_first_boot(const struct kmr_ctl_vm *vm, char **ret_error)
 {
-    const char *better = NULL;
-    int err;
+    g_autofree char *metadata = g_strdup_printf(REPLICA_FILE, vm->name);
+    const char *origin = vm->definition->origin;
 
-    if (vm->primary[0]) {
-        return vm->runs_here
-                   ? 0
-                   : kmr_ctl_error_set(ret_error, -EREMOTE,
-                                       "%s runs on %s; run this command on %s",
-                                       vm->name, vm->primary, vm->primary);
-    }
-    if ((err = require_definition(vm, ret_error)) ||
-        vm->definition->storage != KMR_CTL_STORAGE_REPLICATED) {
-        return err;
-    }
-    if (vm->generation == 0) {
-        better = vm->definition->origin;
-    }
-    for (unsigned i = 0;
-         g_strcmp0(better, vm->node) != 0 && i < vm->replica_count; i++) {
-        if (vm->replicas[i].current && vm->replicas[i].intact) {
-            better = vm->replicas[i].node;
-        }
-    }
-    if (!better) {
+    if (!origin || access(metadata, F_OK) == 0) {
         return kmr_ctl_error_set(
             ret_error, -ESTALE,
-            "no online node has a replica of %s that is current and intact; see: kemarictl status %s",
-            vm->name, vm->name);
+            "kemarid on %s does not know which replica of %s is current; "
+            "first run: kemarictl start %s",
+            vm->node, vm->name, vm->name);
     }
-    return strcmp(better, vm->node) == 0
+    return strcmp(origin, vm->node) == 0
                ? 0
                : kmr_ctl_error_set(
                      ret_error, -ESTALE,
-                     "%s lacks the newest data of %s; run this command on %s",
-                     vm->node, vm->name, better);
+                     "%s is not the origin of %s; run this command on %s",
+                     vm->node, vm->name, origin);
+}
+
+/* Returns what to do if the local replica is refused, to g_free(). */
+static char *advise(struct kmr_ctl_vm *vm)
+{
+    const char *node = vm->generation == 0 ? vm->definition->origin : NULL;
+
+    kmr_ctl_vm_refresh(vm, NULL);
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        const struct kmr_ctl_replica *each = &vm->replicas[i];
+
+        if (each->current && each->intact &&
+            strcmp(each->node, vm->node) != 0) {
+            node = each->node;
+        }
+    }
+    return node && strcmp(node, vm->node) != 0
+               ? g_strdup_printf("run this command on %s", node)
+               : g_strdup_printf("see: kemarictl status %s", vm->name);
+}
+
+int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
+    g_autofree char *obstacle = NULL, *advice = NULL;
+    int err;
+
+    if (vm->primary[0] && !vm->runs_here) {
+        return kmr_ctl_error_set(ret_error, -EREMOTE,
+                                 "%s runs on %s; run this command on %s",
+                                 vm->name, vm->primary, vm->primary);
+    }
+    if ((err = require_definition(vm, ret_error)) ||
+        (vm->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
+         !vm->replicated && (err = check_first_boot(vm, ret_error))) ||
+        !vm->pair) {
+        return err;
+    }
+    for (err = EX_TEMPFAIL; err == EX_TEMPFAIL && kmr_ctl_wait_next(&wait);) {
+        g_clear_pointer(&obstacle, g_free);
+        err = kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
+                                  INSPECT_TIMEOUT_MS, NULL, &obstacle);
+    }
+    if (err <= 0) {
+        return err ? kmr_ctl_error_set(ret_error, err, "%s", obstacle) : 0;
+    }
+    advice = advise(vm);
+    return kmr_ctl_error_set(ret_error,
+                             err == KMR_CTL_FAILED ? -ESTALE : -EBUSY,
+                             "%s could not boot on %s: %s; %s", vm->name,
+                             vm->node, obstacle, advice);
+}
+
+int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return vm->runs_here ? 0 : kmr_ctl_vm_check_images(vm, ret_error);
 }
 
 int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
@@ -225,6 +267,16 @@ int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
 }
 
 /* ---- Steps ---- */
+
+int kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    int err = kmr_ctl_client_call(KMR_ARGV("choose-replica", vm->name),
+                                  INSPECT_TIMEOUT_MS, NULL, ret_error);
+
+    return kmr_ctl_error_prefix(ret_error, err,
+                                "cannot replace the ownership record of %s: ",
+                                vm->name);
+}
 
 int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
 {

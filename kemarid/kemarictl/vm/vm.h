@@ -77,6 +77,18 @@ int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error);
  */
 int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error);
 
+/*
+ * Also refuses the images of a guest that runs here if they were replaced or
+ * written by another process, so that only the present QEMU has its data.
+ */
+int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error);
+
+/*
+ * Makes this node's replica of a stopped VM the only current one. Unlike
+ * `force-boot`, this gives up no other replica that has data of its own.
+ */
+int kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm, char **ret_error);
+
 /* Enables the resource, and waits until the guest runs. Prints the progress. */
 int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error);
 

@@ -433,10 +433,9 @@ int kmr_ctl_vm_resource_delete(const char *vm, char **ret_error)
                               : kmr_ctl_error_set(ret_error, err, "%s", error);
     }
     if (resource.active) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "%s is still active; run: pcs resource disable %s --wait", vm,
-            resource.id);
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s is still active; run: kemarictl stop %s",
+                                 vm, vm);
     }
     path = expand_ids(with_references, resource.id);
     return kmr_ctl_cib_delete(path, ret_error);

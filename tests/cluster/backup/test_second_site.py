@@ -99,6 +99,13 @@ def assert_boot_refused(site, reason):
     assert site.has_ticket(VM) and not site.guest.qemu_nodes()
 
 
+def test_neither_site_releases_the_vm(sites):
+    printed = [site.pair.output(site.node(VM),
+                                f"kemarictl release {VM} --dry-run")
+               for site in sites]
+    assert all("has a second site" in text for text in printed), printed
+
+
 def test_copies_for_a_second_site(sites):
     a, b = sites
     a.run("setup", VM, f"{a.incoming} {b.outgoing}", 1, "are one directory")

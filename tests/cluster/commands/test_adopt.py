@@ -36,7 +36,8 @@ def test_connections_survive_adoption_and_release(lab, kind, record_property):
     assert plain.emulator("node2") == STOCK_QEMU
     client = serving_client()
 
-    print(assert_kemarictl("node2", "adopt vm0", 0, f"with {kind} disks"))
+    printed = assert_kemarictl("node2", "adopt vm0", 0, f"with {kind} disks")
+    assert "pending" not in printed, printed
     record_property("adopt_blackout_ms", client.longest_gap_ms())
     primary, standby = pair.sides()
     assert primary == "node2"

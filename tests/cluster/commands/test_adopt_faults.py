@@ -18,9 +18,26 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 
 WRAPPER = """#!/bin/sh
 PATH=${PATH#*:}
-${0##*/} "$@" || exit
-case "${0##*/} $* " in $LAST_STEP) eval "$ACTION"; esac
+case $* in
+*--xml-pipe*) input=$(cat); printf %s "$input" | ${0##*/} "$@" ;;
+*) ${0##*/} "$@" ;;
+esac || exit
+case "${0##*/} $* $input " in $LAST_STEP) eval "$ACTION"; esac
 """
+# These are the changes of each command, in their order.
+STEPS = {
+    "adopt": ["cibadmin --modify kemari-operation*",
+              "cibadmin --modify kemari-definition*",
+              "cibadmin --modify <clone", "cibadmin --scope=constraints",
+              "crm_resource Unpromoted", "virsh undefine", "virsh .save",
+              "cibadmin --delete-all target-role*",
+              "cibadmin --delete-all kemari-transfer*"],
+    "release": ["cibadmin --modify kemari-operation*",
+                "cibadmin --scope=constraints", "virsh --xml=/dev/stdin",
+                "crm_resource Stopped", "virsh restore", "virsh resume",
+                "virsh define", "cibadmin --delete-all //primitive*",
+                "cibadmin --delete-all kemari-definition*"],
+}
 NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
 <host name='10.77.3.100' port='10809'/></source>
 <target dev='vda' bus='virtio'/></disk>"""
@@ -92,6 +109,13 @@ class Domain:
             f"ACTION={shlex.quote(action)} kemarictl {command} {self.name}; "
             "kill -l $?")
 
+    def advice(self, pattern):
+        """Returns a command line from the refusal on another node."""
+        return re.search(pattern, self.run("release", 1, node="node2"))[1]
+
+    def undo(self):
+        return pair.shell("node1", self.advice("give it up, there: ([^;]*)"))
+
     def interrupt(self, command, step, signal="KILL"):
         printed = self.disturb(command, step, f"kill -s {signal} $PPID")
         assert printed.split()[-1] == signal, printed
@@ -105,9 +129,7 @@ def domain(lab, guest):
 
 def test_killed_adoption_is_finished(domain, guest):
     """Each run gets one step further."""
-    for step in ("cibadmin --modify", "cibadmin constraints",
-                 "crm_resource Unpromoted", "virsh undefine", "virsh .save",
-                 "cibadmin --delete-all"):
+    for step in STEPS["adopt"]:
         domain.interrupt("adopt", step)
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()
@@ -117,9 +139,7 @@ def test_killed_adoption_is_finished(domain, guest):
 def test_killed_release_is_finished(domain, guest):
     """Each run gets one step further. The VM is then adopted again."""
     domain.run("adopt")
-    for step in ("cibadmin constraints", "virsh --xml=/dev/stdin",
-                 "crm_resource Stopped", "virsh restore", "virsh resume",
-                 "virsh define", "cibadmin --delete-all"):
+    for step in STEPS["release"]:
         domain.interrupt("release", step)
     domain.run("release")
     domain.assert_plain()
@@ -130,6 +150,66 @@ def test_killed_release_is_finished(domain, guest):
     domain.run("adopt")
     domain.assert_runs()
     guest.write()
+
+
+def test_killed_adoption_is_undone(domain, guest):
+    for step in STEPS["adopt"]:
+        domain.interrupt("adopt", step)
+        if step.startswith("cibadmin --delete-all"):
+            guest.wait_running()
+        domain.undo()
+        domain.assert_plain()
+
+
+def test_killed_release_is_undone(domain, guest):
+    domain.run("adopt")
+    for step in STEPS["release"]:
+        domain.interrupt("release", step)
+        for node, line in re.findall(r"on (\w+): (kemarictl discard \w+)",
+                                     domain.undo()):
+            pair.shell(node, f"{line} --accept-data-loss")
+        domain.assert_runs()
+        guest.write()
+
+
+def test_release_is_given_up_without_its_node(domain, guest, lab):
+    lab.discard()
+    domain.run("adopt")
+    guest.write()
+    guest.stop()
+    domain.interrupt("release", "cibadmin --scope=constraints")
+    admin.run("systemctl stop pacemaker kemarid corosync", "node1")
+    pair.shell("node2", domain.advice("if node1 is lost: (.*)"))
+    printed = domain.run("start", node="node2")
+    assert guest.ledger_on(re.search(r"runs on (\w+)", printed)[1]) \
+        == guest.ledger
+
+
+def test_adoption_overwrites_no_data(domain, guest):
+    """The data appears after the hosts were checked."""
+    domain.run("adopt")
+    domain.run("release")
+    for node in "node2", "node3":
+        guest.file(node).unlink()
+    domain.interrupt("adopt", "virsh .save")
+    guest.qemu_io("node2", "write -P 7 1M 4k")
+    guest.wait("to notice the data", lambda: any(
+        item["node"] == "node2" and item["diverged"]
+        for item in guest.replicas()))
+    domain.run("adopt")
+    guest.write()
+    assert guest.kept() == {"node2"}
+    guest.qemu_io("node2", "read -P 7 1M 4k", "-r")
+
+
+def test_pending_changes_are_listed(domain):
+    assert "pending" not in domain.run("adopt --dry-run")
+    pair.shell("node1", f"virsh setvcpus {domain.name} 2 --maximum --config; "
+               f"virsh detach-disk {domain.name} vda --config")
+    printed = domain.run("adopt --dry-run", 0, "pending")
+    assert re.search(r"\+ <vcpu.*>2<", printed) and "- <disk" in printed
+    assert "<memory" not in printed
+    domain.virsh("destroy")
 
 
 def test_killed_reboots_are_finished(domain, guest):
@@ -149,7 +229,7 @@ def test_stopped_vm_is_released_only_with_its_data(domain, guest):
     domain.assert_runs()
     stale, = set(ledger.NODES) - set(guest.wait_protected())
     guest.stop()
-    domain.run("release", 1, "is stale", node=stale)
+    domain.run("release", 1, "run this command on node", node=stale)
     domain.run("release", 0, "stays shut off")
     domain.virsh("start")
     domain.assert_plain(rebooted=True)
@@ -157,7 +237,9 @@ def test_stopped_vm_is_released_only_with_its_data(domain, guest):
 
 def test_abandoned_adoption_is_not_continued(domain, guest):
     """The VM is moved to node2 instead, and protected there."""
-    domain.interrupt("adopt", "cibadmin --modify")
+    domain.interrupt("adopt", "cibadmin --modify kemari-definition*")
+    domain.run("release", 1, "kemarictl cancel", node="node2")
+    domain.run("cancel", node="node2")
     domain.virsh("destroy")
     domain.virsh("undefine")
     guest.backup("node1")("node2")
@@ -170,7 +252,7 @@ def test_abandoned_adoption_is_not_continued(domain, guest):
 
 def test_snapshot_during_adoption_is_noticed(domain):
     snapshot = f"snapshot-create-as {domain.name} --disk-only --no-metadata"
-    printed = domain.disturb("adopt", "cibadmin constraints",
+    printed = domain.disturb("adopt", "cibadmin --scope=constraints",
                              f"virsh {snapshot}")
     assert "has changed the domain" in printed, printed
     domain.assert_plain()
@@ -224,7 +306,7 @@ def test_guest_with_outdated_rom_is_not_saved(domain, guest):
 
 def test_state_is_not_restored_over_newer_disk(domain, guest):
     domain.interrupt("adopt", "virsh .save")
-    domain.run("adopt", 1, "repeat it on node1", node="node2")
+    domain.run("adopt", 1, "to finish it, on node1", node="node2")
     pair.on("node1", "virsh", "restore", domain.saved)
     domain.write()
     domain.virsh("destroy")

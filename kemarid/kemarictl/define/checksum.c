@@ -1,0 +1,195 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Compares the hosts' copies of an image. A node's task may take only a minute,
+ * so each task hashes one chunk.
+ */
+#include "kemarictl/define/checksum.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include <gnutls/crypto.h>
+
+#include "common/safepath.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/nodes.h"
+
+#define CHUNK_BYTES (256 << 20) /* This needs 5 MiB/s. */
+#define SHA256_BYTES 32
+
+/* ---- On each host ---- */
+
+static int hash_chunk(int fd, off_t offset, uint8_t ret_digest[SHA256_BYTES])
+{
+    static char buffer[1 << 20];
+    gnutls_hash_hd_t hash;
+    ssize_t len = 1;
+    int err = 0;
+
+    if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
+        return -ENOMEM;
+    }
+    /* The cache misses what another node has written to a shared device. */
+    posix_fadvise(fd, offset, CHUNK_BYTES, POSIX_FADV_DONTNEED);
+    for (off_t at = 0; len > 0 && at < CHUNK_BYTES; at += len) {
+        len = pread(fd, buffer, MIN(sizeof(buffer), (size_t)(CHUNK_BYTES - at)),
+                    offset + at);
+        err = len < 0 ? -errno : 0;
+        gnutls_hash(hash, buffer, (size_t)MAX(len, 0));
+    }
+    gnutls_hash_deinit(hash, ret_digest);
+    return err;
+}
+
+json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
+{
+    g_autofree char *text = NULL;
+    uint8_t digest[SHA256_BYTES] = { 0 };
+    json_int_t bytes = 0;
+    int fd, err;
+
+    if (!json_object_get(json_object_get(request, "hosts"), node)) {
+        return json_object();
+    }
+    err = fd = kmr_safepath_open(kmr_ctl_json_str(request, "path"),
+                                 O_RDONLY | O_NONBLOCK);
+    if (fd >= 0) {
+        bytes = lseek(fd, 0, SEEK_END);
+        err = hash_chunk(fd, kmr_ctl_json_int(request, "offset"), digest);
+        close(fd);
+    }
+    text = g_base64_encode(digest, sizeof(digest));
+    return json_pack("{s:i, s:I, s:s}", "errno", -err, "bytes", bytes, "sha256",
+                     text);
+}
+
+/* ---- In the command ---- */
+
+/* Gets the image's size, and removes the `hosts` that have no copy. */
+static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
+                         json_int_t *ret_bytes, char **ret_error)
+{
+    /* Release 0.1 would not answer a new task, but ignores this request. */
+    json_auto_t *request = json_pack("{s:{s:s, s:I, s:O}}", "checksum", "path",
+                                     path, "offset", offset, "hosts", hosts);
+    json_auto_t *results = NULL;
+    const char *node, *first = NULL;
+    json_t *unused;
+    void *next;
+    int err = kmr_ctl_nodes_run("provision", request, &results, ret_error);
+
+    if (err) {
+        return err;
+    }
+    json_object_foreach_safe(hosts, next, node, unused)
+    {
+        const json_t *result = json_object_get(results, node);
+        int code = (int)kmr_ctl_json_int(result, "errno");
+
+        if (offset == 0 && (!result || code == ENOENT)) {
+            printf("  warning: %s %s; it needs an equal copy\n", node,
+                   result ? "lacks the image" : "is offline");
+            json_object_del(hosts, node);
+        } else if (code || !json_object_get(result, "sha256")) {
+            return kmr_ctl_error_set(ret_error, -EIO, "%s cannot check %s: %s",
+                                     node, path,
+                                     code ? strerror(code)
+                                          : "start or upgrade its kemarid");
+        } else if (!first) {
+            first = node;
+            *ret_bytes = kmr_ctl_json_int(result, "bytes");
+        } else if (!json_equal(result, json_object_get(results, first))) {
+            return kmr_ctl_error_set(
+                ret_error, -EINVAL,
+                "%s differs between %s and %s; copy the right image to all hosts",
+                path, first, node);
+        }
+    }
+    return 0;
+}
+
+/* Compares `images`, which maps each path to the target of its disk. */
+static int compare(const char *vm, json_t *images, char **ret_error)
+{
+    const char *path;
+    json_t *target;
+
+    json_object_foreach(images, path, target) {
+        json_auto_t *hosts = NULL;
+        json_int_t bytes = 1;
+        int err = kmr_ctl_nodes_hosts(vm, &hosts, ret_error);
+
+        printf("Comparing the hosts' copies of %s\n", path);
+        for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
+            err = compare_chunk(path, at, hosts, &bytes, ret_error);
+        }
+        if (err) {
+            return kmr_ctl_error_prefix(ret_error, err, "disk %s of %s: ",
+                                        json_string_value(target), vm);
+        }
+    }
+    return 0;
+}
+
+static void list_disk(const struct kmr_ctl_definition *definition,
+                      const xmlNode *disk, json_t *images)
+{
+    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+    char path[PATH_MAX];
+
+    /* A resync compares a replicated disk together with its backing images. */
+    if (kmr_domxml_is_writable(disk)) {
+        disk = definition->storage == KMR_CTL_STORAGE_REPLICATED
+                   ? NULL
+                   : kmr_xml_child(disk, "backingStore");
+    }
+    for (; disk; disk = kmr_xml_child(disk, "backingStore")) {
+        if (kmr_ctl_replica_images_source_path(disk, path)) {
+            json_object_set_new(images, path, json_string(target));
+        }
+    }
+}
+
+static json_t *list_all(const struct kmr_ctl_definition *definition)
+{
+    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
+    json_t *images = json_object();
+
+    for (const xmlNode *disk =
+             kmr_xml_find(xmlDocGetRootElement(doc), "devices/disk");
+         disk; disk = kmr_xml_find(disk, "following-sibling::disk")) {
+        list_disk(definition, disk, images);
+    }
+    xmlFreeDoc(doc);
+    return images;
+}
+
+int kmr_ctl_checksum_compare_disk(const struct kmr_ctl_definition *definition,
+                                  const xmlNode *disk, char **ret_error)
+{
+    json_auto_t *images = json_object();
+
+    list_disk(definition, disk, images);
+    return compare(definition->vm, images, ret_error);
+}
+
+int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
+                             const struct kmr_ctl_definition *old,
+                             char **ret_error)
+{
+    json_auto_t *images = list_all(definition);
+    json_auto_t *known = old ? list_all(old) : NULL;
+    const char *path;
+    json_t *unused;
+
+    json_object_foreach(known, path, unused) {
+        json_object_del(images, path);
+    }
+    return compare(definition->vm, images, ret_error);
+}

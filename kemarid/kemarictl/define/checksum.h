@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DEFINE_CHECKSUM_H
+#define KMR_KEMARICTL_DEFINE_CHECKSUM_H
+
+/*
+ * Kemari does not replicate read-only disks, ISO images, or the backing images
+ * of a shared disk. If the hosts' copies differ, a takeover changes what the
+ * guest reads. So these functions compare the files. They only warn of a host
+ * that is offline or has no copy. They block, and follow error.h.
+ */
+
+#include <jansson.h>
+
+#include "kemarictl/vm/definition.h"
+
+/* Compares the images of a <disk> for the VM that has `definition`. */
+int kmr_ctl_checksum_compare_disk(const struct kmr_ctl_definition *definition,
+                                  const xmlNode *disk, char **ret_error);
+
+/* Compares all images of `definition` that the optional `old` has not compared. */
+int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
+                             const struct kmr_ctl_definition *old,
+                             char **ret_error);
+
+/* Runs one node's part, and returns its new result. */
+json_t *kmr_ctl_checksum_node(const char *node, const json_t *request);
+
+#endif
