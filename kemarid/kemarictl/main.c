@@ -12,7 +12,6 @@
 
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/operation.h"
 
 static int run(const struct kmr_ctl_args *args)
@@ -22,10 +21,6 @@ static int run(const struct kmr_ctl_args *args)
     if (!command->unprivileged && geteuid() != 0) {
         return kmr_ctl_error_exit_status(
             "permission denied: only root may run this command");
-    }
-    if (command->locks_vm &&
-        !kmr_ctl_lock_acquire(args->operands[0], command->name)) {
-        return KMR_CTL_FAILED;
     }
     return command->main ? command->main(args) : kmr_ctl_operation_main(args);
 }

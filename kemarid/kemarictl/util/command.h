@@ -96,7 +96,6 @@ struct kmr_ctl_command {
     const char *summary; /* one line of at most 63 characters */
     const char *details; /* further lines for COMMAND --help, or NULL */
     bool unprivileged;   /* It is not only for root. */
-    bool locks_vm;
 
     /* A query or an internal command has only this. It returns the exit status. */
     int (*main)(const struct kmr_ctl_args *args);

@@ -226,25 +226,9 @@ static bool is_held_by(const struct membership *mutex, const char *holder)
     return command && g_str_has_prefix(command, holder);
 }
 
-struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command)
-{
-    return kmr_ctl_lock_acquire_after(vm, command, NULL);
-}
-
-struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
-                                                const char *command,
-                                                const char *holder)
-{
-    struct kmr_ctl_lock *lock = NULL;
-    g_autofree char *error = NULL;
-
-    kmr_ctl_lock_take(vm, command, holder, &lock, &error);
-    kmr_ctl_error_exit_status(error);
-    return lock;
-}
-
-int kmr_ctl_lock_take(const char *vm, const char *command, const char *awaited,
-                      struct kmr_ctl_lock **ret_lock, char **ret_error)
+int kmr_ctl_lock_acquire(const char *vm, const char *command,
+                         const char *awaited, struct kmr_ctl_lock **ret_lock,
+                         char **ret_error)
 {
     struct kmr_ctl_lock *lock = g_new0(struct kmr_ctl_lock, 1);
     struct kmr_ctl_wait wait = { .interval_ms = 1000 };

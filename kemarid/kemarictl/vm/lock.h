@@ -15,25 +15,14 @@
 struct kmr_ctl_lock;
 
 /*
- * Locks `vm` for `command`, such as "grow". Prints the reason and returns NULL
- * if the VM is locked already, even by this process, or if this node has no
- * quorum. Programs that the caller runs do not inherit the lock.
- */
-struct kmr_ctl_lock *kmr_ctl_lock_acquire(const char *vm, const char *command);
-
-/* Like kmr_ctl_lock_acquire(), but waits while `holder` has the lock. */
-struct kmr_ctl_lock *kmr_ctl_lock_acquire_after(const char *vm,
-                                                const char *command,
-                                                const char *holder);
-
-/*
  * Locks `vm` for `command`, such as "grow". Fails (error.h) if this node has no
  * quorum, or if the VM is locked already, even by this process. It first waits
  * for a holder whose name begins with the optional `awaited`. Programs that the
  * caller runs do not inherit the lock.
  */
-int kmr_ctl_lock_take(const char *vm, const char *command, const char *awaited,
-                      struct kmr_ctl_lock **ret_lock, char **ret_error);
+int kmr_ctl_lock_acquire(const char *vm, const char *command,
+                         const char *awaited, struct kmr_ctl_lock **ret_lock,
+                         char **ret_error);
 
 /* Returns true if `command`, or any command for "", is known to have the lock. */
 bool kmr_ctl_lock_is_held(const char *vm, const char *command);

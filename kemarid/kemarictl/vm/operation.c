@@ -70,8 +70,8 @@ static int take_lock(struct kmr_ctl_operation *op, const char *name,
 
     return op->dry_run
                ? 0
-               : kmr_ctl_lock_take(name, command->name, command->waits_for,
-                                   &op->lock, ret_error);
+               : kmr_ctl_lock_acquire(name, command->name, command->waits_for,
+                                      &op->lock, ret_error);
 }
 
 void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op)
