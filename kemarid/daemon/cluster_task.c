@@ -191,6 +191,8 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
 {
     const char *error = refusal(daemon, request);
     struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REQUEST };
+    json_auto_t *json = json_loads(request, 0, NULL);
+    const char *only = json_string_value(json_object_get(json, "wait_for"));
     struct call *call;
 
     if (error) {
@@ -211,7 +213,7 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_member *node = &daemon->group.members[i];
 
-        if (takes_part(node)) {
+        if (takes_part(node) && (!only || strcmp(only, node->name) == 0)) {
             json_object_set_new(call->results, node->name, json_null());
         }
     }

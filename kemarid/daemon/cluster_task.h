@@ -19,7 +19,8 @@ void kmr_cluster_task_stop(struct kmr_daemon *daemon);
  * Runs the JSON text `request` on all nodes, or the doctor if that is NULL.
  * Replies to `client` with {"nodes": {NAME: RESULT}} within 62 s, or 22 s for
  * the doctor. A node that does not answer has the result null. The request
- * fails if no node answers.
+ * fails if no node answers. With the member "wait_for", only that node is
+ * awaited, since a node of an older release does not answer an unknown task.
  */
 void kmr_cluster_task_request(struct kmr_daemon *daemon,
                               struct kmr_ipc_client *client,

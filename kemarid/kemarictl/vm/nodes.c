@@ -16,11 +16,11 @@
 
 #define TASK_WAIT_MS 65000 /* kemarid gives up first. */
 
-static int broadcast(const char *task, json_t *request, json_t **ret_results,
-                     char **ret_error)
+static int broadcast(const char *wait_for, const char *task, json_t *request,
+                     json_t **ret_results, char **ret_error)
 {
-    json_auto_t *message =
-        json_pack("{s:s, s:O?}", "task", task, "request", request);
+    json_auto_t *message = json_pack("{s:s, s:O?, s:s*}", "task", task,
+                                     "request", request, "wait_for", wait_for);
     g_autofree char *text = json_dumps(message, JSON_COMPACT);
     json_auto_t *reply = NULL;
     int err = kmr_ctl_client_call(KMR_ARGV("task", text), TASK_WAIT_MS, &reply,
@@ -44,7 +44,7 @@ int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
                       char **ret_error)
 {
     json_auto_t *results = NULL;
-    int err = broadcast(task, request, &results, ret_error);
+    int err = broadcast(NULL, task, request, &results, ret_error);
     const char *node;
     json_t *result;
 
@@ -65,7 +65,7 @@ int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
     int err;
 
     json_object_set_new(request, "node", json_string(node));
-    err = broadcast(task, request, &results, ret_error) ? -EIO : 0;
+    err = broadcast(node, task, request, &results, ret_error) ? -EIO : 0;
     result = json_object_get(results, node);
     if (err || (err = require_answer(node, result, ret_error))) {
         return err;

@@ -93,6 +93,8 @@ def test_upgrade_from_last_release(new_stage, guest):
     run_tasks()
     fail_over(first, second)
     upgrade(third)
+    # The old node lacks this task. Waiting for it would take 62 s.
+    pair.on(third, "timeout", "50", "kemarictl", "resync", guest.name)
     fail_over(second, first)
     upgrade(first)
     with intruder.listen(third) as messages:
