@@ -43,6 +43,10 @@ NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
 <target dev='vda' bus='virtio'/></disk>"""
 
 
+def last_word(step):
+    return re.findall(r"\w+", step)[-1]
+
+
 def install_wrappers():
     directory = live_path("node1", "/var/wrappers")
     directory.mkdir()
@@ -152,24 +156,24 @@ def test_killed_release_is_finished(domain, guest):
     guest.write()
 
 
-def test_killed_adoption_is_undone(domain, guest):
-    for step in STEPS["adopt"]:
-        domain.interrupt("adopt", step)
-        if step.startswith("cibadmin --delete-all"):
-            guest.wait_running()
-        domain.undo()
-        domain.assert_plain()
+@pytest.mark.parametrize("step", STEPS["adopt"], ids=last_word)
+def test_killed_adoption_is_undone(domain, guest, step):
+    domain.interrupt("adopt", step)
+    if step.startswith("cibadmin --delete-all"):
+        guest.wait_running()
+    domain.undo()
+    domain.assert_plain()
 
 
-def test_killed_release_is_undone(domain, guest):
+@pytest.mark.parametrize("step", STEPS["release"], ids=last_word)
+def test_killed_release_is_undone(domain, guest, step):
     domain.run("adopt")
-    for step in STEPS["release"]:
-        domain.interrupt("release", step)
-        for node, line in re.findall(r"on (\w+): (kemarictl discard \w+)",
-                                     domain.undo()):
-            pair.shell(node, f"{line} --accept-data-loss")
-        domain.assert_runs()
-        guest.write()
+    domain.interrupt("release", step)
+    for node, line in re.findall(r"on (\w+): (kemarictl discard \w+)",
+                                 domain.undo()):
+        pair.shell(node, f"{line} --accept-data-loss")
+    domain.assert_runs()
+    guest.write()
 
 
 def test_release_is_given_up_without_its_node(domain, guest, lab):
