@@ -104,6 +104,10 @@ def test_shared_disk_of_a_running_guest_is_not_given_away(guest):
                 name=vm, disks=disks))
         run(guest, "define /run/vm.xml", *outcome)
 
+    guest.define()
+    guest.install("node1")
+    pair.on("node1", "qemu-img", "convert", "-n", guest.image("node1"),
+            f"nbd://10.77.3.100/{guest.name}")
     disk = EXPORT.format(guest.name)
     define(guest.name, disk)
     create_resource(guest)
