@@ -167,3 +167,30 @@ def test_it_is_shown_with_its_advice(state, cib):
     assert overview["verdict"] == "critical"
     undo = overview["operations"][0]["undo"]
     assert not undo or re.match("kemarictl (.*) vm0", undo)[1] in state.admits
+
+
+@cases("state", secondary=State("", set(), site("secondary")))
+def test_new_definition_does_not_escape_the_second_site(state, cib):
+    Path("/run/stub-status.json").write_text('{"node": "node1", "pairs": []}')
+    run("cibadmin", "--delete", "--xml-text", "<clone id='vm0-clone'/>")
+    assert "kemarictl site setup vm0" in kemarictl("start", "vm0", status=1)
+    kemarictl("undefine", "vm0")
+    assert "kemari-definition-vm0" not in cib.read_text()
+    assert "kemari-sites-vm0" in cib.read_text()
+
+
+@cases("state", finished=State("", set()))
+def test_consent_covers_only_the_preview(state, cib, kemarid_stub):
+    def force_boot(current, *options, status):
+        Path("/run/stub-status.json").write_text(json.dumps(dict(
+            node="node1", pairs=[dict(
+                name="vm0", replicated_disks=dict(current=[current]))])))
+        return kemarictl("force-boot", "vm0", *options, status=status)
+
+    Path("/run/kemari").mkdir()
+    force_boot("node1", status=2)
+    assert "writes on node2 are lost" in force_boot(
+        "node2", "--accept-data-loss", "--output-as=text", status=2)
+    assert "--accept-data-loss" not in kemarid_stub.output()
+    force_boot("node2", "--accept-data-loss", status=0)
+    assert "[force-boot][vm0][--accept-data-loss]" in kemarid_stub.output()

@@ -309,7 +309,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
     g_autofree char *store = store_of(op);
-    int err = kmr_ctl_backup_check(op, store, ret_error);
+    int err = op->vm.unfinished.enforced
+                  ? kmr_ctl_operation_refuse(op, ret_error)
+                  : kmr_ctl_backup_check(op, store, ret_error);
 
     if (!err && keep) {
         printf("Then all chains but the newest %s are removed.\n", keep);
@@ -353,7 +355,7 @@ KMR_CTL_COMMAND(backup) = {
     .details = "Run this command on the primary node.",
     .waits_for = "site", /* Its timer must not make a nightly backup fail. */
     .needs = KMR_CTL_NEEDS_GUEST,
-    .tolerates = KMR_CTL_UNFINISHED_DEVICE,
+    .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
     .state_size = sizeof(guint64),
     .selects = selects,
     .parse = parse,

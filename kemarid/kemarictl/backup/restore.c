@@ -468,6 +468,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
             "this may be the wrong backup of %s; to use it anyway, add --from=%s",
             vm, restore->name);
     }
+    /* A newer backup may be made before an interrupted restore is repeated. */
+    if (!from) {
+        g_strlcat(op->record.finish, " --from=", sizeof(op->record.finish));
+        g_strlcat(op->record.finish, restore->name, sizeof(op->record.finish));
+    }
     kmr_ctl_operation_loses(
         op,
         "Plan: %s shuts down, loses its writes after %s, and %s. Its old images are kept.",

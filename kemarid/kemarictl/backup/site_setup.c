@@ -114,6 +114,12 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                                          : kmr_ctl_site_record_is_primary(site);
     int err;
 
+    /* A VM whose resource was deleted gets a new one. */
+    if ((op->vm.has_resource || !op->vm.has_site) &&
+        (err =
+             kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE, ret_error))) {
+        return err;
+    }
     if (site->unconfirmed) {
         printf(
             "Plan: the record of %s is trusted, if it has these directories.\n",
@@ -141,8 +147,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 static int set_up(struct kmr_ctl_operation *op, char **ret_error)
 {
-    const struct kmr_ctl_vm_resource *resource = &op->vm.resource;
-    const char *id = resource->clone[0] ? resource->clone : resource->id;
+    struct kmr_ctl_vm_resource *resource = &op->vm.resource;
     struct kmr_ctl_site *site = &op->vm.site;
     int err;
 
@@ -152,13 +157,18 @@ static int set_up(struct kmr_ctl_operation *op, char **ret_error)
     }
     if ((err = kmr_ctl_root_dir_make(site->incoming, ret_error)) ||
         (err = kmr_ctl_root_dir_make(site->outgoing, ret_error)) ||
-        (err = require_two_directories(site, ret_error))) {
+        (err = require_two_directories(site, ret_error)) ||
+        (err = kmr_ctl_vm_resource_create(op->vm.name, ret_error)) ||
+        (err = kmr_ctl_vm_resource_get(op->vm.name, resource, ret_error))) {
         return err;
     }
     /* Without the ticket, the constraint would stop the guest. */
     if ((kmr_ctl_site_record_is_primary(site) &&
          (err = kmr_ctl_site_ticket_grant(site->ticket, ret_error))) ||
-        (err = kmr_ctl_site_ticket_require(site->ticket, id, ret_error)) ||
+        (err = kmr_ctl_site_ticket_require(site->ticket,
+                                           resource->clone[0] ? resource->clone
+                                                              : resource->id,
+                                           ret_error)) ||
         (err = kmr_ctl_site_record_save(site, site->role, ret_error))) {
         return err;
     }
@@ -180,7 +190,7 @@ KMR_CTL_COMMAND(site_setup) = {
     .summary = "Keep a copy of a VM at a second site",
     .details =
         "This site receives copies in the directory IN, and sends them to OUT.",
-    .needs = KMR_CTL_NEEDS_DEFINITION | KMR_CTL_NEEDS_RESOURCE,
+    .needs = KMR_CTL_NEEDS_DEFINITION,
     /* To finish another operation, the directories may have to change. */
     .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
     .check = check,

@@ -435,6 +435,10 @@ static int check_undefine(struct kmr_ctl_operation *op, char **ret_error)
             vm->name, vm->primary, vm->name);
     }
     printf("Plan: the definition of %s is removed.\n", vm->name);
+    if (vm->has_site) {
+        puts(
+            "The record of its second site stays, and applies to a new definition.");
+    }
     return 0;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Implements `handover`, `takeover` and `drill`, which move a guest to its standby. */
+#include <signal.h>
 #include <stdio.h>
 
 #include "kemarictl/util/json.h"
@@ -90,6 +91,8 @@ static int drill(struct kmr_ctl_operation *op, char **ret_error)
     double seconds;
     int err;
 
+    /* A forgotten drill must not move the guest hours later. */
+    signal(SIGHUP, SIG_DFL);
     if ((err = kmr_ctl_protection_wait(&op->vm, ret_error)) ||
         (err = kmr_ctl_vm_hand_over(&op->vm, ret_error))) {
         return err;

@@ -15,6 +15,12 @@ static int check_start(struct kmr_ctl_operation *op, char **ret_error)
                   ? kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)
                   : kmr_ctl_vm_resource_check_id(vm->name, ret_error);
 
+    if (!err && vm->has_site && !vm->has_resource) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOENT,
+            "%s has a second site, so its resource needs a ticket; run: kemarictl site setup %s IN OUT",
+            vm->name, vm->name);
+    }
     if (err || (!vm->resource.running &&
                 (err = kmr_ctl_site_record_check_boot(vm->name, ret_error)))) {
         return err;

@@ -39,7 +39,7 @@ static int lock_if_possible(struct kmr_ctl_operation *op, char **ret_error)
 {
     int err = kmr_ctl_operation_lock(op, ret_error);
 
-    if (err != -ENOLINK && err != -EHOSTDOWN) {
+    if (err != -ENOLINK && err != -EHOSTDOWN && err != -EIO) {
         return err;
     }
     g_clear_pointer(ret_error, g_free);
@@ -51,6 +51,7 @@ static int lock_if_possible(struct kmr_ctl_operation *op, char **ret_error)
 static int check_force_boot(struct kmr_ctl_operation *op, char **ret_error)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
+    const struct kmr_ctl_replica *local;
     int err;
 
     if ((err = lock_if_possible(op, ret_error)) ||
@@ -59,9 +60,14 @@ static int check_force_boot(struct kmr_ctl_operation *op, char **ret_error)
     }
     kmr_ctl_operation_loses(op, "Data is lost if %s still runs anywhere.",
                             vm->name);
+    local = kmr_ctl_vm_replica(vm, vm->node);
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *replica = &vm->replicas[i];
 
+        if (replica->current && !(local && local->current)) {
+            kmr_ctl_operation_loses(op, "The newer writes on %s are lost.",
+                                    replica->node);
+        }
         if (replica->reported && strcmp(replica->node, vm->node) != 0) {
             kmr_ctl_operation_loses(op, "To be overwritten: %s", replica->text);
         }

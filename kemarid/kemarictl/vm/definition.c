@@ -383,8 +383,7 @@ int kmr_ctl_definition_set(const struct kmr_ctl_definition *definition,
 
 int kmr_ctl_definition_remove(const char *vm, char **ret_error)
 {
-    g_autofree char *path =
-        g_strdup_printf(TEMPLATE " | //" KMR_CTL_CIB_SITES, vm, vm);
+    g_autofree char *path = g_strdup_printf(TEMPLATE, vm);
     int err = check_name(vm, ret_error);
 
     return err ? err : kmr_ctl_cib_delete(path, ret_error);

@@ -137,7 +137,7 @@ void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
     g_string_append_c(op->losses, '\n');
 }
 
-/* A preview is a command line, followed by the losses. */
+/* A preview is a command's name, followed by the losses. */
 static bool exceeds(const char *preview, const char *earlier)
 {
     g_auto(GStrv) now = g_strsplit(preview, "\n", -1);
@@ -155,8 +155,9 @@ static bool exceeds(const char *preview, const char *earlier)
 static int check_consent(const struct kmr_ctl_operation *op, char **ret_error)
 {
     g_autofree char *path = g_strdup_printf(PREVIEW_FILE, op->vm.name);
-    g_autofree char *line = kmr_ctl_command_line(op->args), *earlier = NULL;
-    g_autofree char *preview = g_strconcat(line, "\n", op->losses->str, NULL);
+    g_autofree char *earlier = NULL;
+    g_autofree char *preview =
+        g_strconcat(op->args->command->name, "\n", op->losses->str, NULL);
     bool changed = kmr_ctl_command_flag(op->args, "--accept-data-loss") &&
                    g_file_get_contents(path, &earlier, NULL, NULL) &&
                    exceeds(preview, earlier);

@@ -17,6 +17,7 @@
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/vm/unfinished.h"
 
 #define FILE_NAME "%s.transfer"
 #define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME
@@ -144,6 +145,15 @@ static int find_pin(const char *vm, char ret_node[KMR_NODE_MAX],
     return err;
 }
 
+/* `kemarictl cancel` runs on any node, and so cannot delete the file. */
+static bool is_canceled(const char *vm)
+{
+    struct kmr_ctl_unfinished found;
+
+    return kmr_ctl_unfinished_get(vm, &found, NULL) == 0 &&
+           found.kind != KMR_CTL_UNFINISHED_TRANSFER;
+}
+
 /*
  * Before and after the pin, this node's libvirt has the domain, and no resource
  * is enabled. Otherwise the VM has moved on since the command was killed.
@@ -161,7 +171,7 @@ static int forget_if_obsolete(struct kmr_ctl_transfer *transfer,
         return kmr_ctl_error_set(ret_error, err, "%s", error);
     }
     err = kmr_ctl_local_domain_get(transfer->vm, &domain, ret_error);
-    if (!err && (resource.enabled ||
+    if (!err && (resource.enabled || is_canceled(transfer->vm) ||
                  (!domain.persistent && domain.state == KMR_CTL_RUN_OFF))) {
         kmr_ctl_transfer_clear(transfer);
     }
@@ -174,7 +184,7 @@ bool kmr_ctl_transfer_is_active(const char *vm)
     struct kmr_ctl_vm_resource resource = { 0 };
     char pinned[KMR_NODE_MAX];
 
-    if (access(path, F_OK) != 0) {
+    if (access(path, F_OK) != 0 || is_canceled(vm)) {
         return false;
     }
     return find_pin(vm, pinned, &error) != 0 || pinned[0] ||

@@ -254,6 +254,15 @@ def test_abandoned_adoption_is_not_continued(domain, guest):
     guest.write()
 
 
+def test_canceled_adoption_is_not_resumed(domain):
+    """A resumed release would skip the checks of the replica."""
+    domain.interrupt("adopt", "cibadmin --modify kemari-definition*")
+    domain.run("cancel", node="node2")
+    domain.run("release", 1, "libvirt has another definition")
+    domain.run("undefine")
+    domain.assert_plain()
+
+
 def test_snapshot_during_adoption_is_noticed(domain):
     snapshot = f"snapshot-create-as {domain.name} --disk-only --no-metadata"
     printed = domain.disturb("adopt", "cibadmin --scope=constraints",
