@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Turns the advice that Kemari prints into steps."""
+
+import re
+
+from kmrtest.administrator.step import CONSENT, Step
+
+COMMAND = re.compile(
+    r"(?:[Oo]n (node\d)(?:, run)?|run|with): (kemarictl [^\n;,()`]*[\w/])")
+ELSEWHERE = re.compile(r"run (?:this command|the \w+) on (node\d)"
+                       r"|on (node\d); run th\w+ command there")
+IN_THE_WAY = re.compile(r"(node\d): disk \w+: \S*/(\S+) has data.*"
+                        r"(an empty image|move it aside)")
+STALE = re.compile(r"on (the other nodes|node\d) are stale.*can be deleted")
+OPTION = re.compile(r"anyway, add (--from=\S+)")
+PCS = re.compile(r"pcs resource (enable|disable)")
+# These commands need an editor or a further argument, or change nothing.
+UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor)|\b[A-Z]{3,}\b")
+REPAIRS = ("move-aside", "empty-image")
+DESTRUCTIVE = ("discard", "force-boot", "restore", "site promote")
+
+
+def _step(node, command):
+    """The administrator accepts whatever the advised command asks."""
+    step = Step(node, command)
+    if step.name in DESTRUCTIVE and not step.consents:
+        return Step(node, f"{command} {CONSENT}")
+    return step
+
+
+def _commands(text, node):
+    return [_step(named or node, command)
+            for named, command in COMMAND.findall(text)
+            if not UNUSABLE.search(command)]
+
+
+def in_output(step, result, world):
+    """Returns the steps that a command's output, or the manual, suggests."""
+    output = result.output
+    steps = _commands(output, step.node)
+    steps += [Step("".join(nodes), step.command)
+              for nodes in ELSEWHERE.findall(output)]
+    steps += [Step(step.node, action) for action in PCS.findall(output)]
+    if (re.search("repeat (it|th)", output)
+            or step.interruption and result.interrupted and result.status):
+        steps.append(Step(step.node, step.command))
+    steps += [Step(step.node, f"{step.command} {option}")
+              for option in OPTION.findall(output)]
+    if found := IN_THE_WAY.findall(output):
+        chore = "move-aside" if "aside" in found[0][2] else "empty-image"
+        files = " ".join(f"{node}/{image}" for node, image, _ in found)
+        steps.append(Step(step.node, f"{chore} {files}"))
+    if found := STALE.findall(output):
+        nodes = [node for node in world.nodes if node in found
+                 or "the other nodes" in found and node != step.node]
+        steps.append(Step(step.node, f"delete-images {' '.join(nodes)}"))
+    return steps
+
+
+def in_status(world):
+    """Returns the steps that the status suggests."""
+    if world.operations:
+        return [_step(each["node"] or world.nodes[0], each[way])
+                for each in world.operations for way in ("finish", "undo")
+                if each.get(way)]
+    texts = [choice for each in world.replicas for choice in each["choices"]]
+    return _commands("\n".join([world.pair.get("reason", ""), *texts]),
+                     world.nodes[0])

@@ -1,0 +1,263 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Chooses the administrator's next step.
+
+Any command of kemarictl can come in any state, but one that can succeed is more
+likely. Other steps are offered only if Kemari can be blamed for what follows:
+the administrator never destroys the last copy of some data unless advised to.
+"""
+
+import dataclasses
+import random
+import re
+
+from kmrtest.administrator import advice
+from kmrtest.administrator.step import CONSENT, Step
+from kmrtest.administrator.world import ROOT
+from kmrtest.lab.ledger import NODES
+
+DATA_IMAGES = ("logs.qcow2", "mail.qcow2", "shop.qcow2")
+TARGETS = ("sdb", "sdc")
+INTERRUPTIONS = {"SIGKILL": 6, "SIGINT": 4, "SIGHUP": 3, "POWER": 1}
+# An interruption comes within so many lines of a command's output.
+LINES = {"adopt": 12, "release": 7, "restore": 11, "backup": 3, "grow": 3,
+         "attach": 5, "detach": 3, "cd": 3, "drain": 2, "upgrade": 3,
+         "start": 1, "stop": 1, "site sync": 3, "site demote": 9,
+         "site promote": 12}
+# These are factors of a step's weight.
+UNLIKELY, NEW_PAIR, FAVORITE = 0.12, 3, 6
+# These are probabilities.
+FOLLOW_OUTPUT, FOLLOW_STATUS, ANY_NODE = 0.65, 0.4, 0.2
+PREVIEW, INTERRUPT = 0.25, 0.2
+
+
+class Chooser:
+    """Each method for a subject yields (weight, step)."""
+
+    def __init__(self, session, seed, avoid=None):
+        """No step is drawn whose command matches the pattern `avoid`."""
+        self.avoid = avoid
+        self.session = session
+        self.vm, self.shared = session.places.vm, session.places.shared
+        self.random = random.Random(seed)
+        self.subjects = [self.membership, self.operation, self.devices,
+                         self.backups, self.replicas, self.faults, self.sites]
+        # A session that dwells on some subjects gets deeper into them; see
+        # Groce et al., "Swarm Testing", ISSTA 2012.
+        self.favorites = self.random.sample(self.subjects, 2)
+
+    def chance(self, probability):
+        return self.random.random() < probability
+
+    def next_step(self):
+        step = self.advised() or self.drawn()
+        if step.is_kemarictl and self.chance(PREVIEW):
+            step = dataclasses.replace(step, preview=True)
+        if step.name in LINES and self.chance(INTERRUPT):
+            how, = self.random.choices(*zip(*INTERRUPTIONS.items()))
+            if how != "POWER" or len(self.session.world.nodes) == len(NODES):
+                step = dataclasses.replace(
+                    step, interruption=how,
+                    lines=self.random.randint(1, LINES[step.name]))
+        return step
+
+    def advised(self):
+        world = self.session.world
+        for steps, probability in ((self.session.advice, FOLLOW_OUTPUT),
+                                   (advice.in_status(world), FOLLOW_STATUS)):
+            steps = [step for step in steps if step.node in world.nodes]
+            if steps and self.chance(probability):
+                self.session.tally.advised += 1
+                return self.random.choice(steps)
+        return None
+
+    def drawn(self):
+        session, steps, weights = self.session, [], []
+        for subject in self.subjects:
+            for weight, step in subject(session.world):
+                if self.avoid and re.search(self.avoid, step.command):
+                    continue
+                if subject in self.favorites and weight > UNLIKELY:
+                    weight *= FAVORITE
+                if not session.tally.pairs[session.last_command, step.name]:
+                    weight *= NEW_PAIR if step.is_kemarictl else NEW_PAIR / 2
+                # What has just been refused would be refused again.
+                if step.name in session.refused:
+                    weight *= UNLIKELY
+                steps.append(step)
+                weights.append(weight)
+        return self.random.choices(steps, weights)[0]
+
+    def node(self, preferred=()):
+        nodes = self.session.world.nodes
+        return self.random.choice(
+            [node for node in nodes if node in preferred] or nodes)
+
+    def ctl(self, command, likely, weight=1, on=()):
+        """Offers a command of kemarictl, mostly on one of the nodes `on`."""
+        node = self.node(() if self.chance(ANY_NODE) else on)
+        return (weight if likely else UNLIKELY,
+                Step(node, "kemarictl " + command.replace("VM", self.vm)))
+
+    def holders(self, world):
+        """Returns the nodes that have all the newest data."""
+        return [node for node in NODES
+                if self.session.model.matching(world.data_on(node))]
+
+    def homes(self, world):
+        """Returns the nodes on which the status suggests working."""
+        return world.guests or (world.pair.get("replicated_disks")
+                                or {}).get("current", [])
+
+    def membership(self, world):
+        in_cluster, defined = world.has_resource, bool(world.definition)
+        has_site = self.session.other_site.lab_record()
+        reboot = self.random.choice(("", "", " --reboot"))
+        yield self.ctl("adopt VM" + reboot, world.plain, 4, world.plain)
+        yield self.ctl("release VM" + reboot, in_cluster,
+                       0.4 if world.enabled else 1.5, self.homes(world))
+        yield self.ctl("undefine VM", defined and not in_cluster)
+        define = f"define {self.shared}/domain.xml --disks=replicated"
+        if defined:
+            yield self.ctl(define, True, 0.3)
+        elif origins := world.plain or self.holders(world):
+            origin = self.session.last_home
+            origin = origin if origin in origins else origins[0]
+            yield self.ctl(f"{define} --origin={origin}", not world.plain, 8,
+                           [origin])
+        weight, edit = self.ctl("edit VM", defined, 0.4)
+        yield weight, Step(edit.node,
+                           f"EDITOR={self.shared}/retitle {edit.command}")
+        if defined and not (in_cluster or world.plain or world.guest
+                            or world.operations):
+            yield 16, Step(self.node(), "create-resource")
+        if in_cluster and not (world.enabled or world.qemus or has_site
+                               or self.session.unfinished):
+            yield 0.7, Step(self.node(), "delete-resource")
+        for node in sorted(set(world.plain) & set(world.nodes)):
+            if node not in world.qemus:
+                yield 10, Step(node, "virsh-start")
+            if not in_cluster and not self.session.unfinished:
+                yield 4, Step(node, "virsh-undefine")
+
+    def operation(self, world):
+        stopped = world.has_resource and not world.enabled
+        if "start" in self.session.commands:
+            yield self.ctl("start VM", world.definition and not world.enabled,
+                           3)
+            yield self.ctl("stop VM", world.enabled)
+            yield self.ctl("cancel VM", world.operations)
+        if world.has_resource:
+            weight = 0.4 if "start" in self.session.commands else 4
+            yield weight, Step(self.node(), "enable" if stopped else "disable")
+        yield self.ctl("handover VM", world.protected, 0.6)
+        updated = "update-qemu" in [step.name
+                                    for step in self.session.steps[-2:]]
+        yield self.ctl("upgrade VM", world.protected, 12 if updated else 0.2)
+        yield self.ctl("unprotect VM --for=1h", world.protected, 0.2)
+        yield self.ctl("protect VM", world.pair.get("suspended_s"), 2)
+        if world.protected:
+            yield 0.3, Step(self.node(), "update-qemu")
+        if world.drained:
+            yield self.ctl(f"drain {world.drained[0]} --cancel", True, 2)
+        else:
+            yield self.ctl(f"drain {self.node(world.qemus)}", world.enabled,
+                           0.5)
+
+    def devices(self, world):
+        choice, on = self.random.choice, world.guests
+        runs = world.enabled and world.guest
+        used = [target for target in TARGETS if target in world.disks]
+        free = [target for target in TARGETS if target not in used]
+        attached = [disk.image for disk in world.disks.values()]
+        image = choice([each for each in DATA_IMAGES if each not in attached])
+        is_new = image not in self.session.model.newest
+        mode = "ro" if self.chance(0.05 if is_new else 0.5) else "rw"
+        yield self.ctl(f"attach VM {self.shared}/{image}-{(free or used)[0]}-"
+                       f"{mode}.xml", runs and free, len(free) ** 2 / 2, on)
+        yield self.ctl(f"detach VM {choice(used or free)}", runs and used, 1.2,
+                       on)
+        yield self.ctl(f"grow VM {choice(['vda', *used])} "
+                       f"{18 + len(self.session.steps)}M", runs, 0.5, on)
+        iso = f"{world.places.images}/{choice(('same', 'same', 'own'))}.iso"
+        yield self.ctl(f"cd VM sda {choice((iso, iso, '--eject'))}", runs, 0.4,
+                       on)
+
+    def backups(self, world):
+        store, backups = f"{self.shared}/backup", world.places.backups()
+        count = len(backups)
+        option = self.random.choice(("", "", " --full", " --full --keep=2"))
+        saved = self.session.model.backups[backups[-1]] if backups else {}
+        before = {image for image, _ in saved.values()}
+        # Both commands have more to decide if the VM has other disks by now.
+        added, removed = (set(world.writable) - before,
+                          before - set(world.writable))
+        yield self.ctl(f"backup VM {store}{option}",
+                       world.enabled and world.guest,
+                       3 if added and not removed else 0.5, world.guests)
+        # The names have times in them, which differ in a replay.
+        older = (f" --from=$(ls {store}/VM | grep -E 'full$|inc$' | sed -n "
+                 f"{self.random.randint(1, count)}p)"
+                 if count and self.chance(0.4) else "")
+        yield self.ctl(f"restore VM {store}{older} {CONSENT}",
+                       count and world.has_resource,
+                       0.5 + len(added | removed) / 2, self.homes(world))
+
+    def replicas(self, world):
+        kept = [each["node"] for each in world.replicas if each["kept"]]
+        yield self.ctl(f"discard VM {CONSENT}", kept, 3, kept)
+        yield self.ctl(f"force-boot VM {CONSENT}",
+                       world.has_resource and not world.qemus, 0.5)
+        yield self.ctl("resync VM", world.enabled and world.guest
+                       and not world.protected, 0.5, world.guests)
+        if world.plain or not world.has_resource:
+            return
+        for node in world.nodes:
+            for image in world.writable:
+                if image not in world.files[node]:
+                    yield (12 if world.guest else 1,
+                           Step(node, f"empty-image {node}/{image}"))
+        node = self.node(self.homes(world) if not world.qemus else ())
+        image = self.random.choice(world.writable or [ROOT])
+        how = "delete" if node in world.qemus else self.random.choice(
+            ("delete", "empty", "empty", "scribble", "scribble"))
+        if (world.files[node].get(image) and node != world.guest
+                and (how == "scribble" or self.is_spare(world, node, image))):
+            yield 1 if world.qemus else 5, Step(node, f"damage {how} {image}")
+
+    def is_spare(self, world, node, image):
+        return any(
+            world.files[other].get(image, "").startswith(
+                world.files[node][image])
+            for other in self.holders(world) if other != node)
+
+    def faults(self, world):
+        if world.qemus:
+            victims = world.guests if self.chance(0.7) else ()
+            yield 1.5, Step(self.node(victims or world.qemus), "kill-qemu")
+        for node in sorted(set(NODES) - set(world.nodes)):
+            yield 15, Step(node, "boot-host")
+        if len(world.nodes) == len(NODES):
+            yield 0.2, Step(self.node(world.qemus), "lose-host")
+
+    def sites(self, world):
+        other, on = self.session.other_site, self.homes(world)
+        role = other.lab_record().get("role")
+        active = role in ("primary", "standalone")
+        # Otherwise both sites would be secondary, and neither had the VM.
+        if role or world.enabled or not world.has_resource:
+            yield self.ctl(f"site setup VM {self.shared}/in {self.shared}/out",
+                           world.enabled and not role,
+                           2 if self.sites in self.favorites else 0.1)
+        yield self.ctl("site sync VM", role, 0.7, on)
+        yield self.ctl("site demote VM", active, 1, on)
+        yield self.ctl(f"site promote VM {CONSENT}",
+                       role and not active and not other.runs, 3, on)
+        if "cancel" in self.session.commands:
+            yield self.ctl("site cancel VM", role == "promoting", 3)
+        if other.runs:
+            action = self.random.choice(("demote", "demote", "fail"))
+            yield 6, Step(self.node(), f"other-site {action}")
+        elif other.final_copy():
+            yield 12, Step(self.node(), "other-site promote")
+        elif active and other.record["role"] == "primary":
+            yield 3, Step(self.node(), "other-site return")

@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The steps that are not kemarictl's: other tools, accidents and faults."""
+
+from kmrtest.administrator import images, terminal
+from kmrtest.administrator.step import Step
+from kmrtest.administrator.world import World
+from kmrtest.lab import base, cluster, emulators, faults, pacemaker, pair
+from kmrtest.lab.ledger import NODES, TIMEOUT_S
+from kmrtest.wait import wait_for
+
+# This is `pcs resource create VM ocf:kemari:vm promotable`, which is slow.
+RESOURCE = """<clone id='{0}-clone'>
+<meta_attributes id='{0}-clone-meta_attributes'>
+<nvpair id='{0}-promotable' name='promotable' value='true'/></meta_attributes>
+<primitive id='{0}' class='ocf' provider='kemari' type='vm'><operations>
+<op id='{0}-1' name='monitor' interval='10s' role='Promoted'/>
+<op id='{0}-2' name='monitor' interval='11s'/>
+</operations></primitive></clone>"""
+
+
+def install_emulator():
+    """Replaces the emulator's file on all nodes, as a new package would."""
+    for node in pair.powered_nodes():
+        pair.on(node, "sh", "-ec", "install -D $0 $1.new; mv $1.new $1",
+                base.settings()["qemu"], emulators.PATH.format("10.0"))
+
+
+def confirm_lost(places, node):
+    """Tells Pacemaker that a host is off, once the cluster has noticed that."""
+    wait_for(f"{node} to leave the cluster",
+             lambda: node not in World(places).status["nodes"], TIMEOUT_S, 1)
+    pacemaker.confirm_fenced(node)
+
+
+class Chores:
+    """Each public method is a step. It gets the step's further words."""
+
+    def __init__(self, session, node):
+        self.node = node
+        self.world, self.model = session.world, session.model
+        self.places, self.other = session.places, session.other_site
+        self.vm = self.places.vm
+
+    def _run(self, command):
+        return terminal.run(Step(self.node, command))
+
+    # Pacemaker and libvirt
+
+    def create_resource(self):
+        pair.on(self.node, "cibadmin", "--create", "--scope=resources",
+                "--xml-text", RESOURCE.format(self.vm))
+
+    def delete_resource(self):
+        pacemaker.delete(f"{self.vm}-clone")
+
+    def enable(self):
+        return self._run(f"crm_resource -r {self.vm} --meta -d target-role")
+
+    def disable(self):
+        return self._run(f"crm_resource -r {self.vm} --meta -p target-role "
+                         "-v Stopped")
+
+    def virsh_start(self):
+        return self._run(f"virsh start {self.vm}")
+
+    def virsh_undefine(self):
+        return self._run(f"virsh 'destroy {self.vm}; undefine {self.vm}'")
+
+    def update_qemu(self):
+        install_emulator()
+
+    # Images
+
+    def damage(self, how, image):
+        path = self.places.live(self.node, image)
+        if how == "delete":
+            path.unlink()
+        elif how == "empty":
+            self.empty_image(f"{self.node}/{image}")
+        else:
+            images.qemu_io(path, "write -P 1 8M 4k")
+        # kemarid looks at the paths of open images once a second.
+        if pid := self.world.qemus.get(self.node):
+            wait_for("the standby to end",
+                     lambda: self.world.qemu_pid(self.node) != pid, TIMEOUT_S)
+
+    def empty_image(self, *files):
+        """Each of the `files` has the form NODE/IMAGE."""
+        world = self.world
+        for node, image in (file.split("/") for file in files):
+            sizes = {each: images.size_of(self.places.stored(each, image))
+                     for each in NODES if image in world.files[each]}
+            size = sizes.get(world.guest, max([images.SIZE, *sizes.values()]))
+            images.create(self.places.live(node, image), size=size)
+
+    def move_aside(self, *files):
+        for file in files:
+            path = self.places.live(*file.split("/"))
+            path.rename(f"{path}.{path.stat().st_ino}")
+
+    def delete_images(self, *nodes):
+        for node in nodes:
+            for image in self.world.writable:
+                self.places.live(node, image).unlink(missing_ok=True)
+
+    # Faults
+
+    def _await_takeover(self):
+        """The standby's own process must go on, or else the memory is lost."""
+        world = self.world
+        if world.protected and self.node in world.qemus:
+            survivor, = set(world.qemus) - {self.node}
+            wait_for(f"the protected guest to go on on {survivor}",
+                     lambda: world.runs_on(survivor), TIMEOUT_S, 0.3)
+            assert world.qemu_pid(survivor) == world.qemus[survivor], \
+                "not protected: the guest has booted again"
+
+    def kill_qemu(self):
+        pair.on(self.node, "kill", "-KILL", self.world.qemus[self.node])
+        self._await_takeover()
+
+    def lose_host(self):
+        faults.vanish(self.node)
+        confirm_lost(self.places, self.node)
+        self._await_takeover()
+
+    def boot_host(self):
+        faults.power_on(self.node)
+        wait_for(f"{self.node} to join", lambda: cluster.is_complete(self.node),
+                 TIMEOUT_S, 1)
+
+    # The second site
+
+    def other_site(self, action):
+        other, model = self.other, self.model
+        if action == "promote":
+            other.promote(dict(model.backups[other.final_copy()].values()))
+        elif action == "return":
+            other.publish(runs=False, role="secondary")
+        else:
+            name = other.write_and_send()
+            for image, ledger in other.data.items():
+                model.acknowledge(image, ledger)
+            if action == "demote":
+                other.publish(runs=False, role="secondary", final=name)
+            else:  # The site is lost just after a copy.
+                other.publish(runs=False)

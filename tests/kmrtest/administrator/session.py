@@ -1,0 +1,231 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Takes steps on one VM, keeps the model, and checks the invariants."""
+
+import functools
+import re
+import string
+import time
+
+from kmrtest.administrator import advice, chores, guest, images, setup, terminal
+from kmrtest.administrator.model import Model
+from kmrtest.administrator.other_site import OtherSite
+from kmrtest.administrator.step import CONSENT, Step
+from kmrtest.administrator.world import (ROOT, Places, World, disks_in, read,
+                                         settled)
+from kmrtest.lab import pair
+from kmrtest.lab.ledger import NODES
+
+NEEDS_CONSENT = 2  # This is the exit status of a preview without CONSENT.
+
+
+@functools.cache
+def _help(command):
+    return pair.output(pair.powered_nodes()[0], f"kemarictl {command} --help")
+
+
+class Session:
+    def __init__(self, tally):
+        self.tally = tally
+        self.places = Places("web")
+        setup.prepare_lab()
+        self.model = Model(setup.create_files(self.places))
+        self.other_site = OtherSite(self.places)
+        # The session also runs on releases that have fewer commands.
+        self.commands = re.findall(r"^  ([\w-]+) ", _help(""), re.MULTILINE)
+        self.steps = []
+        self.advice = []  # The last command's output suggests these steps.
+        self.refused = set()  # These were refused since the last change.
+        self.last_command = None
+        self.last_home = "node1"  # The guest has last run here.
+        pair.on("node1", "kemarictl", "define", "--disks=replicated",
+                f"{self.places.shared}/domain.xml")
+        self.world = World(self.places)
+        chores.Chores(self, "node1").create_resource()
+        pair.wait_protected(vm=self.places.vm)
+        self.observe()
+        self.check()
+        self.write()
+
+    @property
+    def unfinished(self):
+        return bool(self.world.operations)
+
+    def take(self, step):
+        """Returns the step's outcome, which is one of tally.OUTCOMES."""
+        self.steps.append(step)
+        print(f"{time.strftime('%T')} step {len(self.steps)}: {step}")
+        if step.name == "attach":
+            self.provide_image(step)
+        before = self.world.fingerprint()
+        result = self.command(step) if step.is_kemarictl else self.chore(step)
+        changed = self.world.changes_since(before)
+        outcome = ("interrupted" if result.interrupted else
+                   "succeeded" if result.status == 0 else
+                   "failed" if changed else "refused")
+        print(f"  {outcome}; {self.world.state}, with the guest on "
+              f"{self.world.guest} {self.world.pair.get('reason', '')}")
+        self.count(step, outcome)
+        self.check()
+        if changed:
+            self.refused.clear()
+            self.write()
+        else:
+            self.refused.add(step.name)
+        # After an advised repair, the refused command deserves another try.
+        repaired = step in self.advice and step.name in advice.REPAIRS
+        self.advice = (self.steps[-2:-1] if repaired else
+                       advice.in_output(step, result, self.world))
+        return outcome
+
+    def count(self, step, outcome):
+        self.tally.outcomes[step.name, outcome] += 1
+        if step.is_kemarictl:
+            if self.last_command:
+                self.tally.pairs[self.last_command, step.name] += 1
+            self.last_command = step.name
+
+    def observe(self):
+        self.world = settled(self.places, self.world)
+        self.last_home = self.world.guest or self.last_home
+        if self.world.definition:
+            (self.places.outside / "domain.xml").write_text(
+                self.world.definition)
+
+    def write(self):
+        if self.world.guest:
+            letter = string.ascii_lowercase[len(self.steps) % 26]
+            for image, ledger in guest.write(self.world, letter).items():
+                self.model.acknowledge(image, ledger)
+
+    # The steps
+
+    def chore(self, step):
+        method = getattr(chores.Chores(self, step.node),
+                         step.name.replace("-", "_"))
+        result = method(*step.words[1:]) or terminal.Result()
+        self.observe()
+        return result
+
+    def command(self, step):
+        preview = self.preview(step)
+        before, fingerprint = self.world, self.world.fingerprint()
+        if step.name == "force-boot" and not before.files[step.node].get(ROOT):
+            # Nobody consents to booting an empty disk.
+            return terminal.Result(NEEDS_CONSENT)
+        if step.name == "site promote" and self.other_site.is_ahead():
+            self.model.replace(self.other_site.data, certain=True)
+        result = terminal.run(step, lambda: not World(self.places).is_busy())
+        if step.node not in pair.powered_nodes():
+            chores.confirm_lost(self.places, step.node)
+        self.observe()
+        if (preview and preview.status not in (0, NEEDS_CONSENT)
+                and result.status != 0 and not result.interrupted):
+            self.check_unchanged("refusal", fingerprint)
+        elif preview and step.consents:
+            self.consent(step, before, preview.output, result)
+        if result.status == 0 and step.interruption != "POWER":
+            self.check_effect(step)
+        return result
+
+    def provide_image(self, step):
+        """Creates a new disk's image. An old one is taken as it is."""
+        world = self.world
+        name = re.search(r"\w+\.qcow2", step.command)
+        if not name or not world.guest or name[0] in world.data_on(world.guest):
+            return
+        image, files = name[0], world.files[world.guest]
+        if image not in self.model.newest:
+            files[image] = image.replace(".qcow2", ":")
+            images.create(self.places.live(world.guest, image), files[image])
+        if not self.unfinished or image not in self.model.newest:
+            self.model.acknowledge(image, files.get(image, ""))
+
+    def preview(self, step):
+        """Returns the Result of the command's preview, or None without one."""
+        if not step.preview and not step.consents:
+            return None
+        if "--dry-run" in _help(step.name):
+            command = f"{step.command} --dry-run"
+        elif step.consents and step.name != "site promote":
+            command = step.command.replace(CONSENT, "")
+        else:
+            return None
+        fingerprint = self.world.fingerprint()
+        result = terminal.run(Step(step.node, command))
+        self.observe()
+        self.check_unchanged("preview", fingerprint)
+        return result
+
+    def consent(self, step, before, preview, result):
+        """Tells the model what the administrator has read and accepted."""
+        model, done = self.model, result.status == 0
+        local = before.data_on(step.node)
+        if not (done or result.interrupted or self.unfinished
+                or before.files != self.world.files):
+            return
+        names = re.findall(r"backup (\S+) is intact", preview)
+        if step.name == "restore" and names:
+            backup, = (path for path in self.places.backups()
+                       if path.name == names[0])
+            targets = {target: disk.image for target, disk
+                       in before.disks.items() if disk.writable}
+            data = model.restored(backup, targets, preview)
+            for target in re.findall(r"(\w+) may be stale", preview):
+                data[targets[target]] = local[targets[target]]
+            model.replace(data, done)
+        elif step.name == "force-boot":
+            model.replace({image: local[image] for image in before.writable},
+                          done)
+        for node in NODES:
+            if (f"replica on {node}" in preview
+                    and (node == step.node) == (step.name == "discard")):
+                model.give_up([before.data_on(node)[image]
+                               for image in before.writable])
+
+    # The invariants
+
+    def check_unchanged(self, what, before):
+        changes = self.world.changes_since(before)
+        assert not changes, f"the {what} has changed {changes}"
+
+    def check_effect(self, step):
+        """A command that reports a success has done what it is for."""
+        world = self.world
+        effects = {
+            "start": lambda: world.guest,
+            "stop": lambda: set(world.qemus) <= set(world.plain),
+            "adopt": lambda: world.has_resource and not world.plain,
+            "release": lambda: world.plain and not world.has_resource,
+            "undefine": lambda: not world.definition,
+            "detach": lambda: step.words[-1] not in world.disks,
+            "backup": self.places.backups,
+            "site demote": lambda: not world.guest,
+        }
+        assert step.name not in effects or effects[step.name](), \
+            f"no effect: `{step.command}` has reported a success"
+
+    def check(self):
+        world, model = self.world, self.model
+        guests = list(world.guests)
+        # With a final copy, that site may start the guest at any moment.
+        if self.other_site.runs or self.other_site.final_copy():
+            guests.append("the other site")
+        assert len(guests) <= 1, f"the guest runs twice: on {guests}"
+        if world.guest:
+            model.check_guest(world.guest, world.data_on(world.guest))
+        if world.protected:
+            assert world.guest and world.standby in world.qemus, \
+                f"not protected: the QEMUs are {world.qemus}"
+            ours, theirs = map(world.data_on, (world.guest, world.standby))
+            assert ours == theirs, (f"not protected: the guest has {ours}, "
+                                    f"but its standby has {theirs}")
+        ledgers = [ledger for files in world.files.values()
+                   for ledger in files.values()]
+        for path in self.places.backups() + self.places.backups("*/*/*"):
+            content = {
+                target: (disk.image, images.ledger_of(path / f"{target}.qcow2"))
+                for target, disk in disks_in(read(path / "domain.xml")).items()
+                if disk.writable}
+            model.check_backup(path, content)
+            ledgers += [ledger for _, ledger in content.values()]
+        model.check_stored(ledgers)

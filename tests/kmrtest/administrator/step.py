@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A step of the administrator, and its form as a line of text."""
+
+import dataclasses
+import re
+import shlex
+
+CONSENT = "--accept-data-loss"
+LINE = re.compile(r"(\w+): (.*?)( \[preview\])?(?: \[(\w+) after (\d+)\])?")
+
+
+@dataclasses.dataclass(frozen=True)
+class Step:
+    """`command` is one of kemarictl, or names a method of chores.Chores."""
+
+    node: str
+    command: str
+    # The administrator runs the command with --dry-run first.
+    preview: bool = False
+    # This signal, or POWER for the loss of the host, hits the command when it
+    # has printed so many lines.
+    interruption: str = ""
+    lines: int = 0
+
+    @classmethod
+    def parse(cls, line):
+        """Is the inverse of str()."""
+        node, command, preview, interruption, lines = LINE.fullmatch(
+            line.strip()).groups("")
+        return cls(node, command, bool(preview), interruption, int(lines or 0))
+
+    def __str__(self):
+        return (f"{self.node}: {self.command}" + " [preview]" * self.preview
+                + f" [{self.interruption} after {self.lines}]"
+                * bool(self.interruption))
+
+    @property
+    def words(self):
+        return shlex.split(self.command)
+
+    @property
+    def is_kemarictl(self):
+        return "kemarictl" in self.words
+
+    @property
+    def consents(self):
+        return CONSENT in self.words
+
+    @property
+    def name(self):
+        """Is "grow", "site sync" or "damage", for example."""
+        if not self.is_kemarictl:
+            return self.words[0]
+        words = self.words[self.words.index("kemarictl") + 1:]
+        return " ".join(words[:2 if words[0] == "site" else 1])
