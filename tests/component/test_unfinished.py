@@ -41,9 +41,10 @@ PIN = """<rsc_location id='kemari-transfer-vm0' rsc='vm0-clone'>
 OPERANDS = {"VM": "vm0", "FILE": "/run/vm0.xml", "DISK": "vdb", "DRIVE": "sda",
             "SIZE": "1G", "DIRECTORY": "/run", "IN": "/run", "OUT": "/run",
             "NODE": "node1"}
-# kemarid alone decides on the first six. The others change no single VM.
+# kemarid alone decides on the first six. The next two change no single VM.
+# The last one has to stop a guest that another site has taken over.
 ALWAYS = {"handover", "takeover", "drill", "reset", "resync", "protect",
-          "import", "rebalance"}
+          "import", "rebalance", "site sync"}
 QUERIES = {"status", "events", "health", "rebalance"}
 
 
@@ -75,24 +76,24 @@ def record(kind, command, operands="", undo=""):
 State = namedtuple("State", "finish admits templates parameters constraints",
                    defaults=("", "", ""))
 RESTORING = attributes(restoring="node1")
+SITE = {"site setup", "site promote", "stop"}
 each_state = cases(
     "state",
     adopt_begun=State("adopt vm0", {"adopt", "release", "cancel"},
                       record(1, "adopt")),
     release=State("release vm0", {"adopt", "release"}, record(1, "release"),
                   constraints=PIN),
-    restore_begun=State("restore vm0 /b", {"restore", "stop", "cancel"},
+    restore_begun=State("restore vm0 /b", SITE | {"restore", "cancel"},
                         record(4, "restore", " /b")),
-    restore=State("restore vm0", {"restore", "stop"}, parameters=RESTORING),
-    promote=State("site promote vm0", {"site promote", "site cancel", "stop"},
+    restore=State("restore vm0", SITE | {"restore"}, parameters=RESTORING),
+    promote=State("site promote vm0", SITE | {"site cancel"},
                   site("promoting")),
-    promote_restoring=State("site promote vm0", {"site promote", "stop"},
+    promote_restoring=State("site promote vm0", SITE | {"site cancel"},
                             site("promoting"), RESTORING),
-    demote=State("site demote vm0", {"site demote", "site promote", "stop"},
-                 site("demoting")),
+    demote=State("site demote vm0", SITE | {"site demote"}, site("demoting")),
     attach=State("attach vm0 /run/vm0.xml",
                  {"attach", "detach", "cancel", "start", "stop", "backup",
-                  "site sync", "force-boot", "discard"},
+                  "site setup", "force-boot", "discard"},
                  record(16, "attach", " /run/vm0.xml",
                         "kemarictl detach vm0 vdb")))
 

@@ -157,6 +157,25 @@ def test_lost_terminal_harms_neither_backup_nor_restore(guest):
         assert_same(image, guest.file(node))
 
 
+def test_first_restore_is_finished_without_the_origin(guest):
+    guest.deploy()
+    backup, old_ledger = Backup("node1", guest.name), guest.ledger
+    guest.delete()
+    guest.__init__(guest.name + "new")
+    backup.path.parent.rename(outside(SHARED) / guest.name)
+    guest.define()
+    guest.create_image("node1")
+    pair.shell("node1", f"""
+        kemarictl define {guest.xml} --disks=replicated
+        pcs resource create {guest.name} ocf:kemari:vm promotable --disabled""")
+    options = f"--from={backup.name} --accept-data-loss"
+    assert intercept("node1", f"restore {guest.name} {SHARED} {options}",
+                     "cibadmin", "delete*restoring").returncode == -9
+    restore("node2", guest.name, options)
+    guest.ledger = old_ledger
+    assert guest.wait_running() == "node2"
+
+
 def test_restore_is_finished_without_its_node(guest):
     name = guest.name
     guest.deploy()
