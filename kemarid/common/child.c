@@ -170,6 +170,8 @@ static int spawn(const struct kmr_child_spec *spec, const int fds[3],
     }
     sigemptyset(&none);
     sigfillset(&all);
+    /* An ignored hangup may arrive before the child has left our group. */
+    sigdelset(&all, SIGHUP);
     posix_spawn_file_actions_init(&actions);
     posix_spawnattr_init(&attr);
     posix_spawn_file_actions_adddup2(&actions, fds[0], 0);
