@@ -371,8 +371,16 @@ int kmr_ctl_backup_job_start(const char *vm, const char *scratch,
     struct kmr_ctl_backup_job job = { 0 };
     g_autoptr(GError) error = NULL;
     ssize_t length;
+    sigset_t hangup;
     int output;
 
+    /*
+     * GLib would let a hangup kill the process before its setsid(). The signal
+     * can stay blocked, because the runner ignores it.
+     */
+    sigemptyset(&hangup);
+    sigaddset(&hangup, SIGHUP);
+    sigprocmask(SIG_BLOCK, &hangup, NULL);
     if (!g_spawn_async_with_pipes_and_fds(
             NULL,
             KMR_ARGV("/proc/self/exe", "kemarictl", "backup-job", vm, scratch,
