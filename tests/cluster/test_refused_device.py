@@ -23,7 +23,7 @@ def test_vm_runs_unprotected_until_device_is_removed(lab):
     configure.domain("</devices>", f"{CONTROLLER}&")
     pair.assert_kemarictl("node1", f"check {configure.DOMAIN}", 1,
                           f"lsi53c895a) is {REFUSAL}")
-    pair.on("node1", *create_command())
+    pair.on("node1", *create_command("shared"))
     status = wait_for("the status to name the device", status_with_refusal,
                       90, 0.3)
     assert (f"device ua-lsi is lsi53c895a: {REFUSAL}; use virtio-blk-pci"

@@ -41,7 +41,7 @@ def capture_file(node):
 
 
 @pytest.fixture(autouse=True)
-def capture(vm):
+def capture(vm, pinned):
     """Records what each node sends on its replication link."""
     for node in base.nodes():
         capture_file(node).unlink(missing_ok=True)
@@ -103,7 +103,7 @@ def set_replication(*lines):
 
 
 def kill_qemu(node):
-    """Returns the time. Pacemaker's two instances keep the pair's nodes."""
+    """Returns the time. The pair is pinned to its nodes."""
     killed_us = now_us()
     faults.signal_qemu(node)
     return killed_us

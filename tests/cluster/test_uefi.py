@@ -38,7 +38,7 @@ def test_takeover_keeps_variables_and_image(lab):
     define()
     pair.assert_kemarictl("node1", CHECK, 0)
     format_image()
-    vm = ProtectedVM()
+    vm = ProtectedVM("shared")
     vm.start_client(first_s=210)
     variables = digest(vm.primary, NVRAM)
     assert variables != digest(vm.primary, TEMPLATE), "OVMF has written nothing"

@@ -19,14 +19,15 @@ def sites(on_failure):
     with two_sites.running(VM) as sites:
         on_failure(sites.keep_evidence)
         a, b = sites
-        a.postgres.PostgresVM()
+        a.postgres.PostgresVM("shared", config_file=True)
         path = f"/etc/kemari/{VM}.xml"
         for node in b.base.nodes():
             b.disks.live_path(node, path).write_text(
                 a.disks.live_path(node, path).read_text())
         with open(f"{b.base.DATA}/disks/{VM}", "wb") as disk:
             disk.truncate(size)
-        b.pair.on("node1", *b.protected.create_command(), "--disabled")
+        b.pair.on("node1", *b.protected.create_command("shared"),
+                  "--disabled")
         for site in b, a:
             site.set_up(VM)
         yield sites

@@ -186,6 +186,7 @@ def test_shared_file_boots_only_when_it_is_fully_restored(guest):
     assert shareable.read_bytes().startswith(b"another VM")
 
 
+@pytest.mark.disks("shared")
 def test_backup_and_restore_of_a_shared_disk(vm):
     generation = pair.status()["generation"]
     Backup(vm.primary, vm.name)

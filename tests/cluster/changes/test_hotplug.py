@@ -21,23 +21,19 @@ PORTS = "<controller type='pci' model='pcie-root'/>" + \
     6 * "<controller type='pci' model='pcie-root-port'/>"
 
 
-class DefinedVM(ProtectedVM):
+class HotplugVM(ProtectedVM):
     """Has three NICs, a CD drive, and two free PCIe ports."""
 
     def create(self, command):
-        disks.prepare(self.kind)
         nics = (devices.nic(SECOND) + devices.nic(THIRD)).replace(
             "<source", "<model type='virtio'/><driver name='qemu'/><source")
         configure.domain("</devices>", f"{nics}{devices.CD_DRIVE}{PORTS}&")
-        pair.on("node1", "kemarictl", "define", configure.DOMAIN,
-                f"--disks={self.kind}")
-        pair.on("node1", *(word for word in command if not word.startswith(
-            ("config=", "disks=", "origin="))))
+        super().create(command)
 
 
 @pytest.fixture
 def vm_class():
-    return DefinedVM
+    return HotplugVM
 
 
 def change(vm, command):
@@ -100,6 +96,7 @@ def test_removed_devices_stay_away(vm):
     assert not found.keys() & {SECOND, "vdc"} and not found["sda"]
 
 
+@pytest.mark.disks("shared")
 def test_changes_with_shared_disks(vm):
     pair.assert_kemarictl(vm.primary, "grow vm0 vda 1G", 1, "storage server")
     disk = devices.xml_file(

@@ -43,7 +43,7 @@ class DesktopVM(ProtectedVM):
         configure.domain("</devices>", f"{DEVICES}&")
         for node in base.nodes():
             pair.on(node, "truncate", "--size=1M", ISO, f"{ISO}.spare")
-        pair.on("node1", *command)
+        self.create_resource(command)
 
     def start_client(self):
         """Few requests leave the processor to the browser."""

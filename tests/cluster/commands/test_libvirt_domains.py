@@ -78,7 +78,8 @@ def test_takeover_with_virtlockd(vm1_on_image_file):
         echo 'lock_manager = "lockd"' >>/etc/libvirt/qemu.conf
         setsid virtlockd -d
         systemctl restart libvirtd""")
-    ProtectedVM(name="vm1")
+    # `kemarictl define` would take the lab's shared directory for a local one.
+    ProtectedVM("shared", name="vm1", config_file=True)
     primary, standby = pair.sides("vm1")
     began = now_us()
     faults.signal_qemu(primary, vm="vm1")

@@ -66,6 +66,7 @@ def test_repeated_refresh_and_cleanup(vm):
     vm.assert_recovers(on=vm.primary)
 
 
+@pytest.mark.config_file
 def test_refresh_without_domain_xml(vm):
     """The XML may be on a file system that is not mounted at the moment."""
     for node in base.nodes():

@@ -47,7 +47,7 @@ def start_slow_sync(vm):
     pytest.param("resource ban vm0-clone {} --promoted",
                  "resource clear vm0-clone", id="ban"),
 ])
-def test_move_during_initial_sync(vm, command, undo):
+def test_move_during_initial_sync(vm, pinned, command, undo):
     """A rolling upgrade drains a node before the new standby is in sync."""
     start_slow_sync(vm)
     admin.pcs(command.format(vm.primary), vm.third)

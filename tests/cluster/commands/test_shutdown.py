@@ -15,6 +15,7 @@ def test_clean_shutdown(vm, scenario):
     scenario()
 
 
+@pytest.mark.config_file
 def test_changed_parameter_restarts_the_guest(vm):
     def update(path):
         pacemaker.settle()

@@ -23,7 +23,7 @@ def test_takeover_while_unmanaged(vm):
     vm.assert_recovers(on=vm.standby)
 
 
-def test_standby_killed_during_kemarid_update(vm):
+def test_standby_killed_during_kemarid_update(vm, pinned):
     admin.pcs("resource unmanage vm0-clone")
     faults.systemctl(vm.standby, "stop", "kemarid")
     faults.signal_qemu(vm.standby)
@@ -39,6 +39,7 @@ def test_standby_killed_during_kemarid_update(vm):
     vm.assert_recovers(on=vm.standby)
 
 
+@pytest.mark.disks("shared")
 def test_takeover_outlasts_promote_timeout(vm):
     """With fencing disabled, the takeover waits until the node is back."""
     admin.pcs("property set stonith-enabled=false")

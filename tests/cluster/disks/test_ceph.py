@@ -52,7 +52,7 @@ def ceph(lab):
 def vm_class(ceph):
     class CephVM(ProtectedVM):
         def create(self, command):
-            pair.on("node1", *command)
+            self.create_resource(command)
     return CephVM
 
 

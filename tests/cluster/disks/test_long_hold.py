@@ -15,7 +15,7 @@ def test_paused_guest_resumes_at_the_release(lab):
     configure.domain("dev='vda' bus='virtio'", "dev='hda' bus='ide'")
     configure.domain("/dev/vda", "/dev/sda workload.ata=1 workload.writers=1 "
                                  "workload.extra_drivers=1")
-    vm = ProtectedVM()
+    vm = ProtectedVM("shared")
     vm.start_client(first_s=210)
 
     # Without these two, the primary gets no majority for a release.

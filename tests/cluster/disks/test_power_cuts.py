@@ -28,7 +28,7 @@ class RawVM(ProtectedVM):
     def create(self, command):
         for node in base.nodes():
             disks.add_replica(node, form="raw")
-        pair.on("node1", *command)
+        self.create_resource(command)
 
 
 @pytest.fixture

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A QEMU or a whole node fails under a VM with shared disks."""
+"""A QEMU or a whole node fails under a VM with shared disks.
+
+The storage's log shows whether the old primary writes after a takeover.
+"""
 
 import time
 from signal import SIGSTOP
@@ -9,7 +12,7 @@ import pytest
 from kmrtest.lab import admin, base, cluster, faults, pacemaker, pair
 from kmrtest.wait import wait_for
 
-pytestmark = pytest.mark.reuse_lab
+pytestmark = [pytest.mark.reuse_lab, pytest.mark.disks("shared")]
 
 AGENT = "/usr/lib/ocf/resource.d/kemari/vm"
 # This wrapper kills the local QEMU at the start of the first promote.

@@ -11,24 +11,22 @@ pytestmark = pytest.mark.reuse_lab
 
 
 @pytest.mark.ci
+@pytest.mark.disks("shared")
 def test_replication_link_cut(vm):
+    """Both QEMUs live and reach the storage, but only one may write."""
     net.cut(vm.primary, "repl")
     vm.assert_recovers()
 
 
 @pytest.mark.ci
+@pytest.mark.disks("shared")
 def test_primary_cluster_link_cut(vm):
     net.cut(vm.primary, "cluster")
     vm.assert_fenced_before_takeover()
     vm.assert_recovers(on=vm.standby)
 
 
-def test_standby_cluster_link_cut(vm):
-    net.cut(vm.standby, "cluster")
-    faults.wait_fenced(vm.standby, vm.since_us)
-    vm.assert_recovers(on=vm.primary)
-
-
+@pytest.mark.disks("shared")
 def test_storage_link_cut_briefly(vm):
     """The guest's requests wait, and do not time out."""
     net.cut(vm.primary, "storage")
@@ -37,11 +35,18 @@ def test_storage_link_cut_briefly(vm):
     vm.assert_recovers()
 
 
+@pytest.mark.disks("shared")
 def test_primary_isolated(vm):
     for link in base.LINKS:
         net.cut(vm.primary, link)
     vm.assert_fenced_before_takeover()
     vm.assert_recovers(on=vm.standby)
+
+
+def test_standby_cluster_link_cut(vm):
+    net.cut(vm.standby, "cluster")
+    faults.wait_fenced(vm.standby, vm.since_us)
+    vm.assert_recovers(on=vm.primary)
 
 
 def test_standby_isolated(vm):

@@ -40,24 +40,6 @@ def test_standby_kemarid_killed_during_takeover(vm, seed):
     vm.assert_recovers(on=vm.standby)
 
 
-def test_primary_killed_with_its_kemarid(vm):
-    """Only the restarted kemarid can confirm that the old primary is dead."""
-    faults.signal_service(vm.primary, "kemarid")
-    faults.signal_qemu(vm.primary)
-    time.sleep(1.5)
-    faults.systemctl(vm.primary, "start", "kemarid")
-    vm.assert_recovers(on=vm.standby)
-
-
-def test_primary_hangs_while_kemarid_is_down(vm):
-    """The restarted kemarid must kill a QEMU that does not answer."""
-    faults.signal_qemu(vm.primary, SIGSTOP)
-    faults.signal_service(vm.primary, "kemarid")
-    time.sleep(1.5)
-    faults.systemctl(vm.primary, "start", "kemarid")
-    vm.assert_recovers(on=vm.standby)
-
-
 def test_takeover_while_etc_kemari_hangs(vm):
     """kemarid is reading its settings and another VM's XML from there."""
     # Nothing serves this FUSE mount. The sleep keeps it connected.
@@ -109,3 +91,23 @@ def test_corosync_token_changed(vm):
                     "/etc/corosync/corosync.conf")
         admin.run("corosync-cfgtool -R", vm.third)
         vm.assert_recovers(on=vm.primary)
+
+
+@pytest.mark.disks("shared")
+def test_primary_killed_with_its_kemarid(vm):
+    """Only the restarted kemarid can confirm that the old primary is dead."""
+    faults.signal_service(vm.primary, "kemarid")
+    faults.signal_qemu(vm.primary)
+    time.sleep(1.5)
+    faults.systemctl(vm.primary, "start", "kemarid")
+    vm.assert_recovers(on=vm.standby)
+
+
+@pytest.mark.disks("shared")
+def test_primary_hangs_while_kemarid_is_down(vm):
+    """The restarted kemarid must kill a QEMU that does not answer."""
+    faults.signal_qemu(vm.primary, SIGSTOP)
+    faults.signal_service(vm.primary, "kemarid")
+    time.sleep(1.5)
+    faults.systemctl(vm.primary, "start", "kemarid")
+    vm.assert_recovers(on=vm.standby)

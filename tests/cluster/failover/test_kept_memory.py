@@ -107,6 +107,7 @@ def test_flapping_link_costs_no_full_copy(vm):
     assert not pair.transitions(vm.since_us, "discarded", "overwritten")
 
 
+@pytest.mark.disks("shared")
 def test_pair_stays_on_its_nodes_until_one_is_drained(vm):
     for fault in hand_over, kill_standby, hang_primary:
         assert_memory_is_reused(vm, fault)

@@ -59,7 +59,7 @@ def test_libvirtd_stopped_before_the_cluster(vm):
     vm.assert_recovers(on=vm.standby)
 
 
-def test_libvirtd_starts_an_abandoned_standby(vm, lab):
+def test_libvirtd_starts_an_abandoned_standby(vm, pinned, lab):
     """The start has timed out, and the kemarid that wanted it has exited."""
     lab.discard()
     configure.kemarid(vm.standby, "[timeouts]\nqemu_start_ms = 5000")

@@ -89,7 +89,8 @@ def add_undecided_leave(text, node):
     voters = [value for key, value in fields.items()
               if key.startswith("voter") and value.split()[0] != node]
     value = {"generation": int(fields["generation"]) + 1,
-             **{key: fields[key] for key in ("mode", "owner", "standby")},
+             **{key: fields[key]
+                for key in ("mode", "data", "owner", "standby")},
              **{f"voter{i}": voter for i, voter in enumerate(voters)}}
     fields.update(promised=ballot, accepted=ballot,
                   **{f"value.{key}": each for key, each in value.items()})

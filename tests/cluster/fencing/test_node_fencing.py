@@ -18,6 +18,7 @@ from kmrtest.wait import assert_stays, now_us, wait_for
 CONFIRM_TIMEOUT_S = 5  # This is the default of fence_kemari.
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.disks("shared"),  # Their takeover waits for fencing.
               pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
 

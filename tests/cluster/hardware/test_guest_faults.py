@@ -29,6 +29,8 @@ HOLD_S = 20
 pytestmark = [
     pytest.mark.parallel,
     pytest.mark.reuse_lab,
+    pytest.mark.disks("shared"),  # Each node has its own path to the storage.
+    pytest.mark.config_file,  # `kemarictl define` refuses its local address.
     pytest.mark.lab(
         why="the standby must outwait gdb, and the tests need dumps",
         token_ms=3000,

@@ -25,7 +25,7 @@ pytestmark = [
 
 
 def create_vm():
-    pair.on("node1", *protected.create_command(), "--disabled")
+    pair.on("node1", *protected.create_command("shared"), "--disabled")
     pair.shell("node1", f"""
         crm_resource --resource vm0-clone --ban --node {NODE}
         pcs resource enable vm0-clone""")

@@ -101,7 +101,7 @@ def create_resource(kind):
         print(f"$ qemu-img create -f qcow2 {disks.IMAGE_DIR}/vm0.qcow2 "
               f"{disks.SIZE}        # on each node")
     print("$", *protected.create_command(kind))
-    protected.ProtectedVM(kind)
+    protected.ProtectedVM(kind, config_file=True)
 
 
 def fail_over(name, client, interactive=False):

@@ -3,7 +3,7 @@
 
 import pytest
 
-from kmrtest.lab import cluster, evidence
+from kmrtest.lab import cluster, evidence, pacemaker
 from kmrtest.lab.protected import ProtectedVM
 
 
@@ -14,11 +14,11 @@ class Lab:
         self._key = None
         self._done = {}
 
-    def acquire(self, options, disks):
-        if self._key != (options, disks):
+    def acquire(self, options, vm_options):
+        if self._key != (options, vm_options):
             self.close()
             cluster.up(options)
-            self._key = options, disks
+            self._key = options, vm_options
 
     def once(self, setup, *arguments):
         """Calls setup(*arguments) once per cluster, and returns its result."""
@@ -46,9 +46,15 @@ def options_of(item):
     return cluster.Options(**options)
 
 
-def disks_of(item):
-    marker = item.get_closest_marker("disks")
-    return marker.args[0] if marker else "shared"
+def vm_options_of(item):
+    """Returns the kind of disks, and whether the resource has `config=`."""
+    disks = item.get_closest_marker("disks")
+    return (disks.args[0] if disks else "replicated",
+            bool(item.get_closest_marker("config_file")))
+
+
+def create_vm(vm_class, kind, config_file):
+    return vm_class(kind, config_file=config_file)
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +81,7 @@ def lab(request, _lab, on_failure):
     reuse = request.node.get_closest_marker("reuse_lab")
     if not reuse:
         _lab.discard()
-    _lab.acquire(options_of(request.node), disks_of(request.node))
+    _lab.acquire(options_of(request.node), vm_options_of(request.node))
     yield _lab
     if not reuse:
         _lab.close()
@@ -91,11 +97,23 @@ def vm_class():
 def vm(request, lab, vm_class, final_check, record_property):
     """A ProtectedVM named vm0, under a client.
 
+    It has replicated disks and a definition in the cluster, unless the markers
+    `disks` and `config_file` say otherwise.
+
     The test fails if the client loses anything or the guest runs twice. A test
     that ends the guest calls vm.verify() before it does so.
     """
-    vm = lab.once(vm_class, disks_of(request.node))
+    vm = lab.once(create_vm, vm_class, *vm_options_of(request.node))
     vm.start_client()
     final_check(
         lambda: vm.client and record_property("blackout_ms", vm.verify()))
     return vm
+
+
+@pytest.fixture
+def pinned(vm, final_check):
+    """Keeps each new standby off vm.third, which still votes."""
+    resource = f"{vm.name}-clone"
+    pacemaker.ban(resource, vm.third)
+    pacemaker.settle()
+    final_check(lambda: pacemaker.clear(resource))

@@ -233,7 +233,7 @@ class PostgresVM(ProtectedVM):
                 disks.add_replica(node, size=str(image.stat().st_size))
             pair.on("node1", "qemu-img", "convert", "-O", "qcow2", str(image),
                     disks.image("node1"))
-            pair.on("node1", *command)
+            self.create_resource(command)
         else:
             base.run(["cp", "--sparse=always", image, base.DATA + "/disks/vm0"])
             super().create(command)

@@ -11,11 +11,16 @@ DISK_PARAMETERS = {"shared": "", "replicated": "disks=replicated origin=node1",
                    "reserved": "disks=reserved"}
 
 
-def create_command(kind="shared", name="vm0", parameters=""):
-    """Returns the words of the README's pcs command for a kind of disks."""
+def create_command(kind, name="vm0", parameters="", config_file=True):
+    """Returns the words of the pcs command for a kind of disks.
+
+    Without `config_file`, the VM needs a definition in the cluster.
+    """
     clone_max = "clone-max=2" if kind == "shared" else ""
+    if config_file:
+        parameters = (f"config=/etc/kemari/{name}.xml {DISK_PARAMETERS[kind]} "
+                      f"{parameters}")
     return (f"pcs resource create {name} ocf:kemari:vm "
-            f"config=/etc/kemari/{name}.xml {DISK_PARAMETERS[kind]} "
             f"{parameters} promotable promoted-max=1 {clone_max} notify=true "
             "interleave=true failure-timeout=60s "
             "resource-stickiness=INFINITY").split()
@@ -50,25 +55,37 @@ def assert_recovers(on=None, name="vm0"):
 class ProtectedVM:
     """Creates the resource, with a `kind` of disks, and waits for protection.
 
+    node1's XML becomes the definition in the cluster. With `config_file`, the
+    resource names each node's file instead.
+
     `primary`, `standby` and `third` name the nodes as start_client() found
     them. They do not follow a failover; pair.sides() does. `since_us` is the
     time of that call.
     """
 
     client_class = Client
+    config_file = False
 
-    def __init__(self, kind="shared", name="vm0", parameters=""):
+    def __init__(self, kind="replicated", name="vm0", parameters="",
+                 config_file=False):
+        self.config_file |= config_file
         self.kind = kind
         self.name = name
         self.client = None
         self.primary = self.standby = self.third = None
         self.since_us = None
-        self.create(create_command(kind, name, parameters))
+        self.create(create_command(kind, name, parameters, self.config_file))
         pair.wait_protected(vm=name)
 
     def create(self, command):
         """Makes the disks and the resource. A subclass may do more."""
         disks.prepare(self.kind, self.name)
+        self.create_resource(command)
+
+    def create_resource(self, command):
+        if not self.config_file:
+            pair.on("node1", "kemarictl", "define",
+                    f"/etc/kemari/{self.name}.xml", f"--disks={self.kind}")
         pair.on("node1", *command)
 
     def start_client(self, **options):

@@ -26,6 +26,7 @@ class TwoHostVM(ProtectedVM):
     """Boots on node2, and has its standby on node1. node3 only votes."""
 
     formats = {"node1": "raw", "node2": "qcow2"}
+    config_file = True  # Each host has its own XML.
 
     def add_replica(self, node):
         disks.add_replica(node, form=self.formats[node])
