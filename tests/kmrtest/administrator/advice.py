@@ -63,6 +63,8 @@ def in_status(world):
         return [_step(each["node"] or world.nodes[0], each[way])
                 for each in world.operations for way in ("finish", "undo")
                 if each.get(way)]
+    if not world.has_resource:  # Only JSON and --all still show the VM.
+        return []
     texts = [choice for each in world.replicas for choice in each["choices"]]
     return _commands("\n".join([world.pair.get("reason", ""), *texts]),
                      world.nodes[0])

@@ -50,6 +50,10 @@ class Chooser:
 
     def next_step(self):
         step = self.advised() or self.drawn()
+        # Nobody consents to booting an empty disk.
+        while (step.name == "force-boot"
+               and not self.session.world.files[step.node].get(ROOT)):
+            step = self.drawn()
         if step.is_kemarictl and self.chance(PREVIEW):
             step = dataclasses.replace(step, preview=True)
         if step.name in LINES and self.chance(INTERRUPT):
@@ -57,6 +61,7 @@ class Chooser:
             if how != "POWER" or len(self.session.world.nodes) == len(NODES):
                 step = dataclasses.replace(
                     step, interruption=how,
+                    delay_ms=self.random.choice((0, 50, 200, 500, 1000)),
                     lines=self.random.randint(1, LINES[step.name]))
         return step
 
@@ -171,7 +176,7 @@ class Chooser:
         attached = [disk.image for disk in world.disks.values()]
         image = choice([each for each in DATA_IMAGES if each not in attached])
         is_new = image not in self.session.model.newest
-        mode = "ro" if self.chance(0.05 if is_new else 0.5) else "rw"
+        mode = "ro" if self.chance(0.15 if is_new else 0.5) else "rw"
         yield self.ctl(f"attach VM {self.shared}/{image}-{(free or used)[0]}-"
                        f"{mode}.xml", runs and free, len(free) ** 2 / 2, on)
         yield self.ctl(f"detach VM {choice(used or free)}", runs and used, 1.2,

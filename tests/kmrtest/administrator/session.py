@@ -10,8 +10,7 @@ from kmrtest.administrator import advice, chores, guest, images, setup, terminal
 from kmrtest.administrator.model import Model
 from kmrtest.administrator.other_site import OtherSite
 from kmrtest.administrator.step import CONSENT, Step
-from kmrtest.administrator.world import (ROOT, Places, World, disks_in, read,
-                                         settled)
+from kmrtest.administrator.world import Places, World, disks_in, read, settled
 from kmrtest.lab import pair
 from kmrtest.lab.ledger import NODES
 
@@ -109,9 +108,6 @@ class Session:
     def command(self, step):
         preview = self.preview(step)
         before, fingerprint = self.world, self.world.fingerprint()
-        if step.name == "force-boot" and not before.files[step.node].get(ROOT):
-            # Nobody consents to booting an empty disk.
-            return terminal.Result(NEEDS_CONSENT)
         if step.name == "site promote" and self.other_site.is_ahead():
             self.model.replace(self.other_site.data, certain=True)
         result = terminal.run(step, lambda: not World(self.places).is_busy())
@@ -135,8 +131,10 @@ class Session:
             return
         image, files = name[0], world.files[world.guest]
         if image not in self.model.newest:
-            files[image] = image.replace(".qcow2", ":")
-            images.create(self.places.live(world.guest, image), files[image])
+            # Each host needs its own copy of a read-only disk.
+            for node in world.nodes if "-ro." in step.command else world.guests:
+                label = world.files[node][image] = image.replace(".qcow2", ":")
+                images.create(self.places.live(node, image), label)
         if not self.unfinished or image not in self.model.newest:
             self.model.acknowledge(image, files.get(image, ""))
 
@@ -174,8 +172,9 @@ class Session:
                 data[targets[target]] = local[targets[target]]
             model.replace(data, done)
         elif step.name == "force-boot":
+            # The choice does not bind plain libvirt, nor a later origin.
             model.replace({image: local[image] for image in before.writable},
-                          done)
+                          done and before.has_resource)
         for node in NODES:
             if (f"replica on {node}" in preview
                     and (node == step.node) == (step.name == "discard")):

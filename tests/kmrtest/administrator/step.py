@@ -6,7 +6,8 @@ import re
 import shlex
 
 CONSENT = "--accept-data-loss"
-LINE = re.compile(r"(\w+): (.*?)( \[preview\])?(?: \[(\w+) after (\d+)\])?")
+LINE = re.compile(r"(\w+): (.*?)( \[preview\])?"
+                  r"(?: \[(\w+) (\d+) ms after line (\d+)\])?")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -17,22 +18,24 @@ class Step:
     command: str
     # The administrator runs the command with --dry-run first.
     preview: bool = False
-    # This signal, or POWER for the loss of the host, hits the command when it
-    # has printed so many lines.
+    # This signal, or POWER for the loss of the host, hits the command so long
+    # after it has printed so many lines.
     interruption: str = ""
+    delay_ms: int = 0
     lines: int = 0
 
     @classmethod
     def parse(cls, line):
         """Is the inverse of str()."""
-        node, command, preview, interruption, lines = LINE.fullmatch(
+        node, command, preview, interruption, *numbers = LINE.fullmatch(
             line.strip()).groups("")
-        return cls(node, command, bool(preview), interruption, int(lines or 0))
+        return cls(node, command, bool(preview), interruption,
+                   *(int(number or 0) for number in numbers))
 
     def __str__(self):
         return (f"{self.node}: {self.command}" + " [preview]" * self.preview
-                + f" [{self.interruption} after {self.lines}]"
-                * bool(self.interruption))
+                + f" [{self.interruption} {self.delay_ms} ms after line "
+                f"{self.lines}]" * bool(self.interruption))
 
     @property
     def words(self):

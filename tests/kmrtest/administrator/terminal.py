@@ -55,9 +55,12 @@ def run(step, is_stalled=lambda: False):
                 break
             result.output += data.decode(errors="replace")
             if pending and result.output.count("\n") >= step.lines:
-                _interrupt(child, step.node, pending)
-                result.output += f"[{pending}]\n"
-                result.interrupted, pending = True, ""
+                time.sleep(step.delay_ms / 1000)
+                if child.poll() is None:
+                    _interrupt(child, step.node, pending)
+                    result.output += f"[{pending}]\n"
+                    result.interrupted = True
+                pending = ""
     print(textwrap.indent(result.output, "    "), end="")
     assert time.monotonic() < deadline, f"`{step.command}` hangs"
     result.status = child.wait()
