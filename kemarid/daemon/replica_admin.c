@@ -304,7 +304,9 @@ static const char *node_with_qemu(const struct kmr_pair *pair)
     return kmr_phase_has_qemu(pair->phase) ? pair->node : NULL;
 }
 
-/* Returns true if no node reports a QEMU, and otherwise replies with an error. */
+/*
+ * Returns true if no node reports a QEMU, and otherwise replies with an error.
+ */
 static bool may_force_boot(const struct kmr_vm *vm,
                            struct kmr_ipc_client *client)
 {

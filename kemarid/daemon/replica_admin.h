@@ -36,7 +36,8 @@ void kmr_replica_admin_choose(struct kmr_vm *vm, struct kmr_ipc_client *client);
 
 /*
  * Inspects the local images, and replies whether a new QEMU could run the guest
- * on them: with 0, with 1 and the obstacle, or with EX_TEMPFAIL if that may pass.
+ * on them: with 0, with 1 and the obstacle, or with EX_TEMPFAIL if that may
+ * pass.
  */
 void kmr_replica_admin_check(struct kmr_vm *vm, struct kmr_ipc_client *client);
 

@@ -8,7 +8,6 @@
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
-
 /*
  * Begins the phase `check`. It reads this node's transfer and domain, and sets
  * `op->resuming` to whether there is such a transfer.
@@ -18,7 +17,9 @@ int kmr_ctl_release_open(struct kmr_ctl_operation *op,
                          struct kmr_ctl_local_domain *ret_domain,
                          char **ret_error);
 
-/* Refuses a VM that has a second site, which would not learn of the transfer. */
+/*
+ * Refuses a VM that has a second site, which would not learn of the transfer.
+ */
 int kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm, char **ret_error);
 
 /*

@@ -72,7 +72,8 @@ static int check_domain(const char *vm, const struct kmr_domxml *dom,
     if (kmr_ctl_backup_store_is_foreign(store, dom)) {
         return kmr_ctl_error_set(
             ret_error, -EEXIST,
-            "%s has the backups of a VM with another UUID; rename it, or use another directory",
+            "%s has the backups of a VM with another UUID; rename it, or use "
+            "another directory",
             store);
     }
     printf("Plan: %s is copied to %s.\n", vm, store);
@@ -244,7 +245,8 @@ static int run_job(const char *vm, const char *scratch, const char *path,
     if (err == -ECONNRESET) {
         kmr_ctl_error_prefix(
             ret_error, err,
-            "the VM has moved or stopped, or the scratch directory %s is full (see --scratch): ",
+            "the VM has moved or stopped, or the scratch directory %s is full "
+            "(see --scratch): ",
             scratch);
     }
     return err;

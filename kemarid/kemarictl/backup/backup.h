@@ -3,8 +3,8 @@
 #define KMR_KEMARICTL_BACKUP_BACKUP_H
 
 /*
- * The steps of `kemarictl backup`, which the copies to a second site share. They
- * block, print their progress, and follow error.h. A `store` is as in
+ * The steps of `kemarictl backup`, which the copies to a second site share.
+ * They block, print their progress, and follow error.h. A `store` is as in
  * backup_store.h.
  */
 
@@ -24,8 +24,8 @@ int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
                          char **ret_error);
 
 /*
- * Adds a backup, and gets its name to g_free(). The VM either runs on this node,
- * or cannot start. A chain of `chain_max` backups is not continued. With
+ * Adds a backup, and gets its name to g_free(). The VM either runs on this
+ * node, or cannot start. A chain of `chain_max` backups is not continued. With
  * `trust_chain`, its checksums are not verified.
  */
 int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,

@@ -22,11 +22,11 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/free_space.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/util/command.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/wait.h"
 

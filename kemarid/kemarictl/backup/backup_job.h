@@ -12,7 +12,6 @@
 
 #include <glib.h>
 
-
 /* An export has this bitmap if QEMU knows what changed since the parent. */
 #define KMR_CTL_BACKUP_JOB_BITMAP "changed"
 
@@ -35,6 +34,5 @@ int kmr_ctl_backup_job_start(const char *vm, const char *scratch,
 
 /* Ends a started job, and waits for its process. */
 void kmr_ctl_backup_job_end(struct kmr_ctl_backup_job *job);
-
 
 #endif

@@ -174,7 +174,8 @@ static int skip_disk(struct kmr_ctl_operation *op,
     if (!own->current && vm->generation != 0 && !vm->unfinished.enforced) {
         err = kmr_ctl_error_set(
             ret_error, -ESTALE,
-            "it is stale; start the node with the newest data, or see: kemarictl force-boot %s",
+            "it is stale; start the node with the newest data, or see: "
+            "kemarictl force-boot %s",
             vm->name);
     } else if (!(err = kmr_ctl_chain_open(disk, &chain, ret_error))) {
         kmr_ctl_operation_loses(op, "  %s may be stale or changed on %s",
@@ -283,8 +284,8 @@ int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
 /* ---- The changes ---- */
 
 /*
- * Each step can take hours. Meanwhile the guest may move, a node may return, and
- * someone may start the VM.
+ * Each step can take hours. Meanwhile the guest may move, a node may return,
+ * and someone may start the VM.
  */
 static int check_again(struct kmr_ctl_vm *vm,
                        const struct kmr_ctl_restore *restore, char **ret_error)
@@ -309,7 +310,8 @@ static int check_again(struct kmr_ctl_vm *vm,
         if (!strstr(restore->named->str, *line)) {
             err = kmr_ctl_error_set(
                 ret_error, -EAGAIN,
-                "the plan for %s did not say this; to accept it, repeat the command:\n%s",
+                "the plan for %s did not say this; to accept it, repeat the "
+                "command:\n%s",
                 vm->name, *line);
         }
     }
@@ -399,13 +401,16 @@ static bool differs(struct kmr_ctl_operation *op, const xmlNode *disk,
     if (now != then) {
         kmr_ctl_operation_loses(
             op,
-            "  %s may be ANOTHER DISK: it has the %s '%s', but '%s' in the backup",
+            "  %s may be ANOTHER DISK: it has the %s '%s', but '%s' in the "
+            "backup",
             target_of(disk), what, now, then);
     }
     return now != then;
 }
 
-/* Prints each sign that the backup is the wrong one, and returns true if any. */
+/*
+ * Prints each sign that the backup is the wrong one, and returns true if any.
+ */
 static bool is_doubtful(struct kmr_ctl_operation *op,
                         const struct kmr_ctl_restore *restore)
 {
@@ -465,7 +470,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if (is_doubtful(op, restore) && !from) {
         return kmr_ctl_error_set(
             ret_error, -EEXIST,
-            "this may be the wrong backup of %s; to use it anyway, add --from=%s",
+            "this may be the wrong backup of %s; to use it anyway, add "
+            "--from=%s",
             vm, restore->name);
     }
     /* A newer backup may be made before an interrupted restore is repeated. */
@@ -475,7 +481,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     kmr_ctl_operation_loses(
         op,
-        "Plan: %s shuts down, loses its writes after %s, and %s. Its old images are kept.",
+        "Plan: %s shuts down, loses its writes after %s, and %s. Its old "
+        "images are kept.",
         vm, restore->name, obstacle ? "stays off" : "boots");
     return 0;
 }
@@ -497,9 +504,9 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         printf("%s: restored from %s; it stays off: %s\n", vm->name,
                restore->name, obstacle);
     } else if (!(err = kmr_ctl_operation_boot(op, ret_error))) {
-        printf(
-            "%s: restored from %s; to follow its synchronization: kemarictl protect %s\n",
-            vm->name, restore->name, vm->name);
+        printf("%s: restored from %s; to follow its synchronization: kemarictl "
+               "protect %s\n",
+               vm->name, restore->name, vm->name);
     }
     return err;
 }

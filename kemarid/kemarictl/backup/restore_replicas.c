@@ -35,7 +35,8 @@ int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
         kmr_xml_find(kmr_ctl_pacemaker_section("nodes"), drained)) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
-            "%s could not boot on this drained node; use another one, or run: pcs node unstandby %s",
+            "%s could not boot on this drained node; use another one, or run: "
+            "pcs node unstandby %s",
             vm->name, vm->node);
     }
     /* While the marker is set, no other command could replace a lost origin. */
@@ -43,7 +44,8 @@ int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
         (!vm->unfinished.enforced || vm->definition->file)) {
         return kmr_ctl_error_set(
             ret_error, -ESTALE,
-            "%s has never run here; run the restore on its origin, %s, or change the origin",
+            "%s has never run here; run the restore on its origin, %s, or "
+            "change the origin",
             vm->name, vm->definition->origin);
     }
     return 0;
@@ -67,14 +69,17 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
             (!own->current || (!begun && (own->empty || other->intact)))) {
             return kmr_ctl_error_set(
                 ret_error, -ESTALE,
-                "%s lacks the newest data of %s, and so could not keep it; run the restore on %s",
+                "%s lacks the newest data of %s, and so could not keep it; "
+                "run the restore on %s",
                 vm->node, vm->name, other->node);
         }
         if (other->diverged) {
             return kmr_ctl_error_set(
                 ret_error, -EBUSY,
-                "the replica on %s has data of its own, which the restore would "
-                "overwrite; discard it or move its images aside, see: kemarictl status %s",
+                "the replica on %s has data of its own, which the restore "
+                "would "
+                "overwrite; discard it or move its images aside, see: "
+                "kemarictl status %s",
                 other->node, vm->name);
         }
         if (!complete ||
@@ -82,8 +87,10 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
             g_string_append_printf(
                 losses,
                 other->reported
-                    ? "  the replica on %s is overwritten, and NOT kept; it may have data that this node lacks\n"
-                    : "  the newest data stays on %s, which is offline, and will NOT boot again\n",
+                    ? "  the replica on %s is overwritten, and NOT kept; it "
+                      "may have data that this node lacks\n"
+                    : "  the newest data stays on %s, which is offline, and "
+                      "will NOT boot again\n",
                 other->node);
         }
     }

@@ -14,8 +14,9 @@ int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
                                         char **ret_error);
 
 /*
- * Fails if another node could keep more than `own`, the local replica. Otherwise
- * adds a line to `losses` for each replica that may have data of its own.
+ * Fails if another node could keep more than `own`, the local replica.
+ * Otherwise adds a line to `losses` for each replica that may have data of its
+ * own.
  */
 int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                                    const struct kmr_ctl_replica *own,

@@ -30,9 +30,9 @@ static int read_peer(struct kmr_ctl_operation *op, char **ret_error)
     int err = kmr_ctl_site_record_peer(&op->vm.site, op->state, ret_error);
 
     if (!err && is_superseded(op)) {
-        printf(
-            "Plan: the other site has %s; this site becomes secondary, and keeps its disks.\n",
-            op->vm.name);
+        printf("Plan: the other site has %s; this site becomes secondary, and "
+               "keeps its disks.\n",
+               op->vm.name);
     }
     return err;
 }
@@ -64,7 +64,9 @@ static int check_copy(struct kmr_ctl_operation *op, char **ret_error)
     return kmr_ctl_backup_check(op, store, ret_error);
 }
 
-/* Makes a backup in the outgoing directory, and notes it in the site's record. */
+/*
+ * Makes a backup in the outgoing directory, and notes it in the site's record.
+ */
 static int copy(struct kmr_ctl_operation *op, bool trust_chain,
                 char **ret_error)
 {
@@ -98,9 +100,9 @@ static int check_sync(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (vm->site.role == KMR_CTL_SITE_SECONDARY) {
-        printf(
-            "Plan: the newest copy of %s is verified, and old ones are removed.\n",
-            vm->name);
+        printf("Plan: the newest copy of %s is verified, and old ones are "
+               "removed.\n",
+               vm->name);
         return kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error);
     }
     if (vm->site.role != KMR_CTL_SITE_PROMOTING &&
@@ -296,7 +298,8 @@ static int check_demote(struct kmr_ctl_operation *op, char **ret_error)
     if (peer->role != KMR_CTL_SITE_SECONDARY) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
-            "the other site is not secondary yet; run there: kemarictl site sync %s",
+            "the other site is not secondary yet; run there: kemarictl site "
+            "sync %s",
             site->vm);
     }
     if ((err =

@@ -124,7 +124,8 @@ static int check_restart(struct kmr_ctl_operation *op, const char *from,
     if (from) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
-            "this site has the disks of %s already; omit --from, or use kemarictl restore",
+            "this site has the disks of %s already; omit --from, or use "
+            "kemarictl restore",
             site->vm);
     }
     if (promotion->peer.generation > site->generation) {
@@ -168,12 +169,13 @@ static void ask_about_loss(struct kmr_ctl_operation *op)
             vm);
     }
     if (op->resuming && promotion->peer.disks > op->vm.site.disks) {
-        printf(
-            "If the other site works, lose nothing with: kemarictl site cancel %s\n",
-            vm);
+        printf("If the other site works, lose nothing with: kemarictl site "
+               "cancel %s\n",
+               vm);
     }
     printf(
-        "Make sure that the other site does not run %s. It cannot be stopped from here.\n",
+        "Make sure that the other site does not run %s. It cannot be stopped "
+        "from here.\n",
         vm);
     op->accepted =
         op->accepted || op->dry_run || kmr_ctl_command_confirm("Start", vm);
@@ -224,7 +226,8 @@ static int require_peer_unchanged(const struct kmr_ctl_site *site,
         strcmp(now.final, before->final) != 0) {
         return kmr_ctl_error_set(
             ret_error, -EAGAIN,
-            "the other site has changed meanwhile; look at %s there, and repeat the command",
+            "the other site has changed meanwhile; look at %s there, and "
+            "repeat the command",
             site->vm);
     }
     return 0;
@@ -341,11 +344,12 @@ static int check_cancel(struct kmr_ctl_operation *op, char **ret_error)
         return kmr_ctl_error_set(ret_error, -ENOENT,
                                  "%s has no unfinished promotion", op->vm.name);
     }
-    printf(
-        takes_over(&op->vm.site)
-            ? "Plan: the other site keeps the VM. If it is stopped, run there: kemarictl site promote %s\n"
-            : "Plan: this site has the VM already. To give it back, run: kemarictl site demote %s\n",
-        op->vm.name);
+    printf(takes_over(&op->vm.site)
+               ? "Plan: the other site keeps the VM. If it is stopped, run "
+                 "there: kemarictl site promote %s\n"
+               : "Plan: this site has the VM already. To give it back, run: "
+                 "kemarictl site demote %s\n",
+           op->vm.name);
     return 0;
 }
 

@@ -12,8 +12,8 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/domain.h"
 #include "kemarictl/check/finding.h"
-#include "kemarictl/util/output.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/output.h"
 
 bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args)
 {

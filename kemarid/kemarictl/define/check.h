@@ -9,7 +9,6 @@
 #include "kemarictl/check/finding.h"
 #include "kemarictl/util/command.h"
 
-
 /* Returns true if --disks=replicated or its alias was given. */
 bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
 

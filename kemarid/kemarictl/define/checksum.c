@@ -107,7 +107,8 @@ static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
         } else if (!json_equal(result, json_object_get(results, first))) {
             return kmr_ctl_error_set(
                 ret_error, -EINVAL,
-                "%s differs between %s and %s; copy the right image to all hosts",
+                "%s differs between %s and %s; copy the right image to all "
+                "hosts",
                 path, first, node);
         }
     }

@@ -17,7 +17,9 @@
 int kmr_ctl_checksum_compare_disk(const struct kmr_ctl_definition *definition,
                                   const xmlNode *disk, char **ret_error);
 
-/* Compares all images of `definition` that the optional `old` has not compared. */
+/*
+ * Compares all images of `definition` that the optional `old` has not compared.
+ */
 int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
                              const struct kmr_ctl_definition *old,
                              char **ret_error);

@@ -12,10 +12,10 @@
 #include <string.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/define/check.h"
 #include "kemarictl/check/boot_risk.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/define/check.h"
 
 #define ROUNDS_MAX 8 /* guards against edits that never converge */
 

@@ -98,8 +98,9 @@ static char *describe_disks(const struct kmr_domxml *dom)
 }
 
 /*
- * The definition must name the disks that the guest is writing to. A new standby,
- * the conflict check, the libvirt hook and a site's final copy all rely on that.
+ * The definition must name the disks that the guest is writing to. A new
+ * standby, the conflict check, the libvirt hook and a site's final copy all
+ * rely on that.
  */
 static int check_change(const struct kmr_ctl_vm *vm,
                         const struct kmr_ctl_definition *new, char **ret_error)
@@ -436,8 +437,8 @@ static int check_undefine(struct kmr_ctl_operation *op, char **ret_error)
     }
     printf("Plan: the definition of %s is removed.\n", vm->name);
     if (vm->has_site) {
-        puts(
-            "The record of its second site stays, and applies to a new definition.");
+        puts("The record of its second site stays, and applies to a new "
+             "definition.");
     }
     return 0;
 }

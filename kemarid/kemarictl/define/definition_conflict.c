@@ -50,7 +50,9 @@ char *kmr_ctl_definition_conflict_images(const xmlNode *disk)
     return g_string_free(text, FALSE);
 }
 
-/* Names what a <domain> uses, or only what it cannot share, for g_strfreev(). */
+/*
+ * Names what a <domain> uses, or only what it cannot share, for g_strfreev().
+ */
 static GStrv list_used(const xmlNode *root, bool exclusive)
 {
     g_autoptr(GString) text = g_string_new(NULL);
@@ -134,7 +136,9 @@ static int compare_defined(const struct kmr_domxml *ours, const char *vm,
                : compare(ours, other, ret_error);
 }
 
-/* Compares this node's file of each resource that has the parameter `config`. */
+/*
+ * Compares this node's file of each resource that has the parameter `config`.
+ */
 static int compare_files(const struct kmr_domxml *ours, const char *vm,
                          char **ret_error)
 {

@@ -5,8 +5,8 @@
 #include <glib.h>
 
 #include "hypervisor/devices.h"
-#include "kemarictl/util/output.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/output.h"
 
 static bool is_accepted(const struct kmr_device *device)
 {

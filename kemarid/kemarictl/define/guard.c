@@ -6,12 +6,12 @@
 #include <stdio.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
-#include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/vm/transfer.h"
 #include "kemarictl/vm/vm_resource.h"
-#include "kemarictl/util/command.h"
 
 /* libvirt autostarts its domains before Pacemaker answers. */
 #define CIB_FILE "/var/lib/pacemaker/cib/cib.xml"

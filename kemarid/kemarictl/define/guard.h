@@ -30,5 +30,4 @@ GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared);
 const char *kmr_ctl_guard_find_owner(const GPtrArray *vms, xmlNode *root,
                                      char **ret_what);
 
-
 #endif

@@ -11,8 +11,8 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/convert.h"
-#include "kemarictl/vm/local_domain.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/vm/local_domain.h"
 
 #define OUTPUT_DIR KMR_SYSCONFDIR "/kemari"
 

@@ -12,10 +12,10 @@
 #include <glib.h>
 
 #include "hypervisor/domxml_tpm.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/nodes.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/nodes.h"
 
 /* Adds the sizes of the replicated disks that are new to `sizes`. */
 static bool measure(const struct kmr_ctl_provision *provision,

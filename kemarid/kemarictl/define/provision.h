@@ -27,8 +27,8 @@ struct kmr_ctl_provision {
 
 /*
  * Checks all hosts, and prints the images that are or would be created. Call it
- * first without `apply`, and for a new disk only on `source`. It may be repeated.
- * The error (error.h) has a line for each obstacle, with its node.
+ * first without `apply`, and for a new disk only on `source`. It may be
+ * repeated. The error (error.h) has a line for each obstacle, with its node.
  */
 int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
                       char **ret_error);

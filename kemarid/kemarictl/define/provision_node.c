@@ -323,7 +323,8 @@ static void check_image(struct task *task, const struct image *image,
                !has_flag(task, "keep_data")) {
         add(task->errors,
             "disk %s: %s has data, and is not overwritten; if that is the "
-            "right data, first copy it from %s to %s; then move it aside, unless the nodes share it",
+            "right data, first copy it from %s to %s; then move it aside, "
+            "unless the nodes share it",
             image->target, image->path, task->node,
             kmr_ctl_json_str(task->request, "source"));
     } else if (!resizable && found.virtual_bytes != (uint64_t)image->bytes) {

@@ -188,7 +188,9 @@ static int write_disk(const struct kmr_ctl_restore_image *image,
                : 0;
 }
 
-/* Checks that the data fits into the resulting file, in place of its content. */
+/*
+ * Checks that the data fits into the resulting file, in place of its content.
+ */
 static int check_space(const struct kmr_ctl_restore_image *image,
                        char **ret_error)
 {

@@ -9,12 +9,12 @@
  * signal it, trace it or reach its descriptors. It has no terminal and none of
  * root's environment, and it dies with the calling thread.
  *
- * QEMU's tools have no -add-fd, and the kernel checks a file's permissions again
- * for /proc/self/fd/N. So a supervisor answers the tool's open() of that name
- * with the descriptor itself; see seccomp_unotify(2). Once the tool has touched
- * an image, it gets no other file or socket. That stops the name of a qcow2
- * data file, which no option overrides. A tool that runs an attacker's code
- * could use other system calls, and is confined only by its user.
+ * QEMU's tools have no -add-fd, and the kernel checks a file's permissions
+ * again for /proc/self/fd/N. So a supervisor answers the tool's open() of that
+ * name with the descriptor itself; see seccomp_unotify(2). Once the tool has
+ * touched an image, it gets no other file or socket. That stops the name of a
+ * qcow2 data file, which no option overrides. A tool that runs an attacker's
+ * code could use other system calls, and is confined only by its user.
  */
 
 #include <stdint.h>

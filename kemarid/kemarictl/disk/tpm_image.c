@@ -13,8 +13,8 @@
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/disk_copy.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/disk/swtpm.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 
 #define MAGIC "QEMUTPM1"

@@ -15,13 +15,13 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/doctor/doctor_node.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
-#include "kemarictl/util/command.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
 
 /* This exceeds kemarid's own timeout for collecting the reports. */
 #define COLLECT_TIMEOUT_MS 25000

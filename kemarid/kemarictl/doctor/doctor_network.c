@@ -21,9 +21,9 @@
 #include "cluster/mtu.h"
 #include "common/clock.h"
 #include "hypervisor/bridge.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pair_status.h"
 
 #define PATHS_MAX 128

@@ -24,13 +24,13 @@
 #include "common/file.h"
 #include "common/proc.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/doctor/doctor_network.h"
 #include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/doctor/doctor_resources.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pacemaker.h"
 
 #define LINK_MIN_MBIT_S 1000 /* A slower replication link gets a warning. */

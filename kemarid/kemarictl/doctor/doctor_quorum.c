@@ -12,9 +12,9 @@
 
 #include "cluster/cmap.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/cib.h"
 
 #define TOOL_TIMEOUT_MS 5000u
 #define SBD_CONFIG "/etc/default/sbd"

@@ -13,12 +13,12 @@
 
 #include "core/migration.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/doctor/diagnosis.h"
-#include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/vm/unfinished.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/unfinished.h"
 
 #define TEXT_MAX 128
 #define CRMSH_PAGE "docs/reference/crmsh.md"

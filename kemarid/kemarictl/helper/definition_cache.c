@@ -10,10 +10,10 @@
 
 #include "core/ocf.h"
 #include "hypervisor/domxml.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/definition_file.h"
-#include "kemarictl/util/error.h"
-#include "kemarictl/util/command.h"
 
 #define CACHE_FILE KMR_DOMXML_CACHE_DIR "%s.xml"
 

@@ -9,7 +9,6 @@
  * CIB, and a takeover needs neither.
  */
 
-
 /*
  * Updates the file `config` if it is the cache of `vm`. After any failure, the
  * file stays as it is.

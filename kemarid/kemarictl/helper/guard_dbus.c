@@ -6,10 +6,10 @@
 
 #include "common/file.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/define/guard.h"
-#include "kemarictl/util/program.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/program.h"
 
 /* The bus is unprivileged, and cannot read kemarid's own directory. */
 #define POLICY_DIR KMR_LOCALSTATEDIR "/lib/kemari-dbus"

@@ -8,13 +8,13 @@
 
 #include <glib.h>
 
-#include "kemarictl/util/json.h"
-#include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/define/provision_node.h"
+#include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/helper/qualify.h"
 #include "kemarictl/monitor/streams.h"
 #include "kemarictl/operate/upgrade_node.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
 

@@ -25,8 +25,8 @@
 #include "core/text.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/disk/swtpm.h"
+#include "kemarictl/vm/client.h"
 #include "state/statefile.h"
 #include "kemarictl/util/command.h"
 

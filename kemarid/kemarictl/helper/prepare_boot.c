@@ -3,11 +3,11 @@
 #include <glib.h>
 
 #include "hypervisor/saved_state.h"
+#include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/doctor/doctor_quorum.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/site_record.h"
-#include "kemarictl/adopt/transfer_save.h"
-#include "kemarictl/util/command.h"
 
 static int prepare_boot_main(const struct kmr_ctl_args *args)
 {

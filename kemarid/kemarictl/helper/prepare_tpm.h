@@ -4,7 +4,6 @@
 
 #include <jansson.h>
 
-
 /*
  * This node task (nodes.h) reads swtpm's file for the request's "uuid". The
  * result has its "digest", or an "error", or neither. If corosync is encrypted,

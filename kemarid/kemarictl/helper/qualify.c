@@ -7,10 +7,10 @@
 #include <glib.h>
 
 #include "common/ipc.h"
-#include "kemarictl/vm/client.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/util/command.h"
+#include "kemarictl/vm/client.h"
 
 /* kemarid ends a task after 60 s, which lies between these two. */
 #define STEP_TIMEOUT_MS 55000u

@@ -9,7 +9,6 @@
 
 #include <jansson.h>
 
-
 /* Runs a step of kemari-qualify, if `node` is a key of request["nodes"]. */
 json_t *kmr_ctl_qualify_node(const char *node, const json_t *request);
 

@@ -6,10 +6,10 @@
 
 #include "common/proc.h"
 #include "hypervisor/qmp_client.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/util/command.h"
 
 #define LIST_TIMEOUT_MS 30000u
 

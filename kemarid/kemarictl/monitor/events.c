@@ -5,10 +5,10 @@
  */
 #include <stdio.h>
 
-#include "kemarictl/vm/client.h"
 #include "kemarictl/monitor/incident.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/client.h"
 
 static int print_events(const json_t *reply, const struct kmr_ctl_args *args)
 {

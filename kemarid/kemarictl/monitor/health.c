@@ -9,9 +9,9 @@
  */
 #include <stdio.h>
 
-#include "kemarictl/vm/client.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/client.h"
 
 static void print_node(const json_t *node)
 {

@@ -9,9 +9,9 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/monitor/summary.h"
 
 /* The worst effect comes first. */
 enum effect {

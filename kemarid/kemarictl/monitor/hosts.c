@@ -10,8 +10,8 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/monitor/host_loss.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/pacemaker.h"
 
 #define VOTES_TIMEOUT_MS 2000u
 

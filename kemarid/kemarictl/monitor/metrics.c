@@ -9,14 +9,14 @@
  */
 #include <stdio.h>
 
-#include "kemarictl/vm/client.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
-#include "kemarictl/util/command.h"
 #include "kemarictl/vm/unfinished.h"
-#include "kemarictl/util/program.h"
 
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",

@@ -16,14 +16,14 @@
 
 #include <glib.h>
 
-#include "kemarictl/vm/client.h"
+#include "kemarictl/monitor/summary.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/timestamp.h"
+#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
-#include "kemarictl/monitor/summary.h"
-#include "kemarictl/util/timestamp.h"
-#include "kemarictl/util/command.h"
 #include "kemarictl/vm/unfinished.h"
 
 #define WATCH_INTERVAL_MS 1000

@@ -6,12 +6,12 @@
 
 #include <glib.h>
 
-#include "kemarictl/vm/client.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/vm/nodes.h"
-#include "kemarictl/util/output.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/output.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/nodes.h"
 
 json_t *kmr_ctl_streams_node(const char *node, const json_t *request)
 {

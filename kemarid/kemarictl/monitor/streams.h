@@ -6,7 +6,6 @@
 
 #include <jansson.h>
 
-
 /* This task (nodes.h) returns the entries for the guests on `node`. */
 json_t *kmr_ctl_streams_node(const char *node, const json_t *request);
 

@@ -21,7 +21,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
            vm->unfinished.command, vm->name);
     if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
         printf(
-            "Its devices may change at the next boot; see: kemarictl dumpxml %s\n",
+            "Its devices may change at the next boot; see: kemarictl dumpxml "
+            "%s\n",
             vm->name);
     }
     if (vm->has_resource && !vm->resource.enabled) {

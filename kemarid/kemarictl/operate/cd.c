@@ -60,7 +60,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if (path && !g_file_test(path, G_FILE_TEST_IS_REGULAR)) {
         return kmr_ctl_error_set(
             ret_error, -ENOENT,
-            "%s is missing on %s, or is not a regular file; every host needs it",
+            "%s is missing on %s, or is not a regular file; every host needs "
+            "it",
             path, op->vm.node);
     }
     printf("Plan: drive %s of %s gets %s.\n", target, change->vm,

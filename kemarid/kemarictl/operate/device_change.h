@@ -79,7 +79,9 @@ int kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change,
 int kmr_ctl_device_change_provision(const struct kmr_ctl_device_change *change,
                                     bool apply, char **ret_error);
 
-/* Stores `change->defined` as the definition. Without `apply`, only validates. */
+/*
+ * Stores `change->defined` as the definition. Without `apply`, only validates.
+ */
 int kmr_ctl_device_change_store(const struct kmr_ctl_device_change *change,
                                 bool apply, char **ret_error);
 

@@ -10,13 +10,13 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/monitor/overview.h"
-#include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
 
 #define PACEMAKER_TIMEOUT_S 20u
 #define STALL_MS 300000u /* The agent gives up after two minutes. */
@@ -159,7 +159,8 @@ static int check_guests(const json_t *overview, const xmlDoc *plan,
                 errors, "\n%s %s", vm,
                 obstacle
                     ? obstacle
-                    : "would be stopped or restarted by Pacemaker; check its constraints and its group");
+                    : "would be stopped or restarted by Pacemaker; check its "
+                      "constraints and its group");
         } else if (has_role(pair, "primary", node)) {
             printf("%s moves to %s, and needs a new standby\n", vm,
                    kmr_ctl_pair_status_node(pair, "standby"));

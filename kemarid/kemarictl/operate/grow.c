@@ -4,9 +4,9 @@
  * Each other node grows its replica when it gets the standby (image_size.h), so
  * the change is atomic.
  */
-#include <stdio.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "hypervisor/domxml_disks.h"
@@ -104,7 +104,8 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
                ? 0
                : kmr_ctl_error_set(
                      ret_error, -EINVAL,
-                     "invalid size %s: give the new total with M, G or T, such as 200G",
+                     "invalid size %s: give the new total with M, G or T, "
+                     "such as 200G",
                      size);
 }
 
@@ -152,9 +153,9 @@ static int grow(struct kmr_ctl_operation *op, char **ret_error)
                                           NULL, NULL, ret_error);
     }
     if (!err) {
-        printf(
-            "Disk %s has %s; enlarge its partition and file system in the guest\n",
-            change->name, op->args->operands[2]);
+        printf("Disk %s has %s; enlarge its partition and file system in the "
+               "guest\n",
+               change->name, op->args->operands[2]);
     }
     return kmr_ctl_device_change_end(change, err, ret_error);
 }

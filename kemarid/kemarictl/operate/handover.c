@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Implements `handover`, `takeover` and `drill`, which move a guest to its standby. */
+/*
+ * Implements `handover`, `takeover` and `drill`, which move a guest to its
+ * standby.
+ */
 #include <signal.h>
 #include <stdio.h>
 

@@ -469,7 +469,9 @@ static int unplug(struct kmr_ctl_device_change *change, xmlNode *device,
                                       KMR_ARGV("detach-device", "--live",
                                                change->vm, "/dev/stdin"),
                                       device, NULL, ret_error);
-    /* Unless libvirt has refused, the guest may release the device at any time. */
+    /*
+     * Unless libvirt has refused, the guest may release the device at any time.
+     */
     change->op->unfinished |= err <= 0;
     while (!err && kmr_ctl_wait_next(&wait) &&
            !(err = kmr_ctl_device_change_reload(change, ret_error))) {
@@ -480,7 +482,8 @@ static int unplug(struct kmr_ctl_device_change *change, xmlNode *device,
     return err ? err
                : kmr_ctl_error_set(
                      ret_error, -ETIMEDOUT,
-                     "the guest has not released %s in %d s; stop using it there",
+                     "the guest has not released %s in %d s; stop using it "
+                     "there",
                      change->name, UNPLUG_TIMEOUT_MS / 1000);
 }
 

@@ -18,7 +18,8 @@ static int check_start(struct kmr_ctl_operation *op, char **ret_error)
     if (!err && vm->has_site && !vm->has_resource) {
         return kmr_ctl_error_set(
             ret_error, -ENOENT,
-            "%s has a second site, so its resource needs a ticket; run: kemarictl site setup %s IN OUT",
+            "%s has a second site, so its resource needs a ticket; run: "
+            "kemarictl site setup %s IN OUT",
             vm->name, vm->name);
     }
     if (err || (!vm->resource.running &&
@@ -73,7 +74,8 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
         kmr_ctl_vm_resource_check_dependents(&vm->resource, NULL) == -EBUSY) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
-            "other resources depend on %s; to stop them too, run: pcs resource disable %s --wait",
+            "other resources depend on %s; to stop them too, run: pcs "
+            "resource disable %s --wait",
             vm->name, vm->resource.id);
     }
     printf("Plan: %s %s.\n", vm->name,

@@ -9,12 +9,12 @@
 
 #include <glib.h>
 
-#include "kemarictl/vm/client.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
 #define BEGIN_MS 20000 /* The owner has this long to drop its standby. */
@@ -185,7 +185,10 @@ static int rebalance(struct kmr_ctl_operation *op, char **ret_error)
 
     while (!err && kmr_ctl_wait_next(&wait) &&
            !(err = refresh_plan(&plan, ret_error)) && first_move(plan)) {
-        /* The VM keeps its standby here. In kemarid's queue, it would have none. */
+        /*
+         * The VM keeps its standby here. In kemarid's queue, it would have
+         * none.
+         */
         if (kmr_ctl_json_bool(first_move(plan), "must_wait")) {
             kmr_ctl_wait_progress(
                 &wait, "Waiting for the synchronizations of other VMs");

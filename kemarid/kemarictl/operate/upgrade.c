@@ -68,7 +68,8 @@ static int find_target(struct target *target, const char *wanted,
     if (!err && !first) {
         return kmr_ctl_error_set(
             ret_error, -ENOENT,
-            "no node has an emulator; install one, or set 'emulator' in kemari.conf");
+            "no node has an emulator; install one, or set 'emulator' in "
+            "kemari.conf");
     }
     if (!err && *wanted && kmr_release_parse(wanted, NULL) != target->release) {
         return kmr_ctl_error_set(
@@ -295,7 +296,8 @@ static int replace_primary(struct kmr_ctl_operation *op, char **ret_error)
     if (!err && (!runs_target(op, "primary") || !runs_target(op, "standby"))) {
         return kmr_ctl_error_set(
             ret_error, -EAGAIN,
-            "it is protected, but still uses an old emulator; run the upgrade again");
+            "it is protected, but still uses an old emulator; run the upgrade "
+            "again");
     }
     return err;
 }

@@ -8,9 +8,9 @@
 
 #include "core/release.h"
 #include "kemarictl/check/emulator.h"
-#include "kemarictl/vm/client.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
 
 #define LIBVIRT_TIMEOUT_MS 45000u
 

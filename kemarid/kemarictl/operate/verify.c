@@ -56,7 +56,8 @@ static int request(struct kmr_ctl_operation *op, const char *action,
     return err ? err
                : kmr_ctl_error_set(
                      ret_error, -ETIMEDOUT,
-                     "%s: the primary does not respond; see kemarictl status %s",
+                     "%s: the primary does not respond; see kemarictl status "
+                     "%s",
                      vm->name, vm->name);
 }
 

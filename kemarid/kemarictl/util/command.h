@@ -97,7 +97,9 @@ struct kmr_ctl_command {
     const char *details; /* further lines for COMMAND --help, or NULL */
     bool unprivileged;   /* It is not only for root. */
 
-    /* A query or an internal command has only this. It returns the exit status. */
+    /*
+     * A query or an internal command has only this. It returns the exit status.
+     */
     int (*main)(const struct kmr_ctl_args *args);
 
     /* The other members declare an operation; see vm/operation.h. */

@@ -18,7 +18,9 @@
 int kmr_ctl_error_set(char **ret_error, int err, const char *format, ...)
     G_GNUC_PRINTF(3, 4);
 
-/* Puts a text before the message in `error`, unless `err` is 0. Returns `err`. */
+/*
+ * Puts a text before the message in `error`, unless `err` is 0. Returns `err`.
+ */
 int kmr_ctl_error_prefix(char **error, int err, const char *format, ...)
     G_GNUC_PRINTF(3, 4);
 

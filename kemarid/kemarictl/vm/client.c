@@ -9,8 +9,8 @@
 #include <glib.h>
 
 #include "common/ipc.h"
-#include "kemarictl/util/output.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/output.h"
 
 /* Prints `text` with a final newline, unless it is NULL or empty. */
 static void print_lines(FILE *file, const char *text)

@@ -27,9 +27,9 @@
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition_file.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/vm/vm_resource.h"
 
 #define TEMPLATE KMR_CTL_CIB_RESOURCES "/template[@id='kemari-definition-%s']"

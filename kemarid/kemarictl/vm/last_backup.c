@@ -5,9 +5,9 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/vm_resource.h"
 
 #define ATTRIBUTE "kemari-last-backup"

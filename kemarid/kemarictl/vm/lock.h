@@ -24,7 +24,9 @@ int kmr_ctl_lock_acquire(const char *vm, const char *command,
                          const char *awaited, struct kmr_ctl_lock **ret_lock,
                          char **ret_error);
 
-/* Returns true if `command`, or any command for "", is known to have the lock. */
+/*
+ * Returns true if `command`, or any command for "", is known to have the lock.
+ */
 bool kmr_ctl_lock_is_held(const char *vm, const char *command);
 
 /* Releases and frees the lock. NULL is allowed. */

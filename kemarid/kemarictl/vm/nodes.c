@@ -8,11 +8,11 @@
 
 #include "core/ownership_record.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/client.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/util/error.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/client.h"
 
 #define TASK_WAIT_MS 65000 /* kemarid gives up first. */
 

@@ -4,7 +4,8 @@
 
 /*
  * Runs a task on all nodes of the cluster, through their kemarids. The tasks
- * are listed in node_task.c. The functions block, need root, and follow error.h.
+ * are listed in node_task.c. The functions block, need root, and follow
+ * error.h.
  */
 
 #include <jansson.h>
@@ -12,7 +13,8 @@
 /*
  * Runs `task` with `request` on each node whose kemarid is online, including
  * this one. Gets a new object that maps their names to their results. Fails
- * unless all of them answer within a minute; the task may then have run on some.
+ * unless all of them answer within a minute; the task may then have run on
+ * some.
  */
 int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
                       char **ret_error);
@@ -24,7 +26,9 @@ int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
 int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
                          char **ret_out, char **ret_error);
 
-/* Gets a new object whose keys are the nodes that may host `vm`, online or not. */
+/*
+ * Gets a new object whose keys are the nodes that may host `vm`, online or not.
+ */
 int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error);
 
 #endif

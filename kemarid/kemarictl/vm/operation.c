@@ -172,9 +172,9 @@ static int check_consent(const struct kmr_ctl_operation *op, char **ret_error)
                ? 0
                : kmr_ctl_error_set(
                      ret_error, -ECANCELED, "nothing was changed%s",
-                     changed
-                         ? ", because the last preview did not list all of this; to accept it, repeat the command"
-                         : "; to proceed, add --accept-data-loss");
+                     changed ? ", because the last preview did not list all of "
+                               "this; to accept it, repeat the command"
+                             : "; to proceed, add --accept-data-loss");
 }
 
 /* ---- The phases ---- */

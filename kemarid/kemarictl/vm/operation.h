@@ -55,13 +55,15 @@ int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm);
 
 /*
  * Prints one line about data that `run` will give up, and so requires
- * --accept-data-loss. That option is refused if the user has seen a preview that
- * lacked the line. So the line must not depend on the present time.
+ * --accept-data-loss. That option is refused if the user has seen a preview
+ * that lacked the line. So the line must not depend on the present time.
  */
 void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
                              ...) G_GNUC_PRINTF(2, 3);
 
-/* Does steps 2 and 3 for an operation that needs the VM's lock only at times. */
+/*
+ * Does steps 2 and 3 for an operation that needs the VM's lock only at times.
+ */
 int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error);
 
 /* Releases any lock. */

@@ -65,7 +65,8 @@ int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
     case KMR_CTL_TARGET_NONPROMOTABLE:
         return kmr_ctl_error_set(
             ret_error, -ENOTSUP,
-            "%s is not a promotable resource; run: pcs resource promotable %s " KMR_CTL_CLONE,
+            "%s is not a promotable resource; "
+            "run: pcs resource promotable %s " KMR_CTL_CLONE,
             name, name);
     case KMR_CTL_TARGET_UNKNOWN:
         return vm->pair ? 0

@@ -11,8 +11,8 @@
 
 /*
  * Suspends the protection for `seconds` (1 to KMR_SUSPENSION_MAX_S), and waits
- * until the standby is gone. The suspension ends early if the guest has to leave
- * its node. The caller holds the VM's lock.
+ * until the standby is gone. The suspension ends early if the guest has to
+ * leave its node. The caller holds the VM's lock.
  */
 int kmr_ctl_protection_suspend(struct kmr_ctl_vm *vm, unsigned seconds,
                                char **ret_error);
@@ -25,15 +25,16 @@ int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
                                       char **ret_error);
 
 /*
- * Fails if `node` is known to exceed its memory limit. It would admit no standby
- * in place of the VM's QEMU there.
+ * Fails if `node` is known to exceed its memory limit. It would admit no
+ * standby in place of the VM's QEMU there.
  */
 int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
                                     const char *node, char **ret_error);
 
 /*
- * Waits without a timeout until the VM is protected, and its network probes have
- * settled. Fails if waiting cannot succeed, or with -ENETDOWN at a network fault.
+ * Waits without a timeout until the VM is protected, and its network probes
+ * have settled. Fails if waiting cannot succeed, or with -ENETDOWN at a network
+ * fault.
  */
 int kmr_ctl_protection_wait(struct kmr_ctl_vm *vm, char **ret_error);
 

@@ -15,9 +15,9 @@
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/cib.h"
-#include "kemarictl/util/error.h"
 #include "kemarictl/vm/pacemaker.h"
 
 #define ATTRIBUTE "kemari-site"

@@ -5,9 +5,9 @@
 /*
  * A site's record of a VM that two clusters share; see docs/design/sites.md.
  *
- * The record directs root's timer, so it has a resource template of its own, for
- * the same reasons as a definition (definition.c). A site also publishes it in
- * its incoming directory, which is the outgoing directory of the other site,
+ * The record directs root's timer, so it has a resource template of its own,
+ * for the same reasons as a definition (definition.c). A site also publishes it
+ * in its incoming directory, which is the outgoing directory of the other site,
  * its peer.
  *
  * Release 0.1.0 has kept the record in a meta attribute, which an operator can
@@ -60,15 +60,16 @@ int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
                              char **ret_error);
 
 /*
- * Fails if the record is unconfirmed, or if a missing or refused directory would
- * hide the copies that have arrived. Call this before using its directories.
+ * Fails if the record is unconfirmed, or if a missing or refused directory
+ * would hide the copies that have arrived. Call this before using its
+ * directories.
  */
 int kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site,
                                        char **ret_error);
 
 /*
- * Confirms the record, if it has the directories that root has named, and equals
- * the published one. This does not need the peer. Hold the VM's lock.
+ * Confirms the record, if it has the directories that root has named, and
+ * equals the published one. This does not need the peer. Hold the VM's lock.
  */
 int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
                                 const char *incoming, const char *outgoing,

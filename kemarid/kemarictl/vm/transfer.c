@@ -11,13 +11,13 @@
 #include "core/ownership_record.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/local_domain.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/vm/vm_resource.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/unfinished.h"
+#include "kemarictl/vm/vm_resource.h"
 
 #define FILE_NAME "%s.transfer"
 #define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME

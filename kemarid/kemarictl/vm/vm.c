@@ -308,7 +308,8 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
     return err ? err
                : kmr_ctl_error_set(
                      ret_error, -ETIMEDOUT,
-                     "%s is enabled, but has not started%s%s; see: kemarictl status %s",
+                     "%s is enabled, but has not started%s%s; see: kemarictl "
+                     "status %s",
                      vm->name, *obstacle ? ": " : "", obstacle, vm->name);
 }
 
@@ -348,7 +349,9 @@ int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
 {
     json_auto_t *task = json_pack("{s:s}", "vm", vm->name);
 
-    /* Only root may reach another node. The local kemarid names the right one. */
+    /*
+     * Only root may reach another node. The local kemarid names the right one.
+     */
     return vm->runs_here || geteuid() != 0
                ? kmr_ctl_client_call(KMR_ARGV(request, vm->name),
                                      KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error)

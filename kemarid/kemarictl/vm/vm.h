@@ -71,8 +71,8 @@ const struct kmr_ctl_replica *kmr_ctl_vm_replica(const struct kmr_ctl_vm *vm,
 int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error);
 
 /*
- * Decides for all commands whether this node's disks of a loaded VM may run: the
- * guest runs here, or it is stopped and could boot from them. Otherwise the
+ * Decides for all commands whether this node's disks of a loaded VM may run:
+ * the guest runs here, or it is stopped and could boot from them. Otherwise the
  * message names the right node.
  */
 int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error);
@@ -95,11 +95,15 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error);
 /* Disables the resource, and waits until no QEMU has the disks open. */
 int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error);
 
-/* Sends `request`, "reset" or "resync", to the kemarid of the primary's node. */
+/*
+ * Sends `request`, "reset" or "resync", to the kemarid of the primary's node.
+ */
 int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
                            char **ret_error);
 
-/* Moves the guest to its standby, and refreshes the view until it shows that. */
+/*
+ * Moves the guest to its standby, and refreshes the view until it shows that.
+ */
 int kmr_ctl_vm_hand_over(struct kmr_ctl_vm *vm, char **ret_error);
 
 #endif

@@ -10,13 +10,13 @@
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/definition_file.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition_file.h"
+#include "kemarictl/vm/pacemaker.h"
 
 #define TOOL_TIMEOUT_MS 30000u
 
