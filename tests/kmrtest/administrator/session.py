@@ -132,7 +132,8 @@ class Session:
         image, files = name[0], world.files[world.guest]
         if image not in self.model.newest:
             # Each host needs its own copy of a read-only disk.
-            for node in world.nodes if "-ro." in step.command else world.guests:
+            read_only = step.command.endswith("-ro.xml")
+            for node in world.nodes if read_only else world.guests:
                 label = world.files[node][image] = image.replace(".qcow2", ":")
                 images.create(self.places.live(node, image), label)
         if not self.unfinished or image not in self.model.newest:
