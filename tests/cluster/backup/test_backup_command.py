@@ -141,7 +141,7 @@ def test_pair_changes_during_a_backup(guest):
             f"touch {gate}; while [ -e {gate} ]; do sleep 0.1; done")
         guest.wait("to have a backup job", outside(gate).exists)
         ignored = pair.shell("node1", "ps -o ignored= "
-                             "$(pgrep -f '^kemarictl backup ')")
+                             "$(pgrep -of '^kemarictl backup ')")
         assert int(ignored, 16) & 1 << signal.SIGTSTP - 1
         before = snapshot(guest, "node1")
         guest.kill("node2")
