@@ -96,12 +96,13 @@ class Guest:
         self.primary.command("x-kemari-confirm", generation=2,
                              instance=self.primary.instance)
 
-    def hand_over(self):
+    def hand_over(self, ready):
+        """`ready` is the state in which the standby may take over."""
         self.primary.command("x-kemari-handover", generation=3,
                              instance=self.primary.instance)
         self.primary.wait_state("handed-over", timeout=TIMEOUT_S)
         self.primary = self.standby
-        self.primary.wait_state("primary-lost", timeout=TIMEOUT_S)
+        self.primary.wait_state(ready, timeout=TIMEOUT_S)
         self.primary.command("x-kemari-takeover", generation=3,
                              instance=self.primary.instance)
         self.primary.wait_state("running", timeout=TIMEOUT_S)
@@ -325,7 +326,7 @@ def test_coalesced_writes(qemu, firmware, way):
     if way == "stopped":
         guest.primary.command("stop")
     if way in ("handover", "postcopy"):
-        guest.hand_over()
+        guest.hand_over("synchronized" if way == "postcopy" else "primary-lost")
     else:
         guest.primary.wait_checkpoints(2)
         guest.take_over()
