@@ -302,8 +302,14 @@ static void answer_boot(struct sim *sim)
     /* `kemarictl adopt` and `release` force the record without a consent. */
     event.force_boot.keep_others = sim->faults.mistakes && sim->seed % 2 == 0;
     for (unsigned n = 0; n < sim->nodes; n++) {
+        struct sim_replica *replica = &sim->node[n].replica;
+
         if (n == best || !event.force_boot.keep_others) {
-            consent(&sim->node[n].replica);
+            consent(replica);
+        } else if (!is_certain(&sim->node[best]) ||
+                   replica->store.meta.crashed) {
+            /* The new timeline cannot prove that it descends from this one. */
+            replica->image.doubtful = replica->backup.doubtful = true;
         }
     }
     sim_daemon_step(sim, best, &event);
