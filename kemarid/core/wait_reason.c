@@ -183,7 +183,7 @@ static void explain_stale(const struct kmr_pair *pair, char *text)
         online |= is_up(pair, record->standby.node);
     }
     if (online) {
-        append(text, "; Pacemaker must start the VM there", "");
+        append(text, "; if it does not start, see the status there", "");
     } else {
         append(text,
                "; if that data is permanently lost, run: kemarictl force-boot ",

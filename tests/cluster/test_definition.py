@@ -57,7 +57,8 @@ def defined(guest):
 def test_edit_reaches_a_node_that_was_away(defined):
     guest = defined
     create = f"pcs resource create {guest.name} ocf:kemari:vm promotable"
-    assert_kemarictl("node1", f"protect {guest.name}", 1, create)
+    assert_kemarictl("node1", f"protect {guest.name}", 1,
+                     f"kemarictl start {guest.name}")
     admin.run(create)
     guest.write()
     pair.wait_for_output("node1", f"pcs resource config {guest.resource}",

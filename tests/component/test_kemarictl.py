@@ -5,6 +5,7 @@ import json
 import shlex
 import signal
 import time
+from pathlib import Path
 
 import pytest
 
@@ -74,6 +75,14 @@ def test_status_hides_vm_without_resource(pacemaker):
     pacemaker(promotable("vm0", "vm1"))
     assert "(1 without a resource not shown" in kemarictl("status", status=1)
     assert "old  stopped" in kemarictl("status", "--all", status=1)
+
+
+def test_released_vm_is_not_shown_as_failed(pacemaker):
+    pacemaker("")
+    Path("/run/stub-status.json").write_text(
+        '{"quorate": true, "pairs": [{"name": "vm0", "state": "failed"}]}')
+    assert "failed" not in kemarictl("status")
+    assert "vm0" not in kemarictl("metrics") + kemarictl("upgrade", "--all")
 
 
 def test_status_is_critical_if_enabled_vm_is_down(pacemaker):

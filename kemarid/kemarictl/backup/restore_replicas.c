@@ -51,6 +51,26 @@ int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
     return 0;
 }
 
+/* `discard` needs a running guest, and `force-boot` a good local replica. */
+static int refuse_diverged(const struct kmr_ctl_vm *vm, const char *node,
+                           bool complete, char **ret_error)
+{
+    g_autofree char *choice = NULL;
+
+    if (vm->primary[0]) {
+        choice =
+            g_strdup_printf(", or on %s: kemarictl discard %s", node, vm->name);
+    } else if (complete && !vm->unfinished.kind) {
+        choice = g_strdup_printf(", or on %s: kemarictl force-boot %s",
+                                 vm->node, vm->name);
+    }
+    return kmr_ctl_error_set(
+        ret_error, -EBUSY,
+        "the replica on %s has data of its own, which the restore of %s "
+        "would overwrite; move its images aside%s",
+        node, vm->name, choice ? choice : "");
+}
+
 int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                                    const struct kmr_ctl_replica *own,
                                    GString *losses, char **ret_error)
@@ -74,13 +94,7 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                 vm->node, vm->name, other->node);
         }
         if (other->diverged) {
-            return kmr_ctl_error_set(
-                ret_error, -EBUSY,
-                "the replica on %s has data of its own, which the restore "
-                "would "
-                "overwrite; discard it or move its images aside, see: "
-                "kemarictl status %s",
-                other->node, vm->name);
+            return refuse_diverged(vm, other->node, complete, ret_error);
         }
         if (!complete ||
             (other->current && other->reported && !other->intact)) {

@@ -176,7 +176,8 @@ static bool is_running(const struct kmr_ctl_args *args,
                        const struct kmr_ctl_vm *vm)
 {
     (void)args;
-    return vm->pair && !kmr_ctl_pair_status_is(vm->pair, "stopped");
+    return vm->pair && !kmr_ctl_pair_status_is(vm->pair, "stopped") &&
+           !kmr_ctl_pair_status_is_deleted(vm->pair);
 }
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)

@@ -114,7 +114,10 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
 
 bool kmr_ctl_pair_status_is_deleted(const json_t *pair)
 {
-    return kmr_ctl_pair_status_is(pair, "stopped") &&
+    /* To kemarid, the QEMU of a live release has ended unexpectedly. */
+    return (kmr_ctl_pair_status_is(pair, "stopped") ||
+            (kmr_ctl_pair_status_is(pair, "failed") &&
+             !*kmr_ctl_pair_status_node(pair, "primary"))) &&
            kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;
 }
 

@@ -58,7 +58,7 @@ const json_t *kmr_ctl_pair_status_disks(const json_t *pair);
 enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair);
 
 /*
- * Returns true if the VM is stopped and its resource was deleted. kemarid keeps
+ * Returns true if the VM is down and its resource was deleted. kemarid keeps
  * the ownership record of such a VM, in case it is configured again.
  */
 bool kmr_ctl_pair_status_is_deleted(const json_t *pair);
