@@ -25,10 +25,11 @@ class HotplugVM(ProtectedVM):
     """Has three NICs, a CD drive, and two free PCIe ports."""
 
     def create(self, command):
+        disks.prepare(self.kind)
         nics = (devices.nic(SECOND) + devices.nic(THIRD)).replace(
             "<source", "<model type='virtio'/><driver name='qemu'/><source")
         configure.domain("</devices>", f"{nics}{devices.CD_DRIVE}{PORTS}&")
-        super().create(command)
+        self.create_resource(command)
 
 
 @pytest.fixture
