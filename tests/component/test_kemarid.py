@@ -109,8 +109,8 @@ def test_haclient_has_only_the_listed_requests(kemarid):
                 for name in re.findall(r'^    { "([a-z-]+)",', table, re.M)}
     requests |= {"verify compare repair x 0", "takeover vm0 --list"}
     allowed = {f"{name} vm0 x x x" for name in (
-        "doctor emulators events handover health rebalance resync status"
-    ).split()}
+        "check-move doctor emulators events handover health rebalance resync "
+        "status").split()}
     assert allowed < requests
     allowed |= {"fence --list", "fence node2 --status",
                 "verify vm0 compare x 0", "verify vm0 cancel x 0"}
