@@ -187,6 +187,8 @@ def test_release_is_given_up_without_its_node(domain, guest, lab):
     printed = domain.run("start", node="node2")
     assert guest.ledger_on(re.search(r"runs on (\w+)", printed)[1]) \
         == guest.ledger
+    admin.run("systemctl start corosync kemarid pacemaker", "node1")
+    pair.wait_for_output("node1", "crm_mon -1", "with quorum")
 
 
 def test_adoption_overwrites_no_data(domain, guest):
