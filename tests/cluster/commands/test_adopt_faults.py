@@ -262,7 +262,8 @@ def test_canceled_adoption_is_not_resumed(domain):
     domain.run("cancel", node="node2")
     domain.run("release", 1, "libvirt has another definition")
     domain.run("undefine")
-    domain.assert_plain()
+    domain.run("adopt")
+    domain.assert_runs(rebooted=False)
 
 
 def test_snapshot_during_adoption_is_noticed(domain):
