@@ -373,7 +373,10 @@ int kmr_ctl_vm_hand_over(struct kmr_ctl_vm *vm, char **ret_error)
     }
     while (kmr_ctl_wait_next(&wait) &&
            !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
-        if (vm->instance[0] && strcmp(vm->instance, before) != 0) {
+        /* The status names the new primary before its QEMU has taken over. */
+        if (vm->instance[0] && strcmp(vm->instance, before) != 0 &&
+            !kmr_ctl_pair_status_is(vm->pair, "holding") &&
+            !kmr_ctl_pair_status_is(vm->pair, "failed")) {
             return 0;
         }
     }
