@@ -111,9 +111,24 @@ would_stay_promoted()
             >/dev/null 2>&1
 }
 
-# Succeeds if the demote has no cause but a missing promotion score. When a node
-# joins, the CIB can briefly lack the attributes of the other nodes. The score
-# may be back by now, so only the scheduler can tell whether that was the cause.
+# Succeeds if Pacemaker leaves another node promoted, as it does with a node in
+# maintenance that the guest has left.
+another_stays_promoted()
+{
+    for other in ${OCF_RESKEY_CRM_meta_notify_promoted_uname:-\
+${OCF_RESKEY_CRM_meta_notify_master_uname:-}}; do
+        case " $NODE ${OCF_RESKEY_CRM_meta_notify_demote_uname:-} " in
+        *" $other "*) ;;
+        *) return 0 ;;
+        esac
+    done
+    return 1
+}
+
+# Succeeds if the demote has no cause but another node's outdated role, or a
+# missing promotion score. When a node joins, the CIB can briefly lack the
+# attributes of the other nodes. The score may be back by now, so only the
+# scheduler can tell whether that was the cause.
 demote_is_spurious()
 {
     ! names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-} \
@@ -123,7 +138,7 @@ ${OCF_RESKEY_CRM_meta_notify_promote_uname:-}" || return
     *"value=\"$SCORE_OWNER\""*) ;;
     *value=\"[-0-9]*) return 1 ;; # The guest has already moved.
     esac
-    ! timed await_score || timed would_stay_promoted
+    another_stays_promoted || ! timed await_score || timed would_stay_promoted
 }
 
 # ---- on-fail=block ----

@@ -200,7 +200,7 @@ static void on_demote(struct kmr_step *step)
     /*
      * Hand over if another node will be promoted, and the guest is or may be
      * here and is not shutting down. A demote is `spurious` if the scheduler
-     * has since chosen this node again; the guest then stays.
+     * has acted on an outdated score or role; the guest then stays.
      */
     pair->demoted = step->event->demote.hand_over &&
                     !step->event->demote.spurious && !pair->shutting_down &&

@@ -377,7 +377,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     } else if (action == KMR_ACTION_DEMOTE) {
         event.demote.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
         event.demote.hand_over = kmr_action_intent_is_handover(vm, argc, argv);
-        /* The agent sets "mistaken" if the scheduler has changed its mind. */
+        /* The agent sets "mistaken" if the scheduler had outdated input. */
         event.demote.spurious =
             kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
             kmr_pair_hosts_guest(&vm->pair);

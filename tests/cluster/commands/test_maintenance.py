@@ -22,6 +22,19 @@ def wait_joined(node):
     wait_for(f"{node} to join the cluster", joined, 60, 0.5)
 
 
+def test_guest_survives_the_return_of_a_node_in_maintenance(vm):
+    """Pacemaker may promote the standby before its probe finds the primary."""
+    admin.pcs(f"node maintenance {vm.primary}", vm.third)
+    faults.systemctl(vm.primary, "restart", "pacemaker")
+    wait_joined(vm.primary)
+    pacemaker.settle()
+    vm.client.wait_for_answers()
+    admin.pcs(f"node unmaintenance {vm.primary}", vm.third)
+    pacemaker.settle()
+    vm.assert_recovers()
+
+
+@pytest.mark.disks("shared")
 def test_pacemaker_restarted_in_node_maintenance(vm):
     admin.pcs(f"node maintenance {vm.primary}", vm.third)
     faults.systemctl(vm.primary, "restart", "pacemaker")
