@@ -14,7 +14,7 @@ import uuid
 
 import pytest
 
-from kmrtest.engine import tls
+from kmrtest.engine import image, tls
 from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import BIOS_TICKS, FIRMWARE, INCOMING, QTEST, poll
 from kmrtest.engine.replicated import SIZE, Vm, fill, two_nodes
@@ -313,6 +313,44 @@ def test_refuses_a_copy_of_a_shared_disk(qemu):
 def test_accepts_the_same_shared_disk(qemu):
     disk = shared_disk(qemu.image("disk", "1M"))
     peers = Peers(qemu, disk, disk)
+    peers.protect(peers.listen())
+
+
+def read_only_copy(qemu, name, use, changed_at=None):
+    """Returns the path of a new file, and the arguments that use it."""
+    path = qemu.image(name, "9M")
+    if changed_at is not None:
+        with open(path, "r+b") as file:
+            file.seek(changed_at)
+            file.write(b"x")
+    return path, [
+        "-blockdev", "raw,node-name=copy,read-only=on,cache.direct=on,"
+                     f"file.driver=file,file.filename={path}", *use]
+
+
+@pytest.fixture(params=["cd", "backing"])
+def use(request, workdir):
+    if request.param == "cd":
+        return ["-device", "ide-cd,drive=copy"]
+    image.run("qemu-img", "create", "-qf", "qcow2", f"{workdir}/top", "9M")
+    return ["-blockdev", "qcow2,node-name=top,backing=copy,cache.direct=on,"
+                         f"file.driver=file,file.filename={workdir}/top",
+            "-device", "virtio-blk-pci,drive=top"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("offset", [1 << 20, (9 << 20) - 1, 9 << 20],
+                         ids=["head", "end", "size"])
+def test_refuses_another_read_only_image(qemu, use, offset):
+    path, arguments = read_only_copy(qemu, "other", use, offset)
+    peers = Peers(qemu, read_only_copy(qemu, "original", use)[1], arguments)
+    peers.assert_refused(peers.listen(), f"disk .*{path} has other contents")
+
+
+@pytest.mark.ci
+def test_accepts_a_copy_of_a_read_only_image(qemu, use):
+    peers = Peers(qemu, *(read_only_copy(qemu, name, use, 9 << 20)[1]
+                          for name in ("original", "copy")))
     peers.protect(peers.listen())
 
 

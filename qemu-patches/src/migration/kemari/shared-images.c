@@ -1,5 +1,5 @@
 /*
- * Kemari: proof that shared disks are really shared
+ * Kemari: comparison of the images that are not replicated
  *
  * Two hosts may have different files under the same path, and the guest would
  * find stale data after a takeover.  So the primary locks one byte of each
@@ -11,18 +11,25 @@
  *
  * An RBD image has a unique ID instead, which is read when QEMU starts.
  *
+ * Each host may have its own copy of a read-only file, such as an ISO image.
+ * Management compares all of it when it is configured, but a host may get
+ * another file later.  So each handshake compares the size and some samples.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
 #include "block/block_int.h"
 #include "block/rbd-fence.h"
+#include "hw/block/flash.h"
 #include "hw/qdev-core.h"
 #include "migration/migration.h"
 #include "qapi/error.h"
 #include "qemu/cutils.h"
 #include "qemu/error-report.h"
 #include "qemu/main-loop.h"
+#include "qemu/memalign.h"
+#include "qemu/units.h"
 #include "system/block-backend.h"
 #include "system/system.h"
 #include "devices.h"
@@ -35,6 +42,14 @@
  */
 #define LOCK_OFFSET_MIN (1ULL << 61)
 
+/*
+ * The head has the IDs and timestamps of an ISO image or of the first file
+ * system.  The other samples are evenly spaced, up to the file's end.
+ */
+#define HEAD_BYTES (2 * MiB)
+#define SAMPLE_BYTES (64 * KiB)
+#define SAMPLES 8
+
 typedef struct KemariImage {
     char *disk;                 /* name for messages */
     char *key; /* QOM path of the device; equal on both sides */
@@ -43,6 +58,7 @@ typedef struct KemariImage {
     int64_t size;
     int fd;                     /* -1 unless the image is a file */
     uint64_t lock_offset;       /* offset of the locked byte, or 0 */
+    bool is_copy;               /* The file is read-only, and is sampled. */
 } KemariImage;
 
 static void kemari_image_free(void *opaque)
@@ -145,10 +161,9 @@ static void strip_instance(char *name)
     }
 }
 
-static KemariImage *kemari_image_new(BlockBackend *blk)
+static KemariImage *kemari_image_new(BlockBackend *blk, BlockDriverState *bs)
 {
     DeviceState *dev = blk_get_attached_dev(blk);
-    BlockDriverState *bs = blk_bs(blk);
     KemariImage *image = g_new0(KemariImage, 1);
     const char *socket;
 
@@ -178,6 +193,35 @@ static KemariImage *kemari_image_new(BlockBackend *blk)
     return image;
 }
 
+/* Adds the read-only files in the backing chain of @blk to @images. */
+static void add_copies(GPtrArray *images, BlockBackend *blk)
+{
+    Object *dev = OBJECT(blk_get_attached_dev(blk));
+    bool writable = blk_supports_write_perm(blk);
+    unsigned depth = 0;
+
+    GRAPH_RDLOCK_GUARD_MAINLOOP();
+
+    /* Firmware is sent as RAM, and a resync covers a replica's whole chain. */
+    if (!dev || object_dynamic_cast(dev, TYPE_PFLASH_CFI01) ||
+        (writable && kemari.replicated_disks)) {
+        return;
+    }
+    for (BlockDriverState *bs = bdrv_skip_filters(blk_bs(blk)); bs;
+         bs = bdrv_backing_chain_next(bs), depth++) {
+        KemariImage *image = kemari_image_new(blk, bs);
+        g_autofree char *path = image->key;
+
+        image->key = g_strdup_printf("%s[%u]", path, depth);
+        image->is_copy = image->fd >= 0 && (depth || !writable);
+        if (image->is_copy) {
+            g_ptr_array_add(images, image);
+        } else {
+            kemari_image_free(image);
+        }
+    }
+}
+
 GPtrArray *kemari_shared_images_list(void)
 {
     GPtrArray *images = g_ptr_array_new_with_free_func(kemari_image_free);
@@ -187,8 +231,9 @@ GPtrArray *kemari_shared_images_list(void)
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         if (!kemari.replicated_disks && kemari_blk_can_hold_writes(blk) &&
             blk_bs(blk)) {
-            g_ptr_array_add(images, kemari_image_new(blk));
+            g_ptr_array_add(images, kemari_image_new(blk, blk_bs(blk)));
         }
+        add_copies(images, blk);
     }
     return images;
 }
@@ -205,13 +250,42 @@ static char *describe_file(const KemariImage *image)
                            (uint64_t)st.st_ino, image->size);
 }
 
+/* Returns the size and a digest of the samples, or NULL after a read error. */
+static char *describe_copy(const KemariImage *image)
+{
+    g_autoptr(GChecksum) sum = g_checksum_new(G_CHECKSUM_SHA256);
+    QEMU_AUTO_VFREE uint8_t *data = qemu_memalign(SAMPLE_BYTES, HEAD_BYTES);
+    struct stat st;
+
+    if (fstat(image->fd, &st) < 0) {
+        return NULL;
+    }
+    for (int i = 0; i <= SAMPLES && st.st_size; i++) {
+        off_t at = (st.st_size - 1) / SAMPLE_BYTES * i / SAMPLES * SAMPLE_BYTES;
+        ssize_t len = RETRY_ON_EINTR(
+            pread(image->fd, data, i ? SAMPLE_BYTES : HEAD_BYTES, at));
+
+        if (len < 0) {
+            return NULL;
+        }
+        g_checksum_update(sum, data, len);
+    }
+    return g_strdup_printf("size %" PRId64 " samples %s", (int64_t)st.st_size,
+                           g_checksum_get_string(sum));
+}
+
 void kemari_shared_images_lock(GPtrArray *images, GHashTable *machine)
 {
     for (unsigned i = 0; i < images->len; i++) {
         KemariImage *image = images->pdata[i];
         char *value;
 
-        if (image->fd < 0) {
+        if (image->is_copy) {
+            value = describe_copy(image);
+            if (!value) {
+                continue; /* A guest on failing storage needs its standby. */
+            }
+        } else if (image->fd < 0) {
             value = g_strdup_printf("%s %s", image->driver, image->name);
         } else {
             /* Add 60 random bits: 32 high ones and 28 low ones. */
@@ -277,6 +351,21 @@ static bool check_file(const KemariImage *image, const char *theirs,
     return ret == -EAGAIN;
 }
 
+/* Kemari 0.1.0 describes no copies, so @theirs may be NULL. */
+static bool check_copy(const KemariImage *image, const char *theirs,
+                       Error **errp)
+{
+    g_autofree char *ours = theirs ? describe_copy(image) : NULL;
+
+    if (g_strcmp0(ours, theirs)) {
+        error_setg(errp, "disk '%s': %s %s; copy the primary's file here",
+                   image->disk, image->name,
+                   ours ? "has other contents" : "is unreadable");
+        return false;
+    }
+    return true;
+}
+
 bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
                                   Error **errp)
 {
@@ -287,6 +376,12 @@ bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
         const char *value = g_hash_table_lookup(theirs, key);
         const char *file;
 
+        if (image->is_copy) {
+            if (!check_copy(image, value, errp)) {
+                return false;
+            }
+            continue;
+        }
         if (value && image->fd >= 0 && strstart(value, "file ", &file)) {
             if (!check_file(image, file, errp)) {
                 return false;

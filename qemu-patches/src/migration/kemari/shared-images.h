@@ -1,10 +1,10 @@
 /*
- * Kemari: proof that shared disks are really shared
+ * Kemari: comparison of the images that are not replicated
  *
  * Two hosts may have different files under the same path.  So the primary locks
  * one byte of each image file at a random offset, and sends the offset in its
  * machine description (machine.h).  The standby sees that lock only if it has
- * opened the same file.
+ * opened the same file.  A read-only file is compared by samples.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -33,8 +33,8 @@ BlockDriverState *kemari_blk_rbd_node(BlockBackend *blk);
 /**
  * kemari_shared_images_list:
  *
- * Returns a new array of the shared images.  Freeing it releases their locks.
- * Called with the BQL held.
+ * Returns a new array of the shared and the read-only images.  Freeing it
+ * releases their locks.  Called with the BQL held.
  */
 GPtrArray *kemari_shared_images_list(void);
 
