@@ -24,6 +24,15 @@ static int set_directory(const char *directory, const char *vm, char *ret_path,
     return kmr_ctl_backup_check_store(path, ret_error);
 }
 
+static int refuse_one_directory(const struct kmr_ctl_site *site,
+                                char **ret_error)
+{
+    return kmr_ctl_error_set(
+        ret_error, -EINVAL,
+        "%s and %s are one directory; each site needs one on its own storage",
+        site->incoming, site->outgoing);
+}
+
 /* Two mounts of one export have different paths and device numbers. */
 static int require_two_directories(const struct kmr_ctl_site *site,
                                    char **ret_error)
@@ -35,12 +44,7 @@ static int require_two_directories(const struct kmr_ctl_site *site,
         kmr_ctl_root_dir_make(here, NULL) == 0 && access(there, F_OK) == 0;
 
     kmr_ctl_root_dir_remove(site->incoming, name);
-    return same ? kmr_ctl_error_set(
-                      ret_error, -EINVAL,
-                      "%s and %s are one directory; each site needs one "
-                      "on its own storage",
-                      site->incoming, site->outgoing)
-                : 0;
+    return same ? refuse_one_directory(site, ret_error) : 0;
 }
 
 /* The demotion of one VM would stop all others that have its ticket. */
@@ -136,6 +140,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                              sizeof(site->incoming), ret_error)) ||
         (err = set_directory(operands[2], vm, site->outgoing,
                              sizeof(site->outgoing), ret_error)) ||
+        (strcmp(site->incoming, site->outgoing) == 0 &&
+         (err = refuse_one_directory(site, ret_error))) ||
         (!op->vm.has_site && (err = require_unused(site, ret_error))) ||
         (primary && (err = plan_primary(site, ret_error)))) {
         return err;
