@@ -10,7 +10,7 @@ import re
 from collections import namedtuple
 from pathlib import Path
 from urllib.parse import quote
-from xml.sax.saxutils import quoteattr
+from xml.sax.saxutils import escape, quoteattr
 
 import pytest
 
@@ -179,6 +179,19 @@ def test_new_definition_does_not_escape_the_second_site(state, cib):
     kemarictl("undefine", "vm0")
     assert "kemari-definition-vm0" not in cib.read_text()
     assert "kemari-sites-vm0" in cib.read_text()
+
+
+@cases("state", restore_begun=State("", set(), record(4, "restore", " /b")))
+def test_cancel_deletes_the_unpacked_images(state, cib):
+    Path("/run/stub-status.json").write_text('{"node": "node1", "pairs": []}')
+    disk = "<devices><disk><source file='/run/link'/></disk></devices>"
+    cib.write_text(cib.read_text().replace(escape("<devices/>"), escape(disk)))
+    image, unpacked = Path("/run/image"), Path("/run/image.kemari-restore")
+    Path("/run/link").symlink_to(image)
+    image.touch()
+    unpacked.touch()
+    kemarictl("cancel", "vm0")
+    assert image.exists() and not unpacked.exists()
 
 
 @cases("state", finished=State("", set()))

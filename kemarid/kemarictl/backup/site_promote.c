@@ -13,6 +13,7 @@
 #include "kemarictl/backup/restore.h"
 #include "kemarictl/backup/site_ticket.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/disk/restore_image.h"
 #include "kemarictl/util/timestamp.h"
 
 struct promotion {
@@ -363,6 +364,9 @@ static int cancel(struct kmr_ctl_operation *op, char **ret_error)
          (err =
               kmr_ctl_vm_resource_set_restoring(site->vm, NULL, ret_error)))) {
         return err;
+    }
+    if (op->vm.definition) {
+        kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
     }
     /* The promotion may have stored a role, but not published it. */
     err = takes_over(site)

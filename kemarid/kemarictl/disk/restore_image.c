@@ -346,3 +346,39 @@ void kmr_ctl_restore_image_free(void *data)
     g_free(image->path);
     g_free(image);
 }
+
+static void remove_unpacked(const char *path)
+{
+    int image = kmr_safepath_open(path, O_PATH);
+    g_autofree char *real =
+        image >= 0 ? g_file_read_link(KMR_CTL_FD_PATH(image), NULL) : NULL;
+    g_autofree char *file =
+        g_strconcat(real ? real : path, UNPACKED_SUFFIX, NULL);
+    g_autofree char *parent = g_path_get_dirname(file);
+    g_autofree char *name = g_path_get_basename(file);
+    int directory = kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+
+    if (directory >= 0 && unlinkat(directory, name, 0) == 0) {
+        printf("deleted %s\n", file);
+    }
+    kmr_ctl_fd_close(&image);
+    kmr_ctl_fd_close(&directory);
+}
+
+void kmr_ctl_restore_image_remove_unpacked(const char *xml)
+{
+    xmlDoc *doc = kmr_xml_parse(xml, strlen(xml));
+    xmlNode *node;
+
+    while ((node = kmr_xml_find(xmlDocGetRootElement(doc),
+                                "os/nvram | devices/disk[source/@file]"))) {
+        const xmlNode *file = kmr_xml_find(node, "source/@file");
+        g_autofree char *path = kmr_xml_text(file ? file : node);
+
+        if (path && g_path_is_absolute(path)) {
+            remove_unpacked(path);
+        }
+        kmr_xml_drop(node);
+    }
+    xmlFreeDoc(doc);
+}

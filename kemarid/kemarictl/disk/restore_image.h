@@ -57,4 +57,7 @@ int kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image,
 /* Frees an image, and removes its unpacked file if that was not used. */
 void kmr_ctl_restore_image_free(void *image);
 
+/* Removes the files that a killed restore of the domain `xml` has unpacked. */
+void kmr_ctl_restore_image_remove_unpacked(const char *xml);
+
 #endif

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "kemarictl/disk/restore_image.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/protection.h"
 
@@ -35,6 +36,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 /* The runner deletes the record. */
 static int cancel(struct kmr_ctl_operation *op, char **ret_error)
 {
+    if (op->vm.definition) {
+        kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
+    }
     return op->vm.suspended_s ? kmr_ctl_protection_resume(&op->vm, ret_error)
                               : 0;
 }
