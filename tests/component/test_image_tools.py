@@ -1,14 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The tools that open images have no privileges, and reach nothing else."""
 
+import ctypes
+import errno
 import json
 import os
+import re
 import select
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from kmrtest import build
 from kmrtest.component import kemarictl, program, run
 from kmrtest.wait import wait_for
 
@@ -48,6 +52,44 @@ def test_tool_writes_an_image_that_only_root_can_open():
     create()
     assert (IMAGE.stat().st_uid, IMAGE.stat().st_mode & 0o777) == (0, 0o600)
     assert "1048576 bytes" in run("qemu-img", "info", "-f", "qcow2", IMAGE)
+
+
+def service_setting(name):
+    unit = (build.TOP / "cluster-configs/kemarid.service.in").read_text()
+    return " ".join(re.findall(f"(?m)^{name}=(.*)", unit)).split()
+
+
+def system_calls(names):
+    """Expands systemd's groups, such as @default."""
+    groups = [name for name in names if name.startswith("@")]
+    if not groups:
+        return set(names)
+    listing = run("systemd-analyze", "syscall-filter", *groups)
+    return (set(names) - set(groups)
+            | system_calls(re.findall(r"(?m)^ +([@\w-]+)$", listing)))
+
+
+def allow_only(calls):
+    act_errno, act_allow = 0x50000, 0x7fff0000  # from <seccomp.h>
+    seccomp = ctypes.CDLL("libseccomp.so.2")
+    seccomp.seccomp_init.restype = ctypes.c_void_p
+    rules = ctypes.c_void_p(seccomp.seccomp_init(act_errno | errno.EPERM))
+    for call in calls:
+        number = seccomp.seccomp_syscall_resolve_name(call.encode())
+        seccomp.seccomp_rule_add(rules, act_allow, number, 0)
+    assert seccomp.seccomp_load(rules) == 0
+
+
+@pytest.mark.parametrize("denied", ["nothing", "seccomp"])
+def test_tool_runs_within_the_limits_of_kemarid_service(denied):
+    """A node task inherits these limits, but the lab has no systemd."""
+    calls = system_calls(service_setting("SystemCallFilter")) - {denied}
+    capabilities = "".join(service_setting("CapabilityBoundingSet")).lower()
+    reply = run("setpriv",
+                "--bounding-set=-all" + capabilities.replace("cap_", ",+"),
+                program("kemarictl"), "node-task", "node2", input=CREATE,
+                preexec_fn=lambda: allow_only(calls))
+    assert IMAGE.exists() == (denied == "nothing"), reply
 
 
 @pytest.mark.parametrize("attack", [
