@@ -148,30 +148,36 @@ static int usage_error(const struct kmr_ctl_command *command,
     return KMR_CTL_USAGE;
 }
 
-/* Suggests the command that has the longest prefix in common with `name`. */
+/* Returns true if `typed` abbreviates `name`, or differs by one keystroke. */
+static bool resembles(const char *typed, const char *name)
+{
+    size_t same = 0;
+
+    for (; *typed && *typed == *name; typed++, name++) {
+        same++;
+    }
+    if (!*typed || !*name) {
+        return same > 2;
+    }
+    return g_str_equal(typed + 1, name) || g_str_equal(typed, name + 1) ||
+           g_str_equal(typed + 1, name + 1) ||
+           (typed[0] == name[1] && typed[1] == name[0] &&
+            g_str_equal(typed + 2, name + 2));
+}
+
+/* A looser match would suggest `restore` for "restart". */
 static int unknown_command(const char *name)
 {
-    const char *suggestion = NULL;
-    size_t longest = 2; /* Two common letters are not enough. */
-
     for (const GList *link = commands; link; link = link->next) {
         const struct kmr_ctl_command *c = link->data;
-        size_t common = 0;
 
-        while (name[common] && name[common] == c->name[common]) {
-            common++;
-        }
-        if (common > longest && c->group != KMR_CTL_GROUP_INTERNAL) {
-            longest = common;
-            suggestion = c->name;
+        if (c->group != KMR_CTL_GROUP_INTERNAL && resembles(name, c->name)) {
+            fprintf(stderr, "kemarictl: unknown command %s; did you mean %s?\n",
+                    name, c->name);
+            return KMR_CTL_USAGE;
         }
     }
-    if (!suggestion) {
-        return usage_error(NULL, "unknown command %s", name);
-    }
-    fprintf(stderr, "kemarictl: unknown command %s; did you mean %s?\n", name,
-            suggestion);
-    return KMR_CTL_USAGE;
+    return usage_error(NULL, "unknown command %s", name);
 }
 
 /* ---- Options ---- */
