@@ -267,7 +267,11 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
             json_t *pair = pair_json(daemon->vms[i]);
             uint64_t unprotected_ms =
                 kmr_unprotected_total_ms(&daemon->vms[i]->pair, kmr_now_ms());
+            const char *unmanaged =
+                kmr_pair_unmanaged_node(&daemon->vms[i]->pair);
 
+            json_object_set_new(pair, "unmanaged_on",
+                                kmr_json_text(unmanaged ? unmanaged : ""));
             json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
             json_object_set_new(pair, "unprotected_ms",
                                 json_integer((json_int_t)unprotected_ms));

@@ -193,11 +193,16 @@ def test_protect_reports_protected_vm(pacemaker):
             in kemarictl("protect", "vm1"))
 
 
-@cases("name", known_vm="vm0", unknown_vm="new")
-def test_protect_needs_resource(pacemaker, name):
+@cases("name, advice",
+       known_vm=("vm0", "vm0 has no resource; run: pcs resource create vm0 "),
+       unknown_vm=("new", "no such VM: new; see: kemarictl status"))
+def test_protect_needs_resource(pacemaker, name, advice):
     pacemaker(promotable("vm1"))
-    assert (f"{name} has no resource; run: pcs resource create {name} "
-            in kemarictl("protect", name, status=1))
+    assert advice in kemarictl("protect", name, status=1)
+
+
+def test_dry_run_of_reset_has_a_plan():
+    assert "vm1 is reset on node1" in kemarictl("reset", "vm1", "--dry-run")
 
 
 def test_protect_needs_promotable_resource(pacemaker):

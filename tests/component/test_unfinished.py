@@ -209,3 +209,14 @@ def test_consent_covers_only_the_preview(state, cib, kemarid_stub):
     assert "--accept-data-loss" not in kemarid_stub.output()
     force_boot("node2", "--accept-data-loss", status=0)
     assert "[force-boot][vm0][--accept-data-loss]" in kemarid_stub.output()
+
+
+@cases("state", finished=State("", set()))
+def test_stopped_vm_gets_the_advice_to_start(state, cib):
+    Path("/run/stub-status.json").write_text('{"node": "node1", "pairs": []}')
+    assert "run: kemarictl start vm0" in kemarictl("grow", "vm0", "vda", "1G",
+                                                   status=1)
+    Path("/run/stub-status.json").unlink()
+    assert "start" not in kemarictl("status", "new", status=1)
+    cib.write_text(cib.read_text().replace("vm0", "new"))
+    assert "run: kemarictl start new" in kemarictl("status", "new", status=1)

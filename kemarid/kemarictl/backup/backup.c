@@ -315,7 +315,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                   ? kmr_ctl_operation_refuse(op, ret_error)
                   : kmr_ctl_backup_check(op, store, ret_error);
 
-    if (!err && keep) {
+    if (!err && keep && op->vm.unfinished.kind == KMR_CTL_UNFINISHED_RESTORE) {
+        puts(
+            "No chain is removed, because the unfinished restore may need it.");
+        *(guint64 *)op->state = 0;
+    } else if (!err && keep) {
         printf("Then all chains but the newest %s are removed.\n", keep);
     }
     return err;

@@ -200,6 +200,30 @@ static void warn_of_record(const struct kmr_ctl_vm *vm, const char *origin)
            origin, vm->name);
 }
 
+/* A command that is typed on the wrong node makes that the origin. */
+static void warn_of_origin(const struct kmr_ctl_vm *vm,
+                           const struct kmr_ctl_definition *new)
+{
+    bool first_here =
+        vm->generation == 0 && g_strcmp0(new->origin, vm->node) == 0;
+    struct kmr_domxml *dom =
+        first_here ? kmr_ctl_definition_conflict_parse(new) : NULL;
+    const xmlNode *disk = NULL;
+
+    while (dom && (disk = kmr_domxml_next_writable(dom, disk))) {
+        g_autofree char *path =
+            kmr_xml_text(kmr_xml_find(disk, "source/@file|source/@dev"));
+
+        if (path && !kmr_domxml_tpm_is_image(disk) && access(path, F_OK) != 0 &&
+            errno == ENOENT) {
+            printf("warning: %s first boots on %s, which lacks %s. If another "
+                   "node has the data, define it again with --origin=NODE.\n",
+                   vm->name, vm->node, path);
+        }
+    }
+    kmr_domxml_free(dom);
+}
+
 /* Checks that the present definition, if any, may be replaced. */
 static int check_old(struct kmr_ctl_operation *op, char **ret_error)
 {
@@ -313,6 +337,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     printf("Plan: the definition of %s is %s.\n", vm->name,
            vm->definition ? "replaced" : "created");
     warn_of_record(vm, new->origin);
+    warn_of_origin(vm, new);
     request->done = op->dry_run;
     return 0;
 }

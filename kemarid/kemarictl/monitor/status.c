@@ -25,6 +25,7 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/unfinished.h"
+#include "kemarictl/vm/vm.h"
 
 #define WATCH_INTERVAL_MS 1000
 #define CLEAR_SCREEN "\033[H\033[2J"
@@ -193,6 +194,7 @@ static void print_details(const json_t *pair)
     const char *primary = kmr_ctl_pair_status_node(pair, "primary");
     const char *standby = kmr_ctl_pair_status_node(pair, "standby");
     const char *reason = kmr_ctl_pair_status_reason(pair);
+    const char *unmanaged = kmr_ctl_json_str(pair, "unmanaged_on");
     char when[32];
 
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
@@ -215,6 +217,10 @@ static void print_details(const json_t *pair)
         printf(" (%s%s%s)", primary, *standby ? " -> " : "", standby);
     }
     printf("%s%s\n", *reason ? ": " : "", reason);
+    if (*unmanaged) {
+        printf("  %-9s a domain of this name runs on %s, outside Kemari\n",
+               "libvirt", unmanaged);
+    }
     print_instance(pair, "primary");
     print_instance(pair, "standby");
     if (kmr_ctl_pair_status_is_outdated(pair)) {
@@ -396,6 +402,19 @@ static int request_status(const struct kmr_ctl_args *args,
         print_text);
 }
 
+/* kemarid answers "no such VM" until Pacemaker has told it of the VM. */
+static void explain_unknown(const char *name)
+{
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
+
+    if (kmr_ctl_vm_refresh(&vm, NULL) == 0 && !vm.pair &&
+        kmr_ctl_definition_load(name, &vm.definition, NULL) == 0) {
+        printf(
+            "%s is only defined so far; to boot it, run: kemarictl start %s\n",
+            name, name);
+    }
+}
+
 static int status_main(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
@@ -403,6 +422,9 @@ static int status_main(const struct kmr_ctl_args *args)
 
     /* kemarid may not know the VM yet, as early in an adoption. */
     if (result >= 0 && args->format == KMR_CTL_TEXT) {
+        if (vm && result == KMR_CTL_FAILED) {
+            explain_unknown(vm);
+        }
         print_operations(vm);
     }
     if (result < 0) {

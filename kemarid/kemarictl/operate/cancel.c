@@ -4,12 +4,14 @@
 #include <stdio.h>
 
 #include "kemarictl/disk/restore_image.h"
+#include "kemarictl/operate/device_change.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/protection.h"
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
+    int err;
 
     if (!op->resuming) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
@@ -17,6 +19,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     if (vm->unfinished.enforced) {
         return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    if ((err = kmr_ctl_device_change_check_cancel(op, ret_error))) {
+        return err;
     }
     printf("Plan: the %s is given up, and %s stays as it is now.\n",
            vm->unfinished.command, vm->name);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "hypervisor/domfile_guard.h"
+#include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
@@ -247,6 +248,36 @@ int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
     }
     op->await_protection = op->vm.resource.clone[0];
     return err ? err : resumed;
+}
+
+int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
+                                       char **ret_error)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+    struct kmr_ctl_device_change change = { .op = op, .vm = vm->name };
+    const xmlNode *disk = NULL;
+    int err;
+
+    if (!vm->primary[0] || !vm->definition ||
+        !g_strv_contains(KMR_ARGV("attach", "detach"),
+                         vm->unfinished.command)) {
+        return 0;
+    }
+    err = parse(vm->definition->xml, &change.defined, ret_error);
+    err = err ? err : kmr_ctl_device_change_reload(&change, ret_error);
+    while (!err && (disk = kmr_domxml_next_writable(change.defined, disk))) {
+        if (kmr_ctl_device_change_name(disk, change.name) &&
+            !kmr_ctl_device_change_find(change.live, change.name)) {
+            err = kmr_ctl_error_set(
+                ret_error, -EBUSY,
+                "%s lacks the disk %s of its definition, and could boot with "
+                "an empty or stale image of it; "
+                "run: kemarictl detach %s %s",
+                vm->name, change.name, vm->name, change.name);
+        }
+    }
+    kmr_ctl_device_change_clear(&change);
+    return err;
 }
 
 void kmr_ctl_device_change_clear(void *state)

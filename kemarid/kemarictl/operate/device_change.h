@@ -56,6 +56,13 @@ int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error);
 int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
                               char **ret_error);
 
+/*
+ * Fails if the unfinished operation has left a writable disk in the definition
+ * that the running guest lacks. Nothing replicates such a disk.
+ */
+int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
+                                       char **ret_error);
+
 /* Sets `change->name`, unless that is the TPM state image. */
 int kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
                                  const char *name, char **ret_error);

@@ -73,7 +73,7 @@ static int check_disk(const struct kmr_ctl_device_change *change,
     if (!kmr_domxml_is_writable(disk)) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
-            "%s has no writable disk %s; see virsh domblklist %s", change->vm,
+            "%s has no writable disk %s; see: kemarictl dumpxml %s", change->vm,
             target, change->vm);
     }
     if (kmr_xml_prop_is(disk, "type", "network")) {
@@ -124,9 +124,10 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     if (plan->grow_bytes < plan->old_bytes) {
         return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "disk %s has %" PRIu64
+                                 "disk %s of %s has %" PRIu64
                                  " MiB, and cannot shrink to %s",
-                                 target, plan->old_bytes >> 20, size);
+                                 target, change->vm, plan->old_bytes >> 20,
+                                 size);
     }
     printf("Plan: disk %s of %s grows from %" PRIu64 " MiB to %s.\n", target,
            change->vm, plan->old_bytes >> 20, size);

@@ -54,7 +54,9 @@ static int check_bus(const struct kmr_ctl_device_change *change,
     if (!kmr_xml_find(device, "target[@bus='virtio' or @bus='scsi']")) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
-            "hotplug needs a disk with bus='virtio' or bus='scsi'");
+            "disk %s needs bus='virtio' or bus='scsi' for hotplug; "
+            "or stop the VM, and run: kemarictl edit %s",
+            change->name, change->vm);
     }
     /* libvirt would add a controller that cannot be protected. */
     if (kmr_xml_find(device, "target[@bus='scsi']") &&
@@ -230,6 +232,31 @@ static int forget_target(const struct kmr_ctl_device_change *change,
                                    kmr_ctl_json_str(reply, "why"));
 }
 
+/*
+ * The guest may have moved since an attach was interrupted. Unless it had the
+ * disk by then, its new node has only the empty image that was made for it.
+ */
+static int check_node(const struct kmr_ctl_device_change *change,
+                      const char *name, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &change->op->vm;
+    const char *first = vm->unfinished.node;
+    const struct kmr_ctl_replica *replica = kmr_ctl_vm_replica(vm, first);
+
+    if (!change->op->resuming || strcmp(first, vm->primary) == 0) {
+        return kmr_ctl_vm_check_data(vm, ret_error);
+    }
+    if (kmr_ctl_device_change_find(change->live, name) &&
+        !(replica && replica->kept)) {
+        return 0;
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ESTALE,
+        "%s has moved to %s, which may lack the data of disk %s; "
+        "keep the image on %s, and run: %s",
+        vm->name, vm->primary, name, first, vm->unfinished.undo);
+}
+
 static int check_attachable(struct kmr_ctl_device_change *change,
                             xmlNode *device, char **ret_error)
 {
@@ -253,7 +280,7 @@ static int check_attachable(struct kmr_ctl_device_change *change,
                                  change->vm);
     }
     if ((kmr_xml_is(device, "disk") &&
-         (err = kmr_ctl_vm_check_data(&change->op->vm, ret_error))) ||
+         (err = check_node(change, name, ret_error))) ||
         (err = kmr_ctl_device_change_select(change, name, ret_error)) ||
         (err = check_unique(change->live, device, name, ret_error)) ||
         (err = check_unique(change->defined, device, name, ret_error)) ||
@@ -453,6 +480,10 @@ static int check_detach(struct kmr_ctl_operation *op, char **ret_error)
     }
     printf("Plan: %s loses the device %s. No image is deleted.\n", change->vm,
            name);
+    if (change->provision.replicated && kmr_domxml_is_writable(live)) {
+        printf("Only the image on %s will have all its data.\n",
+               op->vm.primary);
+    }
     pin_addresses(change);
     return 0;
 }

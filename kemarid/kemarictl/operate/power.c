@@ -106,6 +106,14 @@ KMR_CTL_COMMAND(stop) = {
     .run = stop,
 };
 
+static int check_reset(struct kmr_ctl_operation *op, char **ret_error)
+{
+    (void)ret_error;
+    printf("Plan: %s is reset on %s, and loses its unsaved data.\n",
+           op->vm.name, op->vm.primary);
+    return 0;
+}
+
 /*
  * Unlike `virsh reset`, kemarid also resumes a guest that a fault has stopped,
  * and only while it is the owner.
@@ -130,5 +138,6 @@ KMR_CTL_COMMAND(reset) = {
     .summary = "Reset a hung guest, which loses its unsaved data",
     .lock = KMR_CTL_LOCK_NONE, /* A backup may hold the lock for hours. */
     .needs = KMR_CTL_NEEDS_GUEST,
+    .check = check_reset,
     .run = reset,
 };

@@ -69,6 +69,14 @@ static int parse_duration(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
+static int check_unprotect(struct kmr_ctl_operation *op, char **ret_error)
+{
+    (void)ret_error;
+    printf("Plan: %s runs without a standby, and crashes if %s fails.\n",
+           op->vm.name, op->vm.primary);
+    return 0;
+}
+
 static int unprotect(struct kmr_ctl_operation *op, char **ret_error)
 {
     const unsigned *seconds = op->state;
@@ -96,6 +104,7 @@ KMR_CTL_COMMAND(unprotect) = {
     .needs = KMR_CTL_NEEDS_GUEST,
     .state_size = sizeof(unsigned),
     .parse = parse_duration,
+    .check = check_unprotect,
     .run = unprotect,
 };
 

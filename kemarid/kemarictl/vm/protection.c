@@ -35,6 +35,12 @@ static int advise_resource(const struct kmr_ctl_vm *vm, char **ret_error)
                                  "%s has no resource; run: kemarictl start %s",
                                  name, name);
     }
+    if (!vm->pair) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "no such VM: %s; see: kemarictl status --all, "
+                                 "or kemarictl adopt --help",
+                                 name);
+    }
     for (unsigned i = 0; i < vm->replica_count; i++) {
         if (vm->replicas[i].current) {
             disks = " disks=replicated origin=";

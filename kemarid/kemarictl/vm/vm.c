@@ -48,6 +48,7 @@ static void add_replica(struct kmr_ctl_vm *vm, const json_t *node,
         .empty = kmr_ctl_json_bool(report, "empty"),
         .open = kmr_ctl_json_bool(report, "open"),
         .diverged = kmr_ctl_json_bool(report, "diverged"),
+        .kept = kmr_ctl_json_bool(report, "kept"),
     };
 
     if (name && *name && !kmr_ctl_vm_replica(vm, name) &&
@@ -95,6 +96,7 @@ int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error)
     COPY(vm->node, kmr_ctl_json_str(status, "node"));
     COPY(vm->primary, kmr_ctl_pair_status_node(vm->pair, "primary"));
     COPY(vm->standby, kmr_ctl_pair_status_node(vm->pair, "standby"));
+    COPY(vm->unmanaged, kmr_ctl_json_str(vm->pair, "unmanaged_on"));
     COPY(vm->instance,
          kmr_ctl_json_str(json_object_get(vm->pair, "primary"), "instance"));
     vm->runs_here = vm->primary[0] && strcmp(vm->primary, vm->node) == 0;
@@ -239,9 +241,12 @@ int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
                                  name);
     }
     if ((needs & KMR_CTL_NEEDS_GUEST) && !vm->primary[0]) {
-        return kmr_ctl_error_set(ret_error, -ESRCH,
-                                 "%s is not running; see: kemarictl status %s",
-                                 name, name);
+        return kmr_ctl_error_set(
+            ret_error, -ESRCH,
+            vm->has_resource && !vm->resource.enabled
+                ? "%s is not running; first run: kemarictl start %s"
+                : "%s is not running; see: kemarictl status %s",
+            name, name);
     }
     if ((needs & KMR_CTL_NEEDS_RESOURCE) && !vm->resource.managed) {
         return kmr_ctl_error_set(
@@ -284,7 +289,9 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
     const char *obstacle = "";
     int err;
 
-    printf("%s: booting\n", vm->name);
+    if (!vm->primary[0]) {
+        printf("%s: booting\n", vm->name);
+    }
     err = kmr_ctl_vm_resource_enable(vm->name, true, ret_error);
     while (
         !err && kmr_ctl_wait_next(&wait) &&
@@ -320,7 +327,7 @@ static bool is_closed(const struct kmr_ctl_vm *vm)
             return false;
         }
     }
-    return !vm->primary[0];
+    return !vm->primary[0] && !vm->unmanaged[0];
 }
 
 int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
@@ -337,6 +344,12 @@ int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
     while (kmr_ctl_wait_next(&wait)) {
         if (kmr_ctl_vm_refresh(vm, NULL) == 0 && is_closed(vm)) {
             return 0;
+        }
+        if (vm->unmanaged[0]) {
+            kmr_ctl_wait_progress(
+                &wait,
+                "  it runs outside Kemari; on %s, run: virsh shutdown %s",
+                vm->unmanaged, vm->name);
         }
     }
     return kmr_ctl_error_set(

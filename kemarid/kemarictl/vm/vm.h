@@ -27,6 +27,7 @@ struct kmr_ctl_replica {
     bool empty;    /* None of them has data. */
     bool open;     /* A QEMU uses it. */
     bool diverged; /* It is stale, and has data that the local one never had. */
+    bool kept;     /* It awaits the administrator's decision. */
     char text[512]; /* "the replica on NODE ..." */
 };
 
@@ -37,7 +38,8 @@ struct kmr_ctl_vm {
     char node[KMR_NODE_MAX]; /* the local node */
     json_t *pair; /* for pair_status.h; NULL if kemarid does not know the VM */
     char primary[KMR_NODE_MAX], standby[KMR_NODE_MAX]; /* nodes, or "" */
-    char instance[KMR_UUID_MAX]; /* the primary's QEMU, or "" */
+    char unmanaged[KMR_NODE_MAX]; /* where plain libvirt runs it, or "" */
+    char instance[KMR_UUID_MAX];  /* the primary's QEMU, or "" */
     bool runs_here, is_protected;
     long long generation; /* of the ownership record; 0 before the first boot */
     long long suspended_s; /* the rest of a suspension, or 0 */

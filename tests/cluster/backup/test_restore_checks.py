@@ -157,6 +157,19 @@ def test_lost_terminal_harms_neither_backup_nor_restore(guest):
         assert_same(image, guest.file(node))
 
 
+def test_nightly_backup_spares_an_unfinished_restore(guest):
+    guest.deploy()
+    wanted, old_ledger = Backup("node1", guest.name), guest.ledger
+    guest.write()
+    assert intercept(
+        "node1", f"restore {guest.name} {SHARED} --accept-data-loss",
+        "crm_resource", "Stopped", "kill -9 $KEMARICTL; exit").returncode == -9
+    Backup("node1", guest.name, "--full --keep=1")
+    restore("node1", guest.name, f"--from={wanted.name}")
+    guest.ledger = old_ledger
+    guest.wait_running()
+
+
 def test_first_restore_is_finished_without_the_origin(guest):
     guest.deploy()
     backup, old_ledger = Backup("node1", guest.name), guest.ledger

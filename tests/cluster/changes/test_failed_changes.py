@@ -8,6 +8,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.lab import admin, devices, disks, faults, ledger, pacemaker, pair
+from kmrtest.lab.backups import intercept
 from kmrtest.wait import now_us
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -117,7 +118,8 @@ def test_dry_runs_change_nothing(guest):
 def test_commands_work_on_any_node(guest):
     run(guest, f"attach VM {scsi_disk(guest, 'data')}")
     run(guest, "grow VM vda 1028M", node="node2")
-    run(guest, "detach VM sdb", node="node3")
+    run(guest, "detach VM sdb", 0, "Only the image on node1", "node3")
+    assert pair.roles(guest.name)
     run(guest, "resync VM", 0, "", "node3")
     assert devices.capacity_mib("node1", guest.name) == 1028
     assert "sdb" not in listed(guest)
@@ -201,6 +203,39 @@ def test_killed_attach_and_detach(guest):
         assert "sdb" not in listed(guest)
         assert not guest.status()["suspended_s"]
         guest.write()
+
+
+def move_during_attach(guest, program, word, *action):
+    """Returns the interrupted command, and the guest's new node."""
+    attach = f"attach {guest.name} {scsi_disk(guest, 'data')}"
+    assert intercept("node1", attach, program, word, *action).returncode == -9
+    run(guest, "protect VM")
+    run(guest, "drill VM")
+    return attach, guest.wait_running()
+
+
+def test_guest_moves_before_it_has_the_disk(guest):
+    attach, node = move_during_attach(guest, "virsh", "attach-device",
+                                      "kill -9 $KEMARICTL; exit")
+    detach = f"detach {guest.name} sdb"
+    run(guest, "cancel VM", 1, f"run: kemarictl {detach}")
+    run(guest, attach, 1, f"image on node1, and run: kemarictl {detach}")
+    # A boot gives the guest the empty image, which does not finish the attach.
+    run(guest, "stop VM", 0, "is stopped")
+    run(guest, "start VM", 0, "runs on")
+    run(guest, attach, 1, "may lack the data of disk sdb")
+    run(guest, detach)
+    assert "sdb" not in devices.listed(node, guest.name, "kemarictl")
+    disks.qemu_io("node1", f"{guest.directory}/data.qcow2",
+                  f"read {devices.DATA}", "-rU")
+
+
+def test_guest_moves_with_the_disk(guest):
+    attach, node = move_during_attach(guest, "virsh", "hotplug*false")
+    run(guest, attach)
+    disks.qemu_io(node, devices.listed(node, guest.name)["sdb"],
+                  f"read {devices.DATA}", "-rU")
+    run(guest, "status", 0, "OK")
 
 
 def test_crash_during_attach_boots_with_the_disk(guest):

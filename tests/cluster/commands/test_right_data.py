@@ -97,6 +97,28 @@ def test_released_vm_does_not_boot_its_older_replica(protected):
     guest.write()
 
 
+def test_origin_without_the_data_is_named(guest):
+    guest.define()
+    guest.install("node1")
+    define = f"define {guest.xml} --disks=replicated"
+    run(guest, define, 0, "on node2, which lacks", "node2")
+    assert "lacks" not in run(guest, f"{define} --origin=node1", node="node2")
+    run(guest, "start VM", 0, "runs on node1", "node2")
+
+
+def test_plain_domain_is_not_reported_as_stopped(guest):
+    guest.define()
+    guest.install("node1")
+    pair.on("node1", "virsh", "create", guest.xml)
+    run(guest, f"define {guest.xml} --disks=replicated")
+    create_resource(guest)
+    guest.wait_for_output("node2", "status", "an unmanaged domain")
+    run(guest, "stop VM", 1, "on node1, run: virsh shutdown", "node2")
+    assert "on node1, outside Kemari" in guest.output("node2", "status")
+    pair.on("node1", "virsh", "destroy", guest.name)
+    run(guest, "stop VM", 0, "is stopped", "node2")
+
+
 def test_shared_disk_of_a_running_guest_is_not_given_away(guest):
     def define(vm, disks, *outcome):
         live_path("node1", "/run/vm.xml").write_text(
