@@ -3,34 +3,60 @@
 
 A second pytest on that host runs all such tests of one file, with their
 fixtures. Here, a proxy of the same name waits for the result of each.
+
+The marker's argument selects the host. Without one, the option --l1 does.
 """
 
 import contextlib
+import itertools
 import json
+import os
 import shutil
+import subprocess
 import sys
 import tempfile
 
 import pytest
 
+from kmrtest import build
 from kmrtest.engine import nested
 from kmrtest.plugin.failures import copy_logs, log_directory
 
 INNER_RUN = pytest.StashKey()
+PYTEST = (sys.executable, "-X", f"pycache_prefix={build.CACHE}/pycache", "-m",
+          "pytest")
+ICOUNT_SLOWDOWN = 20  # With icount, a second can take so many real ones.
+
+
+def pytest_addoption(parser):
+    parser.getgroup("kemari").addoption(
+        "--l1", type=nested.Model.parse, metavar="HOST",
+        help=nested.OPTION_HELP)
+
+
+def on_hosts(*hosts):
+    """Repeats a test on each L1 host. It needs the parameter `host`."""
+    return pytest.mark.parametrize("host", [
+        pytest.param(host, marks=pytest.mark.nested_kvm(host))
+        for host in hosts])
 
 
 class InnerRun:
     """A pytest process on an L1 host."""
 
-    def __init__(self, config, nodeids):
+    def __init__(self, config, model, nodeids):
+        self.nodeids = nodeids
+        # This compiles the modules, which would take a minute on the host.
+        subprocess.run([*PYTEST, "--collect-only", *nodeids],
+                       cwd=config.rootpath, stdout=subprocess.DEVNULL,
+                       env={**os.environ, "PYTHONDONTWRITEBYTECODE": ""})
         with contextlib.ExitStack() as stack:
             directory = stack.enter_context(tempfile.TemporaryDirectory())
-            command = [sys.executable, "-m", "pytest", *nodeids,
-                       f"--results={directory}/results",
+            command = [*PYTEST, *nodeids, f"--results={directory}/results",
                        f"--seed={config.option.seed}"]
             if config.option.runs:
                 command.append(f"--runs={config.option.runs}")
-            self.host = nested.Host(directory, command, cwd=config.rootpath)
+            self.host = nested.Host(directory, command, model, config.rootpath)
             stack.callback(self.host.close)
             self.close = stack.pop_all().close
 
@@ -59,16 +85,31 @@ class Proxy(pytest.Item):
         self.fixturenames = function.fixturenames
         self.originalname = function.originalname
         self.reportinfo = function.reportinfo
+        named = function.get_closest_marker("nested_kvm").args
+        self.model = (nested.Model.parse(*named) if named
+                      else self.config.option.l1 or nested.Model())
+        if self.model.icount:
+            marker = function.get_closest_marker("timeout")
+            limit = marker.args[0] if marker else self.config.getini("timeout")
+            self.add_marker(pytest.mark.timeout(
+                float(limit) * ICOUNT_SLOWDOWN), append=False)
+
+    def _shares_host(self, item):
+        return (item.path, item.model) == (self.path, self.model)
 
     def _inner_run(self):
         module = self.getparent(pytest.Module)
-        if not module.stash.get(INNER_RUN, None):
-            items = self.session.items
-            module.stash[INNER_RUN] = InnerRun(self.config, [
-                item.nodeid for item in items[items.index(self):]
-                if isinstance(item, Proxy) and item.path == self.path])
-            module.addfinalizer(module.stash[INNER_RUN].close)
-        return module.stash[INNER_RUN]
+        run = module.stash.get(INNER_RUN, None)
+        if run and self.nodeid in run.nodeids:
+            return run
+        if run:
+            run.close()
+        items = [item for item in self.session.items if isinstance(item, Proxy)]
+        run = module.stash[INNER_RUN] = InnerRun(self.config, self.model, [
+            item.nodeid for item in
+            itertools.takewhile(self._shares_host, items[items.index(self):])])
+        module.addfinalizer(run.close)
+        return run
 
     def runtest(self):
         run = self._inner_run()
@@ -81,6 +122,8 @@ class Proxy(pytest.Item):
             run.close()
             del self.getparent(pytest.Module).stash[INNER_RUN]
             raise
+        if self.nodeid == run.nodeids[0]:
+            self.user_properties.append(("l1", run.host.features()))
         self.user_properties.extend(record["properties"].items())
         if record["result"] == "skipped":
             pytest.skip("skipped on the L1 host")

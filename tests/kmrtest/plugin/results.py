@@ -99,6 +99,8 @@ class Recorder:
                 "seconds": round(seconds, 1),
                 "revision": os.environ.get("KEMARI_REVISION", "unknown"),
                 "properties": dict(phases[-1].user_properties)}), file=file)
+        if host := dict(phases[-1].user_properties).get("l1"):
+            self.print(f"L1 host: {host}")
         done = self.counts.total() - self.resumed
         self.print(f"{done:4}/{self.session.testscollected} "
                    f"{'FAILED' if worst.failed else worst.outcome:7} "
@@ -114,7 +116,8 @@ class Recorder:
         option = self.config.option
         return (f"./quickstart test '{normalize(test)}'"
                 + (f" --seed {option.seed}" if option.seed != 1 else "")
-                + (f" --runs {option.runs}" if option.runs else ""))
+                + (f" --runs {option.runs}" if option.runs else "")
+                + (f" -- --l1={option.l1}" if option.l1 else ""))
 
     def pytest_sessionfinish(self, session, exitstatus):
         if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.resumed:
