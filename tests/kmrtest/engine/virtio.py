@@ -101,7 +101,8 @@ class FileSystem:
                100: ("version", "I"), 104: ("attach", "I"),
                110: ("walk", "IIH*"), 116: ("read", "IQI"), 120: ("clunk", "I")}
     WRITING = {14: ("lcreate", "IsII"), 26: ("setattr", "IIIIIQ"),
-               72: ("mkdir", "IsI"), 76: ("unlinkat", "IsI"),
+               50: ("fsync", "I"), 52: ("lock", ""), 72: ("mkdir", "IsI"),
+               74: ("renameat", "IsIs"), 76: ("unlinkat", "IsI"),
                118: ("write", "IQI*")}
 
     def __init__(self, tag, top, writable=False):
@@ -219,6 +220,20 @@ class FileSystem:
             os.chmod(self._path(fid), mode)
         if valid & has_size:
             os.truncate(self._path(fid), size)
+
+    def _fsync(self, fid):
+        os.fsync(self._fids[fid].fd)
+
+    def _lock(self):
+        """There is one client, whose kernel has already granted the lock."""
+        return b"\0"
+
+    def _renameat(self, fid, name, new_fid, new_name):
+        old, new = self._path(fid, name), self._path(new_fid, new_name)
+        os.rename(old, new)
+        for each in self._fids.values():
+            if f"{each.path}/".startswith(f"{old}/"):
+                each.path = new + each.path.removeprefix(old)
 
     def _mkdir(self, fid, name, mode):
         os.mkdir(self._path(fid, name), mode)
