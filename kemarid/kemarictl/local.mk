@@ -67,6 +67,7 @@ kemarictl_SOURCES = \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
 	%D%/doctor/diagnosis.c %D%/doctor/diagnosis.h \
 	%D%/doctor/doctor.c \
+	%D%/doctor/doctor_memory.c %D%/doctor/doctor_memory.h \
 	%D%/doctor/doctor_network.c %D%/doctor/doctor_network.h \
 	%D%/doctor/doctor_node.c %D%/doctor/doctor_node.h \
 	%D%/doctor/doctor_quorum.c %D%/doctor/doctor_quorum.h \

@@ -25,6 +25,7 @@
 #include "common/proc.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/diagnosis.h"
+#include "kemarictl/doctor/doctor_memory.h"
 #include "kemarictl/doctor/doctor_network.h"
 #include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/doctor/doctor_resources.h"
@@ -393,16 +394,16 @@ static json_t *emulator_version(const char *path)
     return text[0] ? json_stringn(text, strcspn(text, "\n")) : json_null();
 }
 
-static bool is_vote_only(void)
+/* Gives the defaults after an error, which check_emulator() then reports. */
+static void read_config(struct kmr_config *ret_config)
 {
-    struct kmr_config config;
     char error[512];
 
-    /* After an error, check_emulator() runs and reports it. */
-    kmr_config_init(&config);
-    return kmr_config_read(KMR_CTL_CONFIG_FILE, &config, error,
-                           sizeof(error)) == 0 &&
-           config.vote_only;
+    kmr_config_init(ret_config);
+    if (kmr_config_read(KMR_CTL_CONFIG_FILE, ret_config, error,
+                        sizeof(error)) != 0) {
+        kmr_config_init(ret_config);
+    }
 }
 
 json_t *kmr_ctl_doctor_node_report(void)
@@ -413,8 +414,11 @@ json_t *kmr_ctl_doctor_node_report(void)
     json_t *findings = json_array(), *report;
     char emulator[KMR_CONFIG_TEXT_MAX] = "";
     uint64_t start_ms = kmr_now_ms();
-    bool is_host = !is_vote_only();
+    struct kmr_config config;
+    bool is_host;
 
+    read_config(&config);
+    is_host = !config.vote_only;
     check_kemarid(findings, health, problems ? problems : "");
     if (health) {
         check_nodes(findings, json_object_get(health, "nodes"));
@@ -432,6 +436,7 @@ json_t *kmr_ctl_doctor_node_report(void)
     check_corosync(findings);
     if (is_host) {
         check_emulator(findings, emulator);
+        kmr_ctl_doctor_memory_check(findings, &config);
     }
     check_clock(findings);
     check_updates(findings);
