@@ -140,11 +140,11 @@ class Bus:
                 self._file.close()
 
 
-def submit(bus, queue, *descriptors, features=0, slot=5):
+def submit(bus, queue, *descriptors, features=0, slot=5, vector=None):
     """Resets the legacy virtio device in `slot`, and submits one request.
 
     A descriptor is (address, length, flags, next). Without descriptors, the
-    device is only reset.
+    device is only reset. A `vector` for the queue requires MSI-X.
     """
     bus.write_config(slot, 0, {0x10: PORT, 0x04: 5})
     bus("outb", PORT + 18, 0)
@@ -152,6 +152,8 @@ def submit(bus, queue, *descriptors, features=0, slot=5):
     if features:
         bus("outl", PORT + 4, features)
     bus("outw", PORT + 14, queue)
+    if vector is not None:
+        bus("outw", PORT + 22, vector)
     number = bus("inw", PORT + 12)
     for at, one in enumerate(descriptors):
         bus.write(RING + 16 * at, struct.pack("<QIHH", *one))

@@ -311,19 +311,14 @@ static bool try_freeze(KemariCheckpoint *c, KemariFreeze *fz)
         stop_for_handover();
         c->flags = KEMARI_CKPT_FINAL;
         c->flags |= kemari_primary.was_running ? KEMARI_CKPT_RUNNING : 0;
-    }
-    if (!fz->frozen) {
-        /*
-         * The VM is stopped.  Fetch the registers now, as vm_freeze() does for
-         * a running one, because that may drop the BQL.
-         */
-        cpu_synchronize_all_states();
-        if (runstate_is_live(runstate_get())) {
+        /* The stop has dropped the BQL, and completed requests. */
+        if (vm_freeze(&fz->ticks)) {
+            vm_thaw(&fz->ticks);
             return false; /* A monitor command has resumed the VM. */
         }
-        if (wait_while_internal_error()) {
-            return false;
-        }
+    }
+    if (!fz->frozen && wait_while_internal_error()) {
+        return false;
     }
     if (qemu_system_transition_due()) {
         /*
@@ -360,11 +355,6 @@ static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
         if (detect_memory_error(errp)) {
             return false;
         }
-        /*
-         * pause_all_vcpus() has flushed KVM's ring.  But "cont" and "stop" may
-         * have come since, and that stop may still be waiting for the BQL.
-         */
-        qemu_flush_coalesced_mmio_buffer();
         if (kemari_iothreads_park()) {
             kemari_output_start_journal();
             /*

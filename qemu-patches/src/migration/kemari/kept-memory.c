@@ -41,6 +41,7 @@
 #include "system/block-backend.h"
 #include "system/cpus.h"
 #include "system/hostmem.h"
+#include "system/kvm.h"
 #include "system/runstate.h"
 #include "system/system.h"
 #include "compat.h"
@@ -75,6 +76,7 @@ typedef struct KemariStamp {
 static RAMBlock *kept_ram;
 static KemariStamp *stamp;
 static bool was_stamped;        /* when the incoming migration began */
+static bool has_small_pages;    /* The RAM is a memfd without huge pages. */
 
 static uint64_t ram_pages(const RAMBlock *rb)
 {
@@ -206,6 +208,28 @@ static bool replace_ram(RAMBlock *rb, int fd, Error **errp)
     return true;
 }
 
+/*
+ * Tests whether the host gives a memfd transparent huge pages.  A confined QEMU
+ * may not read the setting.
+ */
+static bool memfd_gets_huge_pages(void)
+{
+    size_t size = QEMU_VMALLOC_ALIGN;
+    struct stat st;
+    bool huge;
+    int fd;
+    char *area = qemu_memfd_alloc("kemari-probe", size, 0, &fd, NULL);
+
+    if (!area) {
+        return false;
+    }
+    qemu_madvise(area, size, QEMU_MADV_HUGEPAGE);
+    *area = 1;
+    huge = fstat(fd, &st) == 0 && st.st_blocks * 512 >= size;
+    qemu_memfd_free(area, size, fd);
+    return huge;
+}
+
 static bool create_memfd(RAMBlock *rb, Error **errp)
 {
     int fd = qemu_memfd_create("kemari-ram", rb->max_length + stamp_size(rb),
@@ -218,6 +242,7 @@ static bool create_memfd(RAMBlock *rb, Error **errp)
     if (!lock_file(fd)) {
         error_setg_errno(errp, errno, "cannot lock the memfd");
     } else if (replace_ram(rb, fd, errp)) {
+        has_small_pages = !memfd_gets_huge_pages();
         return true;
     }
     close(fd);
@@ -249,6 +274,18 @@ const unsigned long *kemari_kept_memory_resume(const QemuUUID *pair)
     }
     qatomic_set(&stamp->magic, STAMP_MAGIC);
     return stamp->pages;
+}
+
+/*
+ * KVM has not mapped any of a new primary's RAM yet.  With a dirty log, it maps
+ * one small page per fault, and logs even a read as a write.  That is too much
+ * overhead for a log that helps only if the old primary is still alive.
+ */
+void kemari_kept_memory_failed_over(void)
+{
+    if (kvm_enabled() && !has_small_pages) {
+        kemari_ram_log_forget();
+    }
 }
 
 /* An incoming migration and loadvm write to RAM without the dirty log. */

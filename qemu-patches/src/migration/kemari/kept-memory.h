@@ -43,6 +43,14 @@ void kemari_kept_memory_unstamp(void);
 const unsigned long *kemari_kept_memory_resume(const QemuUUID *pair);
 
 /**
+ * kemari_kept_memory_failed_over:
+ *
+ * End the log of ram-log.h if it would cost the guest its huge pages.  Call
+ * this in an unplanned takeover, before the guest runs.
+ */
+void kemari_kept_memory_failed_over(void);
+
+/**
  * kemari_kept_memory_find_data:
  *
  * Set the bit in @pages for each page of @rb that is not a hole.  Reading a

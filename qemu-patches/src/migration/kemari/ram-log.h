@@ -52,7 +52,7 @@ void kemari_ram_log_state_changed(void);
 /**
  * kemari_ram_log_forget:
  *
- * Stop the log, because it has expired or is incomplete.
+ * Stop the log, because it has expired, is incomplete or costs too much.
  */
 void kemari_ram_log_forget(void);
 

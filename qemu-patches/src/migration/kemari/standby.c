@@ -86,6 +86,7 @@ static void keep_device_state(KemariCheckpoint *c)
     kemari_standby.device_len = c->device_len;
     kemari_standby.packets_len = c->packets_len;
     kemari_standby.running = c->flags & KEMARI_CKPT_RUNNING;
+    kemari_standby.handed_over = c->flags & KEMARI_CKPT_FINAL;
     c->device = old;
     c->device_alloc = old_alloc;
 }

@@ -225,6 +225,9 @@ static void complete_takeover(unsigned tries, const char *why)
         fail_takeover(why);
         return;
     }
+    if (!kemari_standby.handed_over) {
+        kemari_kept_memory_failed_over();
+    }
     kemari_backup_inherit_bitmaps();
     qemu_announce_self(&kemari_standby.mis->announce_timer,
                        migrate_announce_params());
