@@ -2,17 +2,16 @@
 """Compares kemarid/hypervisor/devices.table with the emulator."""
 
 import contextlib
-import json
 import re
-import subprocess
 import tempfile
 
 import pytest
 
 from kmrtest import build
-from kmrtest.engine import nbd, series, tpm, trial
+from kmrtest.engine import nbd, saved_state, series, tpm, trial
+from kmrtest.engine.devices import present_types, query_table
 from kmrtest.engine.pair import BOOT_S, LONG_TIMEOUT_MS, READY, SYNC_S
-from kmrtest.engine.qtest import FIRMWARE, INCOMING, Launcher
+from kmrtest.engine.qtest import FIRMWARE, INCOMING, QTEST, Launcher
 from kmrtest.engine.tls import Keys
 from kmrtest.engine.vmconfig import (BOARDS, MACHINE_TYPES, VmConfig,
                                      flash_arguments)
@@ -80,15 +79,6 @@ EXTRAS = {
         "pcie-root-port,id=r1,bus=x1", "x3130-upstream,id=up,bus=r1",
         "xio3130-downstream,bus=up,chassis=1"],
 }
-
-
-def query_table(*types):
-    """Returns the verdicts on `types`, or else all lines of the table."""
-    done = subprocess.run(
-        [build.directory() / "kemarictl", "devices", "--output-as=json",
-         *types], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
-    assert done.returncode in (0, 1)
-    return json.loads(done.stdout)["devices"]
 
 
 @pytest.fixture(scope="module")
@@ -204,21 +194,9 @@ def start_full_machine(qemu, workdir, request):
     return start
 
 
-def present_types(machine, path="/machine"):
-    """Returns the types of the QOM objects below `path`."""
-    types = set()
-    for each in machine.command("qom-list", path=path):
-        child = re.fullmatch(r"child<(.*)>", each["type"])
-        # These two are numerous, and have no children.
-        if child and child[1] not in ("irq", "memory-region"):
-            types.add(child[1])
-            types |= present_types(machine, f"{path}/{each['name']}")
-    return types
-
-
 @pytest.mark.ci
 def test_each_accepted_type_is_tested(start_full_machine, verdicts):
-    # The class "kvm" is left to test_kills_kvm.py.
+    # The class "kvm" is left to test_vcpu_state.py.
     untested = without_cpus(
         types_of_class(verdicts, "protected", "unbuffered", "machine"))
     for board in EXTRAS:
@@ -276,3 +254,36 @@ def test_takeover_with_all_devices(start_full_machine, verdicts, qemu, workdir,
     standby.command("system_powerdown")
     assert standby.process.wait(60) == 0
     assert not primary.console_errors() + standby.console_errors()
+
+
+def set_rare_registers(machine, bus):
+    """Causes optional sections that Linux does not."""
+    for port, *values in (
+            (0xcf9, 2),  # the reset control register
+            (0x60, 0xed, 7),  # the keyboard's LEDs
+            (0x20, 0x19),  # a level-triggered PIC
+            (0x3f2, 0x0c), (0x3f5, 0x12, 0x87),  # perpendicular floppies
+            (0x2fa, 1), (0x2fc, 0x10), (0x2f8, 1),  # a UART's receive FIFO
+            (0x704, 0xa0), (0x705, 1), (0x702, 0x48)):  # an SMBus EEPROM
+        for value in values:
+            bus("outb", port, value)
+    for address in re.findall(r"(\w+)-\w+ .*: qemu extended regs",
+                              machine.hmp("info mtree -f")):
+        bus("writel", int(address, 16) + 4, 0xbebebebe)  # big-endian VGA
+
+
+@pytest.mark.parametrize("board", EXTRAS)
+def test_trial_loads_leave_nothing(start_full_machine, qemu, board,
+                                   record_property):
+    """test_each_accepted_type_is_tested() ensures that no device is missing."""
+    def start(*more):
+        return start_full_machine(board, "-cpu", "max", *saved_state.ARGUMENTS,
+                                  *more)
+
+    bus = qemu.bus()
+    used = start(*bus.arguments[len(QTEST):])
+    used.wait_console(READY, BOOT_S)
+    used.command("stop")
+    set_rare_registers(used, bus)
+    record_property("fields", saved_state.assert_trials_leave_nothing(
+        qemu, used, start))

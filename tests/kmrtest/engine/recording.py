@@ -6,15 +6,21 @@ and checkpoints. The standby's replies are not recorded.
 """
 
 import contextlib
+import io
 import select
 import socket
 import struct
 import threading
 import uuid
 
+from kmrtest.engine.machine import PAGE
 from kmrtest.engine.qtest import TIMEOUT_S
 
 HELLO_MAGIC, MACHINE_MAGIC = b"KMRH", b"KMRM"
+CHECKPOINT_MAGIC, COMMIT_MAGIC = b"KMRT", b"KMRC"
+# These are from wire.h, stream.c and delta.c of the engine.
+CHECKPOINT, COMMIT = struct.Struct(">4sIQIII"), struct.Struct(">4s4xQ")
+DEVICE_BLOCK, DELTA_SLOTS, DELTA_STRIDE = 0xffff, 8192, 1021
 
 
 class Hello:
@@ -97,6 +103,61 @@ def describe(stream, changes):
             machine[name.encode()] = value.encode()
     text = b"".join(b"%s\0%s\0" % item for item in machine.items())
     return before + struct.pack(">I", len(text)) + text + after
+
+
+def _read(file, size):
+    return int.from_bytes(file.read(size), "big")
+
+
+def _records(file):
+    while True:
+        batch = io.BytesIO(file.read(_read(file, 4)))
+        while batch.tell() < len(batch.getbuffer()):
+            yield batch.read(_read(batch, 2))
+
+
+def _apply(record, page):
+    """A record is a whole page, or XBZRLE."""
+    def length():
+        low = _read(file, 1)
+        return low if low < 0x80 else low & 0x7f | _read(file, 1) << 7
+
+    if len(record) == PAGE:
+        return record
+    file, result = io.BytesIO(record), io.BytesIO(page)
+    while file.tell() < len(record):
+        result.seek(length(), io.SEEK_CUR)
+        result.write(file.read(length()))
+    return result.getvalue()
+
+
+def first_device_state(stream):
+    """Returns the device state of the first checkpoint."""
+    rest = _split_at_machine(stream)[2]
+    file = io.BytesIO(rest[rest.index(CHECKPOINT_MAGIC):])
+    *_, count, size, _ = CHECKPOINT.unpack(file.read(CHECKPOINT.size))
+    pages = [(_read(file, 2), _read(file, 6)) for _ in range(count)]
+    pages += [(DEVICE_BLOCK, number) for number in range(size // PAGE)]
+    cache, state = {}, b""
+    for (block, number), record in zip(pages, _records(file)):
+        slot = (number + block * DELTA_STRIDE) % DELTA_SLOTS
+        cache[slot] = _apply(record, cache.get(slot, bytes(PAGE)))
+        if block == DEVICE_BLOCK:
+            state += cache[slot]
+    return state + file.read(size % PAGE)
+
+
+def append_checkpoint(stream, state):
+    """Returns `stream` with one more checkpoint, which has no RAM."""
+    at = stream.rindex(COMMIT_MAGIC)
+    number = COMMIT.unpack_from(stream, at)[1] + 1
+    in_pages = len(state) // PAGE * PAGE
+    return b"".join([
+        stream[:at + COMMIT.size],
+        CHECKPOINT.pack(CHECKPOINT_MAGIC, 0, number, 0, len(state), 0),
+        *(struct.pack(">IH", PAGE + 2, PAGE) + state[start:start + PAGE]
+          for start in range(0, in_pages, PAGE)),
+        state[in_pages:], COMMIT.pack(COMMIT_MAGIC, number)])
 
 
 def replay(stream, standby, **settings):

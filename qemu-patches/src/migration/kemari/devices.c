@@ -15,6 +15,7 @@
 #include "hw/boards.h"
 #include "hw/core/cpu.h"
 #include "hw/qdev-core.h"
+#include "migration/migration.h"
 #include "net/net.h"
 #include "net/vhost_net.h"
 #include "qapi/error.h"
@@ -194,6 +195,13 @@ static const AllowedDevice *find_allowed(const char *type)
     return NULL;
 }
 
+/* kvm-unit-tests needs these.  Their effects on the host are not held. */
+static bool is_allowed_for_tests(const char *type)
+{
+    return migrate_get_current()->kemari_test_devices &&
+           (!strcmp(type, "pc-testdev") || !strcmp(type, "isa-debug-exit"));
+}
+
 static const char *device_name(DeviceState *dev)
 {
     return dev->id ?: object_get_canonical_path_component(OBJECT(dev)) ?: "?";
@@ -228,7 +236,7 @@ static int check_device(Object *obj, void *opaque)
     if (!dev || !dev->realized || object_dynamic_cast(obj, TYPE_CPU)) {
         return 0;
     }
-    if (!find_allowed(type)) {
+    if (!find_allowed(type) && !is_allowed_for_tests(type)) {
         error_setg(errp, "device '%s' of type '%s' can't be protected yet: "
                    "remove it from the machine", device_name(dev), type);
         return 1;

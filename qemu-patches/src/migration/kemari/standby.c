@@ -19,12 +19,14 @@
 #include "migration/migration.h"
 #include "migration/qemu-file.h"
 #include "migration/ram-undo.h"
+#include "migration/savevm.h"
 #include "migration/trace.h"
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
 #include "qemu/timer.h"
+#include "system/cpus.h"
 #include "system/runstate.h"
 #include "channel.h"
 #include "checkpoint.h"
@@ -138,10 +140,43 @@ static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     return committed;
 }
 
+static void save_field(void *field, size_t size, void *saved)
+{
+    g_hash_table_insert(saved, field, g_bytes_new(field, size));
+}
+
+static void restore_field(void *field, size_t size, void *saved)
+{
+    GBytes *old = g_hash_table_lookup(saved, field);
+
+    if (old && g_bytes_get_size(old) == size) {
+        memcpy(field, g_bytes_get_data(old, NULL), size);
+    }
+}
+
 /*
- * Loads the device state as a trial.  The reset then drops what the devices
- * have loaded, especially requests.  Both may write to RAM, which is undone.
+ * Loads the device state, and drops it again.  The reset ends requests and
+ * timers, but some registers survive it.  The next load overwrites those,
+ * unless they are optional: a checkpoint omits them when they have returned to
+ * their initial values.  So all optional fields are restored.
  */
+static bool load_and_forget(Error **errp)
+{
+    g_autoptr(GHashTable) saved =
+        g_hash_table_new_full(NULL, NULL, NULL, (GDestroyNotify)g_bytes_unref);
+
+    qemu_savevm_visit_optional(save_field, saved);
+    if (!kemari_takeover_load_devices(errp)) {
+        return false;
+    }
+    qemu_system_reset(SHUTDOWN_CAUSE_SNAPSHOT_LOAD);
+    qemu_savevm_visit_optional(restore_field, saved);
+    /* Otherwise the next read from KVM would bring the trial's values back. */
+    cpu_synchronize_all_post_reset();
+    return true;
+}
+
+/* Runs a trial load, and undoes its writes to RAM. */
 static void trial_load_bh(void *opaque)
 {
     Error **errp = opaque;
@@ -153,10 +188,7 @@ static void trial_load_bh(void *opaque)
             kemari_ram_log_start_standby();
         }
         ram_undo_begin();
-        loaded = kemari_takeover_load_devices(errp);
-        if (loaded) {
-            qemu_system_reset(SHUTDOWN_CAUSE_SNAPSHOT_LOAD);
-        }
+        loaded = load_and_forget(errp);
         ram_undo_rollback();
         if (loaded) {
             kemari_kept_memory_stamp();

@@ -36,8 +36,11 @@
  * Kemari 0.1.0 has version 22.  Version 23 differs only in its oldest version,
  * which is part of the hello: peers of one version must agree on it.
  */
-#define KEMARI_VERSION 23
+#define KEMARI_VERSION 24
 #define KEMARI_OLDEST_VERSION 22
+
+/* From this version on, each vCPU of KVM has a section "kvm-extra". */
+#define KEMARI_VERSION_KVM_EXTRA 24
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
