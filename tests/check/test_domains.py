@@ -65,6 +65,23 @@ def test_hints_name_missing_fault_detectors(devices, missing, workdir):
                                kemarictl("check", domain.path, status=1))
 
 
+@pytest.mark.parametrize("cpu, features, named", [
+    ("<cpu mode='host-passthrough'/>", "", ["vmx", "a PMU"]),
+    ("<cpu mode='host-model'/>", "", ["vmx"]),
+    ("<cpu mode='maximum'><feature policy='disable' name='vmx'/></cpu>",
+     "<pmu state='off'/>", []),
+    ("<cpu><model>Haswell</model><feature name='vmx'/></cpu>", "<pmu/>",
+     ["vmx", "a PMU"]),
+    ("", "", []),
+], ids=["passthrough", "host_model", "disabled", "enabled", "default"])
+def test_names_cpu_state_that_a_takeover_resets(cpu, features, named, workdir):
+    path = Domain("06-invtsc", workdir).path
+    path.write_text(re.sub("<cpu .*</cpu>", cpu, path.read_text())
+                    .replace("</features>", features + "</features>"))
+    assert sorted(named) == sorted(re.findall(
+        r"with (.*), a takeover", kemarictl("check", path, status=None)))
+
+
 def test_tpm_state_survives_stop():
     assert 'persistent_state="yes"' in run(program("tests/check/derive"),
                                            SAMPLES / "20-tpm-and-sata.xml")

@@ -124,19 +124,28 @@ static bool has_tsc_frequency(const struct kmr_check *check)
     return false;
 }
 
+static bool is_passthrough(const xmlNode *cpu)
+{
+    return kmr_xml_prop_is(cpu, "mode", "host-passthrough") ||
+           kmr_xml_prop_is(cpu, "mode", "maximum");
+}
+
+static bool is_feature_enabled(const xmlNode *feature)
+{
+    return !kmr_xml_prop_is(feature, "policy", "disable") &&
+           !kmr_xml_prop_is(feature, "policy", "forbid");
+}
+
 static void check_cpu_model(struct kmr_check *check)
 {
     const xmlNode *cpu = kmr_xml_child(check->root, "cpu");
-    bool passthrough = kmr_xml_prop_is(cpu, "mode", "host-passthrough") ||
-                       kmr_xml_prop_is(cpu, "mode", "maximum");
+    bool passthrough = is_passthrough(cpu);
     json_t *edits;
 
     /* An enabled invariant TSC can migrate only with a fixed frequency. */
     for (const xmlNode *n = cpu ? cpu->children : NULL; n; n = n->next) {
         if (kmr_xml_is(n, "feature") && kmr_xml_prop_is(n, "name", "invtsc") &&
-            !kmr_xml_prop_is(n, "policy", "disable") &&
-            !kmr_xml_prop_is(n, "policy", "forbid") &&
-            !has_tsc_frequency(check)) {
+            is_feature_enabled(n) && !has_tsc_frequency(check)) {
             edits = kmr_check_error(
                 check, n, "cpu",
                 "invtsc makes the guest depend on this host's TSC frequency");
@@ -155,6 +164,41 @@ static void check_cpu_model(struct kmr_check *check)
                                   "nodes need identical CPUs");
         kmr_edit_manual(edits, "if they differ, use the model that `virsh "
                                "hypervisor-cpu-baseline` computes");
+    }
+}
+
+/* Returns whether the guest may have the CPU feature `name`. */
+static bool may_have_feature(const xmlNode *cpu, const char *name)
+{
+    for (const xmlNode *n = cpu ? cpu->children : NULL; n; n = n->next) {
+        if (kmr_xml_is(n, "feature") && kmr_xml_prop_is(n, "name", name)) {
+            return is_feature_enabled(n);
+        }
+    }
+    return is_passthrough(cpu) || kmr_xml_prop_is(cpu, "mode", "host-model");
+}
+
+/* Names the state that no checkpoint has: see docs/design/cpu-state.md. */
+static void check_cpu_state(struct kmr_check *check)
+{
+    const xmlNode *cpu = kmr_xml_child(check->root, "cpu");
+    const xmlNode *pmu =
+        kmr_xml_child(kmr_xml_child(check->root, "features"), "pmu");
+    json_t *edits;
+
+    if (may_have_feature(cpu, "vmx")) {
+        edits = kmr_check_warning(check, cpu, "cpu",
+                                  "with vmx, a takeover restarts the "
+                                  "preemption timer of a nested guest");
+        kmr_edit_manual(edits, "if the guest runs VMs, expect one late timer "
+                               "in them; otherwise ignore this");
+    }
+    if (pmu ? !kmr_xml_prop_is(pmu, "state", "off") : is_passthrough(cpu)) {
+        edits = kmr_check_warning(check, pmu ? pmu : cpu, "cpu",
+                                  "with a PMU, a takeover clears the last "
+                                  "branch records");
+        kmr_edit_manual(edits, "if the guest runs a profiler, expect one "
+                               "incomplete sample; otherwise ignore this");
     }
 }
 
@@ -318,5 +362,6 @@ bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom)
     check_memory(check);
     check_features(check);
     check_cpu_model(check);
+    check_cpu_state(check);
     return true;
 }
