@@ -12,7 +12,8 @@
 #define STACK 0x8000
 #define FIRST_PAGE 0x100000
 #define VECTOR 0x40
-#define BAD_SELECTOR 0x1230
+#define BAD_SELECTOR 0xf8
+#define IOAPIC_INDEX 0xfec00000
 #define DR6_SINGLE_STEP 0xffff4ff0
 
 .macro gate vector, label
@@ -183,8 +184,9 @@ fault:
     movl $AT(1f), %ebp
     movl $AT(2f), %esi
     movl $BAD_SELECTOR, %eax
+    movl %eax, IOAPIC_INDEX
 1:  movl %edi, %esp
-2:  movw %ax, %fs
+2:  movw IOAPIC_INDEX, %fs              /* KVM emulates it, and raises #GP. */
 faulted:
     cmpl %eax, (%esp)
     jne error
