@@ -20,11 +20,13 @@ CPU_HOTPLUG_PORTS = 0xaf00, 0xcd8  # of pc and q35
 # These fields may differ.
 EXEMPT = re.compile("|".join([
     # kvmvapic makes its ROM writable for good, on a primary as well.
-    r"^\w+-0+[b-d]\wfff .*: pc\.r[ao]m",
+    r": \w+-0+[b-d]\wfff .*: pc\.r[ao]m",
     # Loading a checkpoint always sets these. A migration does after an error.
     r":migration_retry_",
     # KVM of Linux 6.1 never clears HWCR, not even for the guest.
     r":env\.msr_hwcr",
+    # This clock stands still only in a QEMU that has run or loaded a guest.
+    r"unused: kvmclock 0:clock$",
     # swtpm adds the time of day.
     r":state_blobs\.volatil\.buffer",
 ]))
@@ -114,7 +116,7 @@ def _move(qemu, primary, start):
 def _differences(case, found, wanted):
     for name in sorted(found.keys() | wanted.keys()):
         ours, theirs = (each.get(name, "absent") for each in (found, wanted))
-        if ours != theirs and not EXEMPT.search(name):
+        if ours != theirs and not EXEMPT.search(f"{case}: {name}"):
             at = next(at for at in range(0, len(ours) + 32, 32)
                       if ours[at:at + 32] != theirs[at:at + 32])
             yield (f"{case}: {name}+{at // 2} is {ours[at:at + 32]}, "
