@@ -22,6 +22,11 @@
 #define STALL_MS 300000u /* The agent gives up after two minutes. */
 #define POLL_MS 1000
 
+struct drain {
+    json_t *checked;       /* the overview on which the plan rests */
+    char down[KMR_VM_MAX]; /* a VM whose guest has ended since, or "" */
+};
+
 static const json_t *find_host(const json_t *overview, const char *node)
 {
     return kmr_ctl_json_find(json_object_get(overview, "hosts"), "name", node);
@@ -177,8 +182,14 @@ static int check_guests(const json_t *overview, const xmlDoc *plan,
     return 0;
 }
 
+static bool is_down(const json_t *pair)
+{
+    return !pair || kmr_ctl_pair_status_is(pair, "stopped") ||
+           kmr_ctl_pair_status_is(pair, "failed");
+}
+
 /* Returns what the drain still waits for, or "", to g_free(). */
-static char *list_remaining(const char *node)
+static char *list_remaining(struct drain *drain, const char *node)
 {
     json_auto_t *overview = kmr_ctl_overview_collect();
     g_autofree char *idle = g_strdup_printf(
@@ -188,10 +199,15 @@ static char *list_remaining(const char *node)
     size_t i;
 
     json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
+        const char *vm = kmr_ctl_json_str(pair, "name");
+
+        if (is_down(pair) &&
+            !is_down(kmr_ctl_pair_status_find(drain->checked, vm))) {
+            g_strlcpy(drain->down, vm, sizeof(drain->down));
+        }
         if (has_role(pair, "primary", node) ||
             has_role(pair, "standby", node) || is_unsettled(pair)) {
-            g_string_append_printf(text, "%s%s", text->len ? ", " : "",
-                                   kmr_ctl_json_str(pair, "name"));
+            g_string_append_printf(text, "%s%s", text->len ? ", " : "", vm);
         }
     }
     if (*kmr_ctl_json_str(overview, "problem")) {
@@ -204,14 +220,22 @@ static char *list_remaining(const char *node)
     return g_string_free(text, false);
 }
 
-static int wait_until_empty(const char *node, char **ret_error)
+static int wait_until_empty(struct drain *drain, const char *node,
+                            char **ret_error)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS,
                                  .interval_ms = POLL_MS };
 
     while (kmr_ctl_wait_next(&wait)) {
-        g_autofree char *remaining = list_remaining(node);
+        g_autofree char *remaining = list_remaining(drain, node);
 
+        if (!*remaining && drain->down[0]) {
+            return kmr_ctl_error_set(
+                ret_error, -EIO,
+                "%s is empty, but the guest of %s has stopped meanwhile; "
+                "see: kemarictl status %s",
+                node, drain->down, drain->down);
+        }
         if (!*remaining) {
             printf("%s is drained; to undo this, run: kemarictl drain %s "
                    "--cancel\n",
@@ -259,24 +283,24 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *node = op->args->operands[0];
-    json_auto_t *overview = NULL;
+    struct drain *drain = op->state;
     xmlDoc *plan = NULL;
-    int err = collect(node, &overview, ret_error);
+    int err = collect(node, &drain->checked, ret_error);
 
     if (err || kmr_ctl_command_flag(op->args, "--cancel")) {
         return err;
     }
     /* Another node may fail or be drained during the simulation. */
-    if (!(err = check_operations(overview, node, ret_error)) &&
+    if (!(err = check_operations(drain->checked, node, ret_error)) &&
         !(err = simulate(node, &plan, ret_error)) &&
-        !(err = collect(node, &overview, ret_error))) {
-        err = check_guests(overview, plan, node, ret_error);
+        !(err = collect(node, &drain->checked, ret_error))) {
+        err = check_guests(drain->checked, plan, node, ret_error);
     }
     xmlFreeDoc(plan);
     return err;
 }
 
-static int drain(struct kmr_ctl_operation *op, char **ret_error)
+static int run(struct kmr_ctl_operation *op, char **ret_error)
 {
     bool cancel = kmr_ctl_command_flag(op->args, "--cancel");
     const char *node = op->args->operands[0];
@@ -290,7 +314,12 @@ static int drain(struct kmr_ctl_operation *op, char **ret_error)
         printf("%s is %s\n", node,
                cancel ? "back in service" : "in standby mode");
     }
-    return err || cancel ? err : wait_until_empty(node, ret_error);
+    return err || cancel ? err : wait_until_empty(op->state, node, ret_error);
+}
+
+static void clear(void *state)
+{
+    json_decref(((struct drain *)state)->checked);
 }
 
 static const struct kmr_ctl_option options[] = {
@@ -307,7 +336,9 @@ KMR_CTL_COMMAND(drain) = {
     .unprivileged = true,
     /* Two drains could each count on the node that the other one empties. */
     .lock = KMR_CTL_LOCK_CLUSTER,
+    .state_size = sizeof(struct drain),
     .parse = parse,
     .check = check,
-    .run = drain,
+    .run = run,
+    .clear = clear,
 };

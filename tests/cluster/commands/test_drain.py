@@ -12,6 +12,7 @@ import time
 import pytest
 
 from kmrtest.lab import admin, base, cluster, configure, faults, net, pair
+from kmrtest.lab.backups import intercept
 from kmrtest.lab.pair import output
 from kmrtest.wait import assert_stays, now_us, wait_for
 
@@ -257,3 +258,13 @@ def test_full_vm_table_evicts_a_stopped_vm(sides, lab):
     admin.pcs("resource enable vm0-clone")
     wait_promoted()
     assert pair.status()["generation"] > generation, "vm0 has lost its record"
+
+
+def test_drain_reports_a_guest_that_stops_meanwhile(sides):
+    node = sides[0]
+    pair.on(node, "kemarictl", "protect", "vm0")
+    # The simulation calls the same program, but on a copy of the CIB.
+    done = intercept(node, f"drain {node}", "crm_attribute", "update=on",
+                     '[ "$CIB_file" ] || kemarictl stop vm0')
+    pair.shell(node, f"kemarictl drain {node} --cancel; kemarictl start vm0")
+    assert done.returncode == 1 and "vm0 has stopped" in done.stderr, done
