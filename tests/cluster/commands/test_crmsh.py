@@ -111,7 +111,7 @@ def drain(crm):
 
 
 def remove(crm, vm):
-    crm("resource stop")
+    admin.run("kemarictl stop vm0")
     admin.wait_stopped()
     pacemaker.settle()
     crm("resource start")
@@ -190,7 +190,7 @@ def test_commands_of_the_manual(lab):
 @pytest.mark.ci
 def test_each_pcs_command_has_an_equivalent():
     """That covers the manual, and the advice in the programs' messages."""
-    sources = [*PAGES, *build.TOP.glob("kemarid/*/*.[ch]"),
+    sources = [*PAGES, *build.TOP.glob("kemarid/**/*.[ch]"),
                *build.TOP.glob("resource-agents/*.in"),
                *build.TOP.glob("docs/man/*.in")]
     text = re.sub(r'"\s+"', "", "".join(path.read_text() for path in sources))
