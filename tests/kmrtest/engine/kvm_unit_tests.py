@@ -75,7 +75,7 @@ def run(qemu, arguments, takeovers, timeout):
 
 def compare(test, options):
     """Prints both results of a test. Returns whether they are the same."""
-    arguments = ["-accel", options.accel, "-cpu", "max", "-m", "64", "-kernel",
+    arguments = ["-accel", options.accel, "-cpu", "max", "-kernel",
                  *shlex.split(test)]
     results, outputs = [], []
     print(test)
@@ -91,6 +91,9 @@ def compare(test, options):
                 return False
         summary = re.findall(r"SUMMARY: .*\S", output)[-1:]
         print(f"  {done} takeovers: exit status {status}", *summary)
+        if status < 0 or status % 2 == 0:
+            print("  ERROR: it did not end by isa-debug-exit", output, sep="\n")
+            return False
         results.append((status, summary))
         outputs.append(output.splitlines())
     if results[0] != results[1]:
