@@ -105,9 +105,15 @@ class Proxy(pytest.Item):
         if run:
             run.close()
         items = [item for item in self.session.items if isinstance(item, Proxy)]
-        run = module.stash[INNER_RUN] = InnerRun(self.config, self.model, [
-            item.nodeid for item in
-            itertools.takewhile(self._shares_host, items[items.index(self):])])
+        items = list(itertools.takewhile(self._shares_host,
+                                         items[items.index(self):]))
+        for item in items:
+            # The host has no network, so a test's downloads happen here.
+            marker = item.get_closest_marker("nested_kvm")
+            if prepare := marker.kwargs.get("prepare"):
+                prepare()
+        run = module.stash[INNER_RUN] = InnerRun(
+            self.config, self.model, [item.nodeid for item in items])
         module.addfinalizer(run.close)
         return run
 
