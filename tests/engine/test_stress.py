@@ -7,11 +7,14 @@ Each test uses one guest, because a boot costs as much as many takeovers.
 import contextlib
 import gzip
 import random
+import re
+from pathlib import Path
 
 import pytest
 
 from kmrtest.component import unpacked_packages
-from kmrtest.engine import image, series, stress, stress_disk
+from kmrtest.engine import bare_metal, image, series, stress, stress_disk
+from kmrtest.engine.chain import Chain
 
 pytestmark = pytest.mark.timeout(3600)
 
@@ -72,6 +75,19 @@ def test_xen(boot, survive, qemu, workdir):
         + qemu.path("initrd"))
     assert guest.run("cat /sys/hypervisor/guest_type") == "PV"
     survive("stressapptest", stress.Stressapptest(guest), 5)
+
+
+def test_sse_exception_flags(qemu):
+    """The stressor fp-error finds a loss of these flags only by chance."""
+    firmware = bare_metal.assemble(Path(__file__).with_name("sse.S"),
+                                   qemu.path("firmware"), bare_metal.ROM,
+                                   COUNTERS=bare_metal.COUNTERS)
+    guest = Chain(qemu, "-accel", "tcg", "-m", "16", "-bios", firmware)
+    bare_metal.wait_progress(guest.primary)
+    guest.protect()
+    guest.fail_over()
+    registers = guest.primary.hmp("info registers")
+    assert re.search(r"MXCSR=(\w+)", registers)[1] == "00001f81"
 
 
 class TestDamage:
