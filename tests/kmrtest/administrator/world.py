@@ -189,12 +189,18 @@ class World:
                 self.pair.get("generation"),
                 [re.sub(";.*", "", each["text"]) for each in self.replicas])
 
+    def awaits_monitor(self):
+        """Tells whether Pacemaker has yet to notice that the guest is gone."""
+        return self.enabled and not self.qemus and " Promoted" in pair.output(
+            self.nodes[0], f"crm_resource --locate -r {self.vm}-clone")
+
     def is_busy(self):
         """Tells whether Pacemaker or kemarid is in the middle of something."""
         leader = f"node{self.cib.get('dc-uuid')}"
         return (self.state in ("syncing", "holding")
                 or sorted(self.status["nodes"]) != self.nodes
                 or leader not in self.nodes
+                or self.awaits_monitor()
                 or "S_IDLE" not in pair.output(leader, f"crmadmin -S {leader}"))
 
     def is_as_configured(self):
