@@ -86,7 +86,8 @@ def keep_evidence(item, report):
         for handler in item.stash.get(FAILURE_HANDLERS, []):
             try:
                 text = handler(logs)
-            except Exception as error:  # It must not hide the real failure.
+            except (Exception, pytest.fail.Exception) as error:
+                # Not even the test's timeout may hide the real failure.
                 text = f"{handler.__qualname__} failed: {error!r}"
             if text:
                 report.sections.append(("State after the failure", text))
