@@ -110,9 +110,11 @@ def start(directory, kernel, kernel_args, model, terminal, log):
                               virtio.FileSystem("machine", "/"),
                               virtio.FileSystem("results",
                                                 directory / "results", True))]
+        # The tunable gives Bochs transparent huge pages.
         return subprocess.Popen(
             ["setpriv", "--pdeathsig", "KILL", f"{programs()}/bochs", "-q",
              "-f", "bochsrc"], cwd=directory,
             env={**os.environ, "BXSHARE": programs(),
+                 "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1",
                  "BOCHS_VIRTIO": " ".join(map(str, fds))},
             stdin=subprocess.DEVNULL, stdout=log, stderr=log, pass_fds=fds)
