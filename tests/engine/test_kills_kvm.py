@@ -5,13 +5,16 @@ A starved L1 host spends its time on timer interrupts, so this file runs alone.
 """
 
 import dataclasses
+import itertools
 from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import kills
+from kmrtest import build
+from kmrtest.engine import kills, trial
 from kmrtest.engine.pair import SYNC_S
 from kmrtest.engine.vmconfig import BOARDS, RANDOM_LOADS, VmConfig
+from kmrtest.plugin.nested import on_hosts
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
@@ -79,3 +82,41 @@ def test_random(boot_guest, run_scenario, seed):
     rng = kills.guest_rng("kvm", seed)
     run_scenario(boot_guest(VmConfig(
         accel="kvm", board=rng.choice(BOARDS), load=rng.choice(RANDOM_LOADS))))
+
+
+@pytest.mark.timeout(3600)
+@on_hosts("amd", "intel")
+def test_guest_is_a_hypervisor(boot_guest, run_scenario, host, runs):
+    """The guest has loaded KVM, and runs a VM beside its workload.
+
+    Its QEMUs alternate between the dirty bitmap and the dirty ring.
+    """
+    differing = []
+
+    def kills_in_a_row(run, pair):
+        accels = itertools.cycle(("kvm,dirty-ring-size=1024", "kvm"))
+        for accel in itertools.islice(accels, runs or 5):
+            pair.testbed.config = dataclasses.replace(pair.config, accel=accel)
+            # On Bochs, a running guest would double the time of the copy.
+            pair.primary.command("stop")
+            run.protect()
+            pair.resume()
+            pair.wait_replies()
+            pair.primary.command("stop")
+            pair.primary.wait_checkpoints(2)
+            differing.extend(trial.differing_pages(pair.primary, pair.standby))
+            pair.resume()
+            run.work(0.05, 0.2)
+            run.fail_over()
+            pair.primary.wait_console("the VM runs", 60)
+
+    # With init_on_free, the free memory is zero, and costs no encryption.
+    pair = boot_guest(dataclasses.replace(
+        GUEST, load="clocks",
+        kernel_args="rdinit=/hypervisor init_on_free=1 mitigations=off "
+                    "cryptomgr.notests",
+        qemu_args=("-initrd", build.guest() / "initrd-kvm", "-no-reboot",
+                   "-cpu", "host")))
+    pair.primary.wait_console("the VM runs", 60)
+    run_scenario(pair, kills_in_a_row)
+    assert not differing

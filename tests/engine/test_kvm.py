@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import bare_metal, qtest
+from kmrtest.engine import bare_metal, nested, qtest
 from kmrtest.engine.kept import KeepingNode, KeepingVm, keep_for, open_ram
 from kmrtest.engine.machine import PAGE, assert_same_memory, dirty_ring_sizes
 from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, synchronize
@@ -257,13 +257,13 @@ def test_dirty_logs_outlast_the_pair(qemu, firmware, options, monkeypatch):
 
 @pytest.mark.parametrize("ppm", [-1000, 100, 1000])
 def test_tsc_frequency_must_fit(qemu, firmware, ppm):
-    """The guest seems to come from another host. This one has no scaling."""
+    """The guest seems to come from another host. Only Bochs scales the TSC."""
     guest = Guest(qemu, firmware)
     for cpu in guest.primary.command("query-cpus-fast"):
         rate = {"path": cpu["qom-path"], "property": "tsc-frequency"}
         hz = guest.primary.command("qom-get", **rate)
         guest.primary.command("qom-set", **rate, value=hz + hz * ppm // 10**6)
-    if abs(ppm) < 250:
+    if abs(ppm) < 250 or nested.vendor() == "intel":
         guest.protect()
         guest.take_over()
     else:
@@ -273,7 +273,8 @@ def test_tsc_frequency_must_fit(qemu, firmware, ppm):
 
 
 def test_host_must_have_the_address_bits(qemu, firmware):
-    guest = Guest(qemu, firmware, "-cpu", "qemu64,phys-bits=46")
+    guest = Guest(qemu, firmware,
+                  "-cpu", "host,host-phys-bits=off,phys-bits=46")
     with pytest.raises(QemuError, match="46 physical address bits .* only 40"):
         guest.protect()
     guest.send(CMD_INIT)
