@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(3600)]
 
 # virt-manager also sets hv-evmcs, which needs an Intel host. Linux uses the
 # timers only in direct mode, and only if it does not see KVM.
-CPU = ("qemu64,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=8191,"
+CPU = ("host,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=8191,"
        "hv-vpindex,hv-runtime,hv-synic,hv-stimer,hv-stimer-direct,"
        "hv-frequencies,hv-tlbflush,hv-ipi,hv-avic")
 WITHOUT_KVM = f"{CPU},kvm=off"

@@ -23,6 +23,15 @@ PAGE = 4096
 START_S = 60  # This is enough for nested KVM under emulation.
 
 
+def _with_cpu(arguments):
+    """Under KVM, QEMU's default model lacks much state that real VMs have."""
+    uses_kvm = any(option == "-accel" and value.startswith("kvm")
+                   for option, value in zip(arguments, arguments[1:]))
+    if uses_kvm and "-cpu" not in arguments:
+        return [*arguments, "-cpu", "host"]
+    return arguments
+
+
 class Machine(Monitor):
     """A QEMU process and its monitor.
 
@@ -42,7 +51,7 @@ class Machine(Monitor):
         with open(prefix + ".stderr", "w") as stderr:
             # The test workload's load=port writes to the second serial port.
             self.process = subprocess.Popen(
-                [*arguments, "-serial", "file:" + self.console,
+                [*_with_cpu(arguments), "-serial", "file:" + self.console,
                  "-serial", "null",
                  "-qmp", f"unix:{prefix}.sock,server=on,wait=off"],
                 stdin=subprocess.DEVNULL, stdout=stderr, stderr=stderr)
