@@ -333,8 +333,8 @@ static int stop_and_keep(struct kmr_ctl_vm *vm, struct kmr_ctl_restore *restore,
                                          restore->store, suffix, ret_error);
     }
     if (!err && vm->resource.restoring[0]) {
-        printf("%s: this data may be partly restored; the original is what the "
-               "first attempt has kept\n",
+        printf("%s: its data may be partly restored; the original of each "
+               "disk is the first that was kept\n",
                vm->name);
     }
     return err ? err : check_again(vm, restore, ret_error);

@@ -36,6 +36,7 @@ struct kmr_ctl_restore_image {
     /* Otherwise this is its directory, which QEMU's user might replace. */
     int directory;
     char *name, *unpacked; /* the old and the new file in it */
+    char suffix[64];       /* what the old file's name gains */
     uint64_t bytes;        /* the virtual size after the restore */
 };
 
@@ -293,35 +294,44 @@ static int save_disk(const struct kmr_ctl_restore_image *image,
     return 0;
 }
 
-int kmr_ctl_restore_image_keep(const struct kmr_ctl_restore_image *image,
+int kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
                                const char *store, const char *suffix,
                                char **ret_error)
 {
-    g_autofree char *kept = NULL;
+    g_strlcpy(image->suffix, suffix, sizeof(image->suffix));
+    return image->in_place ? save_disk(image, store, suffix, ret_error) : 0;
+}
+
+/*
+ * With a link, the path has a complete image at all times. The link must not
+ * exist while the VM may still boot, or the guest would write to the kept file.
+ */
+static int link_old_file(const struct kmr_ctl_restore_image *image,
+                         char **ret_error)
+{
+    g_autofree char *kept = g_strconcat(image->name, image->suffix, NULL);
     int dir = image->directory;
 
-    if (image->in_place) {
-        return save_disk(image, store, suffix, ret_error);
-    }
-    /* With a link, the path has a complete image at all times. */
-    kept = g_strconcat(image->name, suffix, NULL);
     if (linkat(dir, image->name, dir, kept, 0) != 0 || fsync(dir) != 0) {
         return errno == ENOENT
                    ? 0
                    : kmr_ctl_error_file("keep", image->path, -errno, ret_error);
     }
-    printf("the old data is kept in %s%s\n", image->path, suffix);
+    printf("the old data is kept in %s%s\n", image->path, image->suffix);
     return 0;
 }
 
 int kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image,
                                   char **ret_error)
 {
-    int dir = image->directory;
+    int dir = image->directory, err;
 
     printf("replacing %s\n", image->path);
     if (image->in_place) {
         return write_disk(image, ret_error);
+    }
+    if ((err = link_old_file(image, ret_error))) {
+        return err;
     }
     if (renameat(dir, image->unpacked, dir, image->name) != 0 ||
         fsync(dir) != 0) {

@@ -44,9 +44,10 @@ int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
 
 /*
  * Keeps the stopped guest's data under a name that ends with `suffix`: beside a
- * replica's file, or else in the directory `store`. The disk is not changed.
+ * replica's file, or else in the directory `store`. The disk is not changed,
+ * so a replica's file gets that name only when it is replaced.
  */
-int kmr_ctl_restore_image_keep(const struct kmr_ctl_restore_image *image,
+int kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
                                const char *store, const char *suffix,
                                char **ret_error);
 

@@ -33,7 +33,7 @@ def test_killed_restore_can_be_repeated(guest):
     fill(guest, 2, 20, 2, disk=1)
     newest = [snapshot(guest, "node1", disk) for disk in (0, 1)]
 
-    for step in ("unpacking", "shutting down", "is kept", "replacing",
+    for step in ("unpacking", "shutting down", "replacing", "is kept",
                  "selecting", "booting"):
         with cluster.spawn(
                 "node1", "bash", "-c", "exec > >(sed -u '/" + step +
@@ -179,7 +179,7 @@ def test_shared_file_boots_only_when_it_is_fully_restored(guest):
     pair.wait_for_output("node1", "crm_mon -1", "only partly restored", 30)
     assert not guest.qemu_nodes()
 
-    restore("node1", guest.name, text="the first attempt has kept")
+    restore("node1", guest.name, text="the first that was kept")
     guest.ledger = old_ledger
     guest.write()
     assert image.stat().st_ino == inode, "NFS clients would open the old file"

@@ -189,6 +189,22 @@ def test_first_restore_is_finished_without_the_origin(guest):
     assert guest.wait_running() == "node2"
 
 
+def test_canceled_restore_leaves_no_file(guest):
+    """A link to the old image would change with the guest's next write."""
+    guest.deploy()
+    Backup("node1", guest.name)
+    guest.write()
+    done = intercept(
+        "node1", f"restore {guest.name} {SHARED} --accept-data-loss",
+        "cibadmin", "modify", f"[ ! -e {guest.directory}/*.kemari-restore ] || "
+                              "{ kill -9 $KEMARICTL; exit; }")
+    assert "shutting down" in done.stdout and done.returncode == -9
+    assert_kemarictl("node1", f"cancel {guest.name}", 0)
+    assert "restore" not in pair.on("node1", "ls", guest.directory)
+    assert_kemarictl("node1", f"start {guest.name}", 0)
+    guest.write()
+
+
 def test_restore_is_finished_without_its_node(guest):
     name = guest.name
     guest.deploy()
