@@ -81,8 +81,7 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
     printf("Plan: %s %s.\n", vm->name,
            vm->resource.active ? "shuts down, and stays off" : "stays off");
     if (vm->primary[0]) {
-        puts(
-            "A guest that ignores the power button is killed after shutdown_ms.");
+        puts("If it ignores the power button, it is killed after shutdown_ms.");
     }
     return 0;
 }
