@@ -14,9 +14,9 @@ from kmrtest.engine.qtest import TIMEOUT_S
 from kmrtest.engine.trial import assert_trials_keep_memory
 from kmrtest.wait import wait_for
 
-pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(3600)]
 
-TAKEOVERS = 5
+TAKEOVERS = {"tcg": 5, "kvm": 10}
 FLOPPY = random.Random(1).randbytes(1440 << 10)
 SPICE = """
     -spice unix=on,addr={path}.spice,disable-ticketing=on,seamless-migration=on
@@ -113,7 +113,9 @@ def check_agent(guest):
 
 
 @pytest.mark.parametrize("name", MACHINES)
-def test_drivers_survive_takeovers(qemu, workdir, record_property, name):
+@pytest.mark.parametrize("accel", [
+    "tcg", pytest.param("kvm", marks=pytest.mark.nested_kvm)])
+def test_drivers_survive_takeovers(qemu, workdir, record_property, name, accel):
     board, modules, devices = MACHINES[name]
     inputs = len(re.findall("tablet|mouse|kbd|keyboard", devices))
     streams = 1 if "hda-output" in devices else 2
@@ -123,7 +125,7 @@ def test_drivers_survive_takeovers(qemu, workdir, record_property, name):
         "-watchdog-action", "pause", *SPICE, "-blockdev",
         f"file,node-name=floppy,read-only=on,filename={workdir}/floppy",
         *(word for each in devices.split() for word in ("-device", each)),
-        "-device", "usb-redir,chardev=redir")
+        "-device", "usb-redir,chardev=redir", accel=accel)
     guest.run(f"until [ $(ls /dev/input/event* | wc -l) = {inputs} -a "
               "-e /dev/dsp -a -e /dev/fb0 ]; do sleep 1; done")
     guest.run("for e in /dev/input/event*; do (cat $e >/${e##*/} &); done")
@@ -135,7 +137,7 @@ def test_drivers_survive_takeovers(qemu, workdir, record_property, name):
     check_input(guest, inputs)
     guest.run("dmesg -c >/dev/null")
 
-    for count in range(TAKEOVERS):
+    for count in range(TAKEOVERS[accel]):
         shade = 0 if count % 2 else 255  # These exist in each pixel format.
         guest.protect()
         if count == 0:

@@ -33,16 +33,17 @@ class DeviceChain(Chain):
     there is no guest, and each machine has a `bus`.
     """
 
-    def __init__(self, qemu, *arguments, qtest=True):
+    def __init__(self, qemu, *arguments, qtest=True, accel="tcg"):
         self._qtest = qtest
+        self._accel = accel
         super().__init__(qemu, *arguments)
 
     def _start(self, *more):
         bus = self._qemu.bus() if self._qtest else None
         path = self._qemu.path(f"qemu{len(self._qemu.machines)}")
         machine = self._qemu.start(
-            *(bus.arguments if bus else ("-accel", "tcg")), *FIRMWARE, *more,
-            *(each.format(path=path) for each in self._arguments))
+            *(bus.arguments if bus else ("-accel", self._accel)), *FIRMWARE,
+            *more, *(each.format(path=path) for each in self._arguments))
         machine.bus = bus
         return machine
 
@@ -61,7 +62,9 @@ class DeviceChain(Chain):
         return link
 
     def protect(self):
-        super().protect(trial_ms=TRIAL_MS, interval_ms=20)
+        # At the usual rates, the L1 host would have no time for the guest.
+        slowdown = 20 if self._accel == "kvm" else 1
+        super().protect(trial_ms=TRIAL_MS * slowdown, interval_ms=20 * slowdown)
 
     def fail_over(self):
         """Kills the primary after a trial load of its present state."""
@@ -104,7 +107,7 @@ def make_initrd(root, kernel, modules):
 class LinuxChain(DeviceChain):
     """Debian's generic kernel with `modules`, and a shell on pci-serial."""
 
-    def __init__(self, qemu, modules, *arguments):
+    def __init__(self, qemu, modules, *arguments, accel="tcg"):
         kernel = vm.kernel()
         initrd = make_initrd(Path(qemu.path("root")), kernel, modules)
         super().__init__(
@@ -113,7 +116,8 @@ class LinuxChain(DeviceChain):
             "console=ttyS0 quiet no_timer_check cryptomgr.notests panic=-1 "
             "vt.global_cursor_default=0", "-no-reboot",
             "-chardev", "socket,id=shell,path={path}.shell,server=on,wait=off",
-            "-device", "pci-serial,chardev=shell", *arguments, qtest=False)
+            "-device", "pci-serial,chardev=shell", *arguments, qtest=False,
+            accel=accel)
         self.primary.wait_console("shell is ready", BOOT_S)
 
     def run(self, command):
