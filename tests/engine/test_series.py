@@ -11,7 +11,7 @@ import pytest
 from kmrtest import build
 from kmrtest.engine import series
 
-pytestmark = pytest.mark.parallel
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture

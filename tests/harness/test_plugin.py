@@ -168,3 +168,19 @@ def test_alone():
 """
     pytester.makepyfile(test_other=source)
     assert_ends(run(source, "-n2", "--dist=loadfile"), passed=2)
+
+
+def test_batch_runs_beside_an_exclusive_file_at_idle_priority(run, pytester):
+    source = """
+import os, pathlib, pytest
+from kmrtest.wait import wait_for
+@pytest.mark.ci
+def test_meets_the_other():
+    assert os.sched_getscheduler(0) == os.SCHED_{0}
+    pathlib.Path("{0}").touch()
+    wait_for("the other test", pathlib.Path("{1}").exists, 300)
+"""
+    (pytester.mkdir("sim") / "test_other.py").write_text(
+        source.format("IDLE", "OTHER"))
+    assert_ends(run(source.format("OTHER", "IDLE"), "--tier=ci", "-n2",
+                    "--dist=loadfile"), passed=2)

@@ -34,3 +34,10 @@ def emulator():
 def guest():
     """Returns the directory with the test guest's vmlinuz and initrd."""
     return _from_environment("KEMARI_GUEST")
+
+
+def ccache_environment(name="ccache"):
+    """Makes gcc use the cache `name`, in whichever directory it builds."""
+    return {"PATH": f"/usr/lib/ccache:{os.environ['PATH']}",
+            "CCACHE_DIR": str(CACHE / name), "CCACHE_NOHASHDIR": "1",
+            "CCACHE_SLOPPINESS": "include_file_ctime,include_file_mtime"}

@@ -20,7 +20,8 @@ def local_release():
 def build_package(script, *options):
     """Runs a script of packaging/, and returns the path of its package."""
     return Path(subprocess.check_output(
-        [build.TOP / "packaging" / script, *options], text=True).strip())
+        [build.TOP / "packaging" / script, *options], text=True,
+        env={**os.environ, **build.ccache_environment()}).strip())
 
 
 def packages(release):

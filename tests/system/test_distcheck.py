@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Builds, checks and installs the release tarball as an unprivileged user."""
 
-import os
 import shutil
 import tarfile
 
@@ -18,13 +17,15 @@ def distcheck(source, *variables):
     __tracebackhide__ = True
     shutil.copytree(build.TOP, source, dirs_exist_ok=True,
                     ignore=shutil.ignore_patterns(".git", "_build"))
+    ccache = build.ccache_environment("ccache-nobody")
+    run("install", "-d", "-o", "nobody", ccache["CCACHE_DIR"])
     run("chown", "-R", "nobody:", source)
     return run(
         "sh", "-c", './autogen.sh && ./configure --quiet && make -s "$@"',
         "sh", "-j2", "distcheck", "VERBOSE=yes",
         "DISTCHECK_CONFIGURE_FLAGS=--quiet CFLAGS=-O2", *variables,
         cwd=source, user="nobody", group="nogroup", extra_groups=[],
-        env={"PATH": os.defpath, "TMPDIR": source.parent, "HOME": source})
+        env={**ccache, "TMPDIR": source.parent, "HOME": source, "XZ_OPT": "-0"})
 
 
 @pytest.mark.ci

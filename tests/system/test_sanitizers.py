@@ -49,8 +49,8 @@ def sanitized():
     """The build directory. The labs of this file install what it has built."""
     with (tempfile.TemporaryDirectory() as top,
           pytest.MonkeyPatch.context() as patch):
-        patch.setenv("CCACHE_DIR", str(build.CACHE / "ccache"))
-        patch.setenv("CCACHE_NOHASHDIR", "1")
+        for name, value in build.ccache_environment().items():
+            patch.setenv(name, value)
         patch.setenv("UBSAN_OPTIONS", "print_stacktrace=1")
         patch.setenv("KEMARI_STAGE", f"{top}/stage")
         source = shutil.copytree(
@@ -62,7 +62,7 @@ def sanitized():
         directory.mkdir()
         run(directory, "../source/configure", "--enable-sanitizers",
             "--prefix=/usr", "--sysconfdir=/etc", "--localstatedir=/var",
-            "--disable-dependency-tracking", "CC=ccache gcc", "CFLAGS=-O0 -g1")
+            "--disable-dependency-tracking", "CFLAGS=-O0 -g1")
         make(directory, "install", f"DESTDIR={top}/stage")
         yield directory
 
