@@ -39,6 +39,17 @@ def test_busy_tss(qemu, kernel, bug):
         assert exit_code == SVM_EXIT_VMMCALL & 0x7f
 
 
+def test_resume_flag(qemu, kernel, bug):
+    """An external interrupt sets EFLAGS.RF, as only a fault should."""
+    machine = qemu.start(*MACHINE, *DEBUG_EXIT, "-S",
+                         "-kernel", kernel("resume-flag"))
+    machine.send("cont")
+    status = machine.process.wait(TIMEOUT_S)
+    assert status in (1, 3)
+    with bug():
+        assert not status >> 1
+
+
 def test_lost_interrupt(qemu, kernel, bug):
     """Patch 0003: a guest with one vCPU misses a virtio interrupt."""
     machine = qemu.start(
