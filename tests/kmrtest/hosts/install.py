@@ -125,6 +125,7 @@ def domain_xml(disks):
         "@QEMU@": EMULATOR,
         "br-guest": "br0", r"10\.77\.4\.50": GUEST_ADDRESS,
         "type='qemu'>": "type='kvm'>", r"'MiB'>\d+<": "'MiB'>128<",
+        "</vcpu>": "</vcpu><cpu mode='host-passthrough'/>",
         "<cmdline>": "<cmdline>mitigations=off cryptomgr.notests "}
     if disks == "replicated":
         changes["(?s)<disk .*</disk>"] = REPLICA_XML

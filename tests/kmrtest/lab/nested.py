@@ -59,7 +59,8 @@ def edit_domain(script):
 
 
 def use_kvm():
-    edit_domain("s/domain type='qemu'/domain type='kvm'/")
+    edit_domain("s/domain type='qemu'/domain type='kvm'/\n"
+                "/<vcpu>/a <cpu mode='host-passthrough'/>")
 
 
 def use_block_device(device):
