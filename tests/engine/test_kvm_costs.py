@@ -58,10 +58,6 @@ class Guest(Chain):
             reuse(machine, self.kept_ram)
         return machine
 
-    def hand_over(self):
-        self._command(self.primary, "handover")
-        self.primary.wait_state("handed-over")
-
     @contextlib.contextmanager
     def swapping_roles(self):
         """Takes over. At the end, a new standby reuses the primary's memory."""

@@ -95,6 +95,21 @@ def test_msrs(qemu, machine, record_property):
     assert not wrong, "\n".join(wrong)
 
 
+def test_msrs_after_postcopy(qemu, machine):
+    def connect(source, target):
+        for each in target, source:
+            each.command("x-kemari-postcopy", uri="tcp:127.0.0.1:4444",
+                         hybrid=False)
+
+    guest = Guest(qemu, *machine)
+    guest.run("LIST")
+    wanted = guest.run("CHANGE")
+    Chain.protect(guest, connect=connect)
+    guest.hand_over()
+    guest.take_over("running")
+    assert guest.run("READ") == wanted
+
+
 def test_apic_timer_continues(qemu, machine):
     guest = Guest(qemu, *machine)
     guest.run("TIMER")

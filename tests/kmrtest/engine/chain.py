@@ -33,10 +33,14 @@ class Chain:
         self.primary.kill()
         self.standby.wait_state("primary-lost", timeout=TIMEOUT_S)
 
-    def take_over(self):
+    def take_over(self, state="none"):
         self.primary, self.standby = self.standby, None
         self._command(self.primary, "takeover")
-        self.primary.wait_state("none", timeout=TIMEOUT_S)
+        self.primary.wait_state(state, timeout=TIMEOUT_S)
+
+    def hand_over(self):
+        self._command(self.primary, "handover")
+        self.primary.wait_state("handed-over", timeout=TIMEOUT_S)
 
     def fail_over(self):
         self.kill()

@@ -17,6 +17,7 @@
 #include "qemu/job.h"
 #include "qemu/main-loop.h"
 #include "qemu/sockets.h"
+#include "system/kvm.h"
 #include "handshake.h"
 #include "machine.h"
 #include "postcopy.h"
@@ -94,6 +95,23 @@ static int hello_post_load(void *opaque, int version_id)
     return 0;
 }
 
+static bool has_kvm_extra(void *opaque)
+{
+    return kvm_enabled();
+}
+
+/*
+ * A target that does not know the section "kvm-extra" fails here, while the
+ * guest still runs on the source.
+ */
+static const VMStateDescription vmstate_hello_kvm_extra = {
+    .name = "kemari-postcopy/kvm-extra",
+    .needed = has_kvm_extra,
+    .fields = (const VMStateField[]) {
+        VMSTATE_END_OF_LIST()
+    },
+};
+
 static const VMStateDescription vmstate_hello = {
     .name = "kemari-postcopy",
     .version_id = 1,
@@ -110,6 +128,10 @@ static const VMStateDescription vmstate_hello = {
         VMSTATE_VBUFFER_ALLOC_UINT32(machine, KemariPostcopyHello, 0, NULL,
                                      size),
         VMSTATE_END_OF_LIST()
+    },
+    .subsections = (const VMStateDescription * const []) {
+        &vmstate_hello_kvm_extra,
+        NULL
     },
 };
 

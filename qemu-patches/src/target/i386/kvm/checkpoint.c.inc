@@ -1,5 +1,5 @@
 /*
- * Kemari: the state of a KVM vCPU that only checkpoints carry
+ * Kemari: the state of a KVM vCPU that only Kemari's streams carry
  *
  * An ordinary migration drops this state.  Adding it there would need a new
  * machine type, which a running guest cannot get.  The two sides of a pair
@@ -10,6 +10,7 @@
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
+#include "migration/kemari.h"
 #include "migration/kemari/compat.h"
 #include "migration/kemari/state.h"
 #include "migration/kemari/wire.h"
@@ -67,8 +68,9 @@ uint32_t *kvm_apic_timer_count(X86CPU *cpu)
 
 static bool kvm_extra_needed(void *opaque)
 {
-    return migration_in_checkpoint() &&
-           kemari.version >= KEMARI_VERSION_KVM_EXTRA;
+    return kemari_postcopy_enabled() ||
+           (migration_in_checkpoint() &&
+            kemari.version >= KEMARI_VERSION_KVM_EXTRA);
 }
 
 static bool kvm_extra_msrs_fit(void *opaque, int version_id)
