@@ -21,6 +21,7 @@ pytestmark = pytest.mark.timeout(3600)
 # TCG emulates `rep movsb` byte by byte, and is slow with five-level paging.
 TCG = "-accel", "tcg", "-cpu", "max,-erms,-fsrm,-la57"
 KVM = "-accel", "kvm", "-cpu", "host"
+QBOOT = "-bios", "qboot.rom"  # SeaBIOS probes the disk buses for a long time.
 ATTEMPTS = 30  # A workload may overwrite lost data before it reads them.
 
 
@@ -44,19 +45,26 @@ def survive(record_property):
     return run
 
 
-@pytest.mark.parametrize("arguments, takeovers", [
-    pytest.param((*TCG, "-smp", "2"), 6, id="tcg"),
-    pytest.param(KVM, 4, id="kvm", marks=pytest.mark.nested_kvm(
+on_accelerators = pytest.mark.parametrize("arguments, takeovers", [
+    pytest.param((*TCG, *QBOOT, "-smp", "2"), 6, id="tcg"),
+    pytest.param((*KVM, *QBOOT), 4, id="kvm", marks=pytest.mark.nested_kvm(
         prepare=stress_disk.prepare))])
-def test_workloads(boot, survive, record_property, arguments, takeovers):
-    # SeaBIOS would spend a long time on probing the disk buses.
-    guest = boot(*arguments, "-bios", "qboot.rom")
+
+
+@on_accelerators
+def test_workloads(boot, survive, arguments, takeovers):
+    guest = boot(*arguments)
     survive("stress_ng", stress.StressNg(guest), takeovers)
     survive("stressapptest", stress.Stressapptest(guest), takeovers)
     survive("fio_shared", stress.Fio(guest), takeovers)
     guest.replicate_disks()
     survive("fio_replicated", stress.Fio(guest), takeovers)
-    selftests = stress.Selftests(guest)
+
+
+@on_accelerators
+def test_selftests(boot, survive, record_property, arguments, takeovers):
+    """Their unprotected run needs a guest that has had no takeover."""
+    selftests = stress.Selftests(boot(*arguments))
     record_property("selftests_passed", len(selftests.names))
     record_property("selftests_failed_unprotected", selftests.excluded)
     survive("selftests", selftests, takeovers - 1)  # finish() adds one.

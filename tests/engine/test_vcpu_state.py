@@ -118,7 +118,13 @@ def test_apic_timer_continues(qemu, machine):
     guest.assert_iterates()
 
 
-@pytest.mark.parametrize("loop", ["SHADOW", "FAULT", "STEP"])
+@pytest.mark.parametrize("loop", [
+    "FAULT", "STEP",
+    pytest.param("SHADOW", id="shadow_amd",
+                 marks=pytest.mark.nested_kvm("amd")),
+    # With PML, a write does not fault, so the guest hardly pauses at it.
+    pytest.param("SHADOW", id="shadow_intel",
+                 marks=pytest.mark.nested_kvm("intel,kvm_intel.pml=0"))])
 def test_event_in_progress(qemu, machine, loop):
     """The interrupt shadow, an error code and a pending trap survive."""
     guest = Guest(qemu, *machine)
