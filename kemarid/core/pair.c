@@ -73,6 +73,11 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     if (pair->disks.damage != KMR_DAMAGE_NONE && kmr_pair_owns(pair)) {
         return pair->disks.problem;
     }
+    if (pair->nonpromotable && pair->phase == KMR_PHASE_DEGRADED &&
+        pair->moving_to[0] == '\0' && pair->migration_error[0] == '\0' &&
+        !kmr_postcopy_is_incomplete(pair->postcopy.status)) {
+        return "the resource is not promotable; see `kemarictl protect`";
+    }
     if (pair->failure[0] != '\0' && pair->phase == KMR_PHASE_IDLE) {
         return pair->failure; /* Pacemaker's restart has replaced `reason`. */
     }

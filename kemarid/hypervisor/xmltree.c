@@ -83,6 +83,26 @@ xmlNode *kmr_xml_find(const xmlNode *node, const char *path)
     return found;
 }
 
+xmlNode *kmr_xml_findf(const xmlNode *node, const char *format, ...)
+{
+    g_autofree char *path = NULL;
+    va_list args;
+
+    va_start(args, format);
+    path = g_strdup_vprintf(format, args);
+    va_end(args);
+    return kmr_xml_find(node, path);
+}
+
+void kmr_xml_set(xmlNode *node, const char *attr, const char *value)
+{
+    if (value) {
+        xmlSetProp(node, BAD_CAST attr, BAD_CAST value);
+    } else {
+        xmlUnsetProp(node, BAD_CAST attr);
+    }
+}
+
 int kmr_xml_line(const xmlNode *node)
 {
     return node ? (int)xmlGetLineNo(node) : 0;

@@ -8,7 +8,10 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include <glib.h>
 #include <libxml/tree.h>
+
+G_DEFINE_AUTOPTR_CLEANUP_FUNC(xmlDoc, xmlFreeDoc)
 
 /* Returns true if `node` is an element of this name without a namespace. */
 bool kmr_xml_is(const xmlNode *node, const char *name);
@@ -35,6 +38,13 @@ bool kmr_xml_prop(const xmlNode *node, const char *attr, char *ret_value,
 
 /* Returns the first node that the XPath `path` selects from `node`, or NULL. */
 xmlNode *kmr_xml_find(const xmlNode *node, const char *path);
+
+/* Likewise, for the XPath that the printf(3) `format` yields. */
+xmlNode *kmr_xml_findf(const xmlNode *node, const char *format, ...)
+    G_GNUC_PRINTF(2, 3);
+
+/* Sets an attribute, or removes it if `value` is NULL. */
+void kmr_xml_set(xmlNode *node, const char *attr, const char *value);
 
 /* Returns the node's line number in its source, or 0 for NULL. */
 int kmr_xml_line(const xmlNode *node);

@@ -26,6 +26,7 @@ kemarictl_SOURCES = \
 	%D%/disk/tpm_image.c %D%/disk/tpm_image.h \
 	%D%/vm/cib.c %D%/vm/cib.h \
 	%D%/vm/client.c %D%/vm/client.h \
+	%D%/vm/constraints.c %D%/vm/constraints.h \
 	%D%/vm/definition.c %D%/vm/definition.h \
 	%D%/vm/definition_file.c %D%/vm/definition_file.h \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
@@ -39,6 +40,7 @@ kemarictl_SOURCES = \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \
 	%D%/vm/unfinished.c %D%/vm/unfinished.h \
+	%D%/vm/virtual_domain.c %D%/vm/virtual_domain.h \
 	%D%/vm/vm.c %D%/vm/vm.h \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \
 	%D%/define/check.c %D%/define/check.h \

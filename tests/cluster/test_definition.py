@@ -56,13 +56,15 @@ def defined(guest):
 @pytest.mark.ci
 def test_edit_reaches_a_node_that_was_away(defined):
     guest = defined
-    create = f"pcs resource create {guest.name} ocf:kemari:vm promotable"
+    create = f"pcs resource create {guest.name} ocf:kemari:vm"
     assert_kemarictl("node1", f"protect {guest.name}", 1,
                      f"kemarictl start {guest.name}")
     admin.run(create)
     guest.write()
     pair.wait_for_output("node1", f"pcs resource config {guest.resource}",
                          "resource-stickiness=INFINITY", 30)
+    pacemaker.wait_promoted("node1", guest.resource)
+    assert not pair.failed_actions()
     assert "resources" not in admin.run("kemarictl doctor --here")
     pid = pair.qemu_pid("node1", guest.name)
 
@@ -230,3 +232,20 @@ def test_primitive_needs_no_parameter(guest):
     assert not pair.failed_actions()
     admin.pcs(f"resource delete {guest.name}")
     assert not guest.qemu_nodes()
+
+
+def test_bare_clone_gets_its_options(defined):
+    admin.pcs(f"resource create {defined.name} ocf:kemari:vm promotable")
+    defined.write()
+    pair.wait_for_output("node1", f"pcs resource config {defined.resource}",
+                         "resource-stickiness=INFINITY", 30)
+
+
+def test_primitive_in_a_group_says_why_it_fails(defined):
+    name, reason = defined.name, "a group cannot contain a clone"
+    admin.pcs(f"resource create {name} ocf:kemari:vm --group both")
+    defined.wait_for_output("node2", "status", reason)
+    assert_kemarictl("node2", f"protect {name}", 1, reason)
+    admin.pcs("resource ungroup both")
+    assert_kemarictl("node2", f"protect {name}", 0, "is protected")
+    defined.write()

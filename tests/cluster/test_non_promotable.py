@@ -95,10 +95,19 @@ def test_late_start_is_ended_while_vm_runs_elsewhere(node, lab):
     assert location() == elsewhere
 
 
-def test_running_vm_is_made_promotable_without_reboot(node, lab):
+@pytest.mark.parametrize("command", [
+    pytest.param("kemarictl protect vm0", id="protect"),
+    pytest.param("pcs resource promotable vm0 promoted-max=1 clone-max=2 "
+                 "notify=true interleave=true failure-timeout=60s", id="pcs")])
+def test_running_vm_is_made_promotable_without_reboot(node, lab, command):
     lab.discard()
+    for query in "crm_mon -1A", "kemarictl status vm0":
+        pair.wait_for_output(node, query, "the resource is not promotable")
     since_us = now_us()
-    pair.shell(node, "pcs resource promotable vm0 promoted-max=1 clone-max=2 "
-               "notify=true interleave=true failure-timeout=60s")
+    client = start_client()
+    pair.shell(pair.others(node)[0], command)
     pair.wait_protected()
+    pacemaker.wait_promoted(node)
+    assert_served(client)
     assert not pair.transitions(since_us, "BOOTING")
+    assert not pair.failed_actions()

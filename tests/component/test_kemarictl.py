@@ -205,12 +205,6 @@ def test_dry_run_of_reset_has_a_plan():
     assert "vm1 is reset on node1" in kemarictl("reset", "vm1", "--dry-run")
 
 
-def test_protect_needs_promotable_resource(pacemaker):
-    pacemaker("<resource id='vm0'/>")
-    assert ("vm0 is not a promotable resource; run: pcs"
-            in kemarictl("protect", "vm0", status=1))
-
-
 def test_protect_waits_for_new_resource(pacemaker, spawn):
     pacemaker(promotable("new"))
     protect = spawn(program("kemarictl"), "protect", "new")

@@ -24,6 +24,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/virtual_domain.h"
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
 #define REQUEST_TIMEOUT_MS 60000
@@ -138,8 +139,13 @@ static int promote(const struct adoption *adoption, char **ret_error)
 static int create_resource(struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    int err;
+    int err =
+        kmr_ctl_virtual_domain_begin(adoption->vm, transfer,
+                                     adoption->plan.definition->xml, ret_error);
 
+    if (err) {
+        return err;
+    }
     if (transfer->replicated) {
         puts("Creating the replicas");
         adoption->plan.provision.apply = true;
@@ -254,9 +260,11 @@ static int admit_others(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct adoption *adoption = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_transfer_end(&adoption->transfer, ret_error);
+    int err;
 
-    if (err || (err = kmr_ctl_vm_load(vm, ret_error))) {
+    if ((err = kmr_ctl_virtual_domain_end(vm->name, ret_error)) ||
+        (err = kmr_ctl_transfer_end(&adoption->transfer, ret_error)) ||
+        (err = kmr_ctl_vm_load(vm, ret_error))) {
         return err;
     }
     op->await_protection = vm->resource.enabled && vm->resource.clone[0];

@@ -25,9 +25,10 @@
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/settings.h"
-#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/virtual_domain.h"
 
+#define PROMOTE_S 3u       /* from the end of the save to the restore */
 #define RESTORE_MIB_S 300u /* a cautious rate for loading a saved state */
 
 /* ---- What rules an adoption out ---- */
@@ -39,7 +40,8 @@ static const struct {
     { "--with-managed-save", "a managed save; resume it with `virsh start`, or "
                              "drop it with `virsh managedsave-remove`" },
     { "--with-snapshot",
-      "snapshots; remove them with `virsh snapshot-delete`" },
+      "snapshots; `virsh snapshot-delete --metadata` removes them from "
+      "libvirt, and keeps their data in this node's images only" },
     { "--with-checkpoint",
       "backup checkpoints; remove them with `virsh checkpoint-delete`" },
 };
@@ -81,36 +83,8 @@ static int inspect_domain(struct kmr_ctl_transfer *transfer, const char *node,
     return MIN(found, 0);
 }
 
-/* Such a resource would start the domain again as soon as it is saved. */
-static int check_virtual_domains(const char *vm, char **ret_error)
-{
-    xmlDoc *doc = NULL;
-    int err = kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
-                                "//primitive[@type='VirtualDomain']",
-                                &doc, ret_error);
-
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc));
-         n && !err; n = xmlNextElementSibling(n)) {
-        char path[PATH_MAX], id[KMR_CTL_RESOURCE_ID_MAX];
-        struct kmr_domxml *dom = NULL;
-
-        kmr_xml_prop(n, "id", id, sizeof(id));
-        kmr_xml_prop(kmr_xml_find(n, "*/nvpair[@name='config']"), "value", path,
-                     sizeof(path));
-        if (kmr_domxml_read_file(path, &dom, NULL) == 0 &&
-            strcmp(kmr_domxml_name(dom), vm) == 0) {
-            err = kmr_ctl_error_set(ret_error, -EBUSY,
-                                    "the VirtualDomain resource %s manages %s; "
-                                    "remove it from Pacemaker first",
-                                    id, vm);
-        }
-        kmr_domxml_free(dom);
-    }
-    xmlFreeDoc(doc);
-    return err;
-}
-
-static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_error)
+static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
+                         char **ret_error)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     int err;
@@ -125,10 +99,10 @@ static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_error)
             vm->name, vm->name);
     }
     if ((err = kmr_ctl_release_check_site(vm, ret_error)) ||
-        (err = check_virtual_domains(vm->name, ret_error))) {
+        (err = kmr_ctl_virtual_domain_check(vm, ret_replaced, ret_error))) {
         return err;
     }
-    return kmr_ctl_vm_resource_check_id(vm->name, ret_error);
+    return kmr_ctl_vm_resource_check_id(vm->name, *ret_replaced, ret_error);
 }
 
 /* ---- The new definition ---- */
@@ -237,6 +211,9 @@ static int build_definition(const struct kmr_ctl_args *args,
                     kmr_ctl_command_flag(args, "--allow-guest-changes"),
                     ret_reason);
         plan->live = live && !*ret_reason;
+        plan->pause_s =
+            PROMOTE_S +
+            (unsigned)(2 * kmr_ctl_transfer_save_mib(live) / RESTORE_MIB_S);
     }
     xmlFreeDoc(next);
     xmlFreeDoc(live);
@@ -260,12 +237,12 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                        struct kmr_ctl_adopt_plan *plan, char **ret_error)
 {
     const char *vm = op->vm.name, *node = op->vm.node;
-    g_autofree char *reason = NULL;
+    g_autofree char *reason = NULL, *replaced = NULL;
     int err;
 
     puts("Checking the domain");
     if ((err = inspect_domain(transfer, node, ret_error)) ||
-        (err = check_cluster(&op->vm, ret_error)) ||
+        (err = check_cluster(&op->vm, &replaced, ret_error)) ||
         (err = kmr_ctl_transfer_save_check(transfer, ret_error)) ||
         (err =
              build_definition(op->args, transfer, plan, &reason, ret_error))) {
@@ -306,12 +283,22 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
            "libvirt's definition%s is removed.\n",
            vm, vm, transfer->replicated ? "replicated" : "shared",
            transfer->autostart ? ", with its autostart," : "");
+    if ((transfer->virtual_domain = replaced)) {
+        printf("The clone replaces the VirtualDomain resource %s, and gets its "
+               "constraints.\n",
+               replaced);
+    }
     if (reason) {
         printf("The guest has to reboot, because %s.\n", reason);
         return op->dry_run ? 0 : ask_to_reboot(vm, ret_error);
     }
-    puts(plan->live ? "The guest pauses while its memory is saved and restored."
-         : transfer->running ? "The guest is shut down, and boots again."
-                             : "The guest boots.");
+    if (plan->live) {
+        printf("The guest pauses while its memory is saved and restored, for "
+               "about %u s if all of it is in use.\n",
+               plan->pause_s);
+    } else {
+        puts(transfer->running ? "The guest is shut down, and boots again."
+                               : "The guest boots.");
+    }
     return 0;
 }

@@ -11,7 +11,8 @@
 struct kmr_ctl_adopt_plan {
     struct kmr_ctl_definition *definition; /* The caller frees it. */
     struct kmr_ctl_provision provision;
-    bool live; /* The guest is saved and restored, and does not boot. */
+    bool live;        /* The guest is saved and restored, and does not boot. */
+    unsigned pause_s; /* an estimate for that */
 };
 
 /*

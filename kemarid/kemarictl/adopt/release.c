@@ -22,6 +22,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/virtual_domain.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
@@ -88,7 +89,8 @@ static int define(const struct kmr_ctl_transfer *transfer,
     return err;
 }
 
-static int start_in_libvirt(struct kmr_ctl_transfer *transfer, char **ret_error)
+static int start_in_libvirt(const struct kmr_ctl_vm *view,
+                            struct kmr_ctl_transfer *transfer, char **ret_error)
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_local_domain domain;
@@ -105,6 +107,12 @@ static int start_in_libvirt(struct kmr_ctl_transfer *transfer, char **ret_error)
         (err = kmr_ctl_transfer_save_resume(vm, domain.state, ret_error)) ||
         (err = define(transfer, &domain, ret_error))) {
         return err;
+    }
+    if (transfer->virtual_domain) {
+        /* Only Pacemaker knows whether the guest runs elsewhere by now. */
+        return kmr_ctl_virtual_domain_prepare(
+            view, transfer,
+            transfer->running || domain.state != KMR_CTL_RUN_OFF, ret_error);
     }
     if (domain.state == KMR_CTL_RUN_OFF && transfer->running) {
         puts("Booting the guest in libvirt");
@@ -136,7 +144,7 @@ int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
     }
     puts("Stopping the resource");
     if ((err = stop_resource(vm, ret_error)) ||
-        (err = start_in_libvirt(transfer, ret_error))) {
+        (err = start_in_libvirt(&op->vm, transfer, ret_error))) {
         return err;
     }
     kmr_ctl_transfer_tpm_end(transfer);
@@ -145,6 +153,7 @@ int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
     if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
         (err = kmr_ctl_vm_resource_delete(vm, ret_error)) ||
         (err = kmr_ctl_definition_remove(vm, ret_error)) ||
+        (err = kmr_ctl_virtual_domain_end(vm, ret_error)) ||
         (err = kmr_ctl_transfer_end(transfer, ret_error))) {
         return err;
     }
@@ -184,7 +193,8 @@ int kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm, char **ret_error)
 }
 
 /* Requires that this node has the guest or, if that is stopped, its data. */
-static int check_cluster(struct kmr_ctl_vm *vm, char **ret_error)
+static int check_cluster(struct kmr_ctl_vm *vm, char **ret_former,
+                         char **ret_error)
 {
     unsigned needs = KMR_CTL_NEEDS_DEFINITION |
                      (vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0);
@@ -201,7 +211,8 @@ static int check_cluster(struct kmr_ctl_vm *vm, char **ret_error)
             vm->name, vm->name);
     }
     err = kmr_ctl_vm_check_images(vm, ret_error);
-    return err || !vm->resource.enabled
+    err = err ? err : kmr_ctl_virtual_domain_check(vm, ret_former, ret_error);
+    return err || !vm->resource.enabled || *ret_former
                ? err
                : kmr_ctl_vm_resource_check_dependents(&vm->resource, ret_error);
 }
@@ -323,7 +334,8 @@ static int plan(struct kmr_ctl_operation *op,
     struct release *release = op->state;
     struct kmr_ctl_transfer *transfer = &release->transfer;
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = check_cluster(vm, ret_error);
+    g_autofree char *former = NULL;
+    int err = check_cluster(vm, &former, ret_error);
 
     if (err) {
         return err;
@@ -332,6 +344,7 @@ static int plan(struct kmr_ctl_operation *op,
     transfer->replicated =
         vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
     transfer->to_libvirt = true;
+    transfer->virtual_domain = transfer->transient = former;
     transfer->running = domain->managed;
     if ((err = check_domain(vm->definition, domain, ret_error)) ||
         (err = prepare_definition(release, vm->definition->xml, ret_error)) ||
@@ -347,6 +360,11 @@ static int plan(struct kmr_ctl_operation *op,
                ? "The guest pauses while its memory is saved and restored."
            : transfer->running ? "The guest is shut down, and boots again."
                                : "The guest stays shut off.");
+    if (former) {
+        printf("Its VirtualDomain resource %s is restored, and gets its "
+               "constraints.\n",
+               former);
+    }
     return 0;
 }
 
@@ -462,7 +480,7 @@ static int give_back(struct kmr_ctl_operation *op, char **ret_error)
     struct release *release = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
     int err = release->done
-                  ? 0
+                  ? kmr_ctl_virtual_domain_end(vm->name, ret_error)
                   : kmr_ctl_release_finish(op, &release->transfer, ret_error);
 
     if (err) {
@@ -488,11 +506,16 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     struct kmr_ctl_transfer *transfer = &release->transfer;
     struct kmr_ctl_vm *vm = &op->vm;
     struct kmr_ctl_local_domain domain;
-    int err = 0;
+    int err;
 
-    if (transfer->running) {
+    if (release->done) {
+        return give_back(op, ret_error);
+    }
+    err = kmr_ctl_virtual_domain_begin(vm, transfer, vm->definition->xml,
+                                       ret_error);
+    if (!err && transfer->running) {
         err = stop_guest(release, vm, ret_error);
-    } else if (!release->done) {
+    } else if (!err) {
         err = vm->has_resource
                   ? kmr_ctl_transfer_pin(transfer, vm->node, ret_error)
                   : 0;
@@ -502,6 +525,9 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     if (err && kmr_ctl_local_domain_get(vm->name, &domain, NULL) == 0 &&
         (domain.state == KMR_CTL_RUN_RUNNING ||
          !kmr_saved_state_exists(vm->name))) {
+        op->unfinished = vm->has_resource
+                             ? kmr_ctl_virtual_domain_end(vm->name, NULL) != 0
+                             : transfer->virtual_domain;
         kmr_ctl_transfer_end(transfer, NULL);
     }
     return err ? err : give_back(op, ret_error);

@@ -21,6 +21,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/virtual_domain.h"
 
 struct request {
     char *path;                        /* the file with the new XML */
@@ -250,8 +251,9 @@ static int check_old(struct kmr_ctl_operation *op, char **ret_error)
             "another command has changed %s meanwhile; edit it again",
             vm->name);
     }
-    return vm->has_resource ? 0
-                            : kmr_ctl_vm_resource_check_id(vm->name, ret_error);
+    return vm->has_resource
+               ? 0
+               : kmr_ctl_vm_resource_check_id(vm->name, NULL, ret_error);
 }
 
 /* Returns the file of the TPM state image to g_free(), or NULL. */
@@ -470,9 +472,9 @@ static int check_undefine(struct kmr_ctl_operation *op, char **ret_error)
 
 static int undefine(struct kmr_ctl_operation *op, char **ret_error)
 {
-    int err = kmr_ctl_definition_remove(op->vm.name, ret_error);
+    int err = kmr_ctl_virtual_domain_forget(op->vm.name, ret_error);
 
-    if (!err) {
+    if (!err && !(err = kmr_ctl_definition_remove(op->vm.name, ret_error))) {
         printf("%s is no longer defined. Its disks are kept.\n", op->vm.name);
     }
     return err;

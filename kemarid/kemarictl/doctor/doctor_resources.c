@@ -195,7 +195,7 @@ static void check_primitive(json_t *findings, const xmlNode *primitive)
     } else if (replicated) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",
                               "%s has replicated disks, but is not promotable; "
-                              "run: pcs resource promotable %s " KMR_CTL_META,
+                              "run: kemarictl protect %s",
                               id, id);
     }
     /* The agent does not override a value that the administrator has set. */

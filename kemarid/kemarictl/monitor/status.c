@@ -407,8 +407,15 @@ static void explain_unknown(const char *name)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
 
-    if (kmr_ctl_vm_refresh(&vm, NULL) == 0 && !vm.pair &&
-        kmr_ctl_definition_load(name, &vm.definition, NULL) == 0) {
+    if (kmr_ctl_vm_refresh(&vm, NULL) != 0 || vm.pair) {
+        return;
+    }
+    if (kmr_ctl_vm_resource_get(name, &vm.resource, NULL) == 0 &&
+        vm.resource.failure[0]) {
+        printf("Pacemaker has failed to start %s: %s\n"
+               "To try again, run: kemarictl start %s\n",
+               name, vm.resource.failure, name);
+    } else if (kmr_ctl_definition_load(name, &vm.definition, NULL) == 0) {
         printf(
             "%s is only defined so far; to boot it, run: kemarictl start %s\n",
             name, name);

@@ -7,6 +7,7 @@
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/vm/virtual_domain.h"
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
@@ -19,6 +20,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     if (vm->unfinished.enforced) {
         return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    if ((err = kmr_ctl_virtual_domain_is_moving(vm->name, ret_error))) {
+        return err < 0 ? err : kmr_ctl_operation_refuse(op, ret_error);
     }
     if ((err = kmr_ctl_device_change_check_cancel(op, ret_error))) {
         return err;
@@ -41,6 +45,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 /* The runner deletes the record. */
 static int cancel(struct kmr_ctl_operation *op, char **ret_error)
 {
+    int err = kmr_ctl_virtual_domain_end(op->vm.name, ret_error);
+
+    if (err) {
+        return err;
+    }
     if (op->vm.definition) {
         kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
     }

@@ -3,17 +3,14 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "kemarictl/util/program.h"
 #include "kemarictl/vm/operation.h"
-
-#define CLEANUP_TIMEOUT_MS 90000u
 
 static int check_start(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     int err = vm->has_resource
                   ? kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)
-                  : kmr_ctl_vm_resource_check_id(vm->name, ret_error);
+                  : kmr_ctl_vm_resource_check_id(vm->name, NULL, ret_error);
 
     if (!err && vm->has_site && !vm->has_resource) {
         return kmr_ctl_error_set(
@@ -38,12 +35,7 @@ static int start(struct kmr_ctl_operation *op, char **ret_error)
     struct kmr_ctl_vm *vm = &op->vm;
     int err = kmr_ctl_vm_resource_create(vm->name, ret_error);
 
-    /* Pacemaker does not retry a node on which a start has failed. */
-    if (!err && vm->resource.failure[0] && !vm->primary[0]) {
-        err = kmr_ctl_program_run(KMR_ARGV("crm_resource", "--cleanup",
-                                           "--resource", vm->resource.id),
-                                  NULL, CLEANUP_TIMEOUT_MS, NULL, ret_error);
-    }
+    err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
     if (!err && !(err = kmr_ctl_vm_start(vm, ret_error))) {
         printf("%s runs on %s\n", vm->name, vm->primary);
     }

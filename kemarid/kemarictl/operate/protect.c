@@ -11,12 +11,45 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
+static int check_promotable(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    if ((err = kmr_ctl_operation_lock(op, ret_error)) ||
+        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)) ||
+        vm->resource.clone[0]) {
+        return err;
+    }
+    if (vm->unfinished.kind) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    /* To Pacemaker, the guest's instance is unpromoted for a moment. */
+    if ((err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
+                                                   true, ret_error)) ||
+        (vm->resource.running &&
+         (err = kmr_ctl_vm_resource_check_dependents(&vm->resource,
+                                                     ret_error)))) {
+        return err;
+    }
+    printf("Plan: %s becomes the promotable clone %s-clone.\n", vm->name,
+           vm->resource.id);
+    *(bool *)op->state = true;
+    return 0;
+}
+
 static int check_protect(struct kmr_ctl_operation *op, char **ret_error)
 {
     if (op->vm.suspended_s == 0) {
-        return op->vm.is_protected
-                   ? 0
-                   : kmr_ctl_protection_check_resource(&op->vm, ret_error);
+        int err = op->vm.is_protected
+                      ? 0
+                      : kmr_ctl_protection_check_resource(&op->vm, ret_error);
+
+        if (err != -ENOTSUP) {
+            return err;
+        }
+        g_clear_pointer(ret_error, g_free);
+        return check_promotable(op, ret_error);
     }
     printf("Plan: the suspension of %s ends.\n", op->vm.name);
     /* It may belong to a command that is changing the VM. */
@@ -25,7 +58,16 @@ static int check_protect(struct kmr_ctl_operation *op, char **ret_error)
 
 static int protect(struct kmr_ctl_operation *op, char **ret_error)
 {
+    const bool *needs_clone = op->state;
+
     op->await_protection = true;
+    if (*needs_clone) {
+        int err =
+            kmr_ctl_vm_resource_make_promotable(op->vm.name, op->vm.resource.id,
+                                                false, ret_error);
+
+        return err ? err : kmr_ctl_vm_clear_failures(&op->vm, ret_error);
+    }
     if (op->vm.suspended_s != 0) {
         return kmr_ctl_protection_resume(&op->vm, ret_error);
     }
@@ -41,12 +83,32 @@ KMR_CTL_COMMAND(protect) = {
     .operands = "VM",
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Wait until a VM is protected, and show the progress",
-    .details = "This also ends a suspension by unprotect.",
+    .details = "This also ends a suspension by unprotect, and makes a "
+               "resource promotable.",
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
     .tolerates = KMR_CTL_UNFINISHED_ANY,
+    .state_size = sizeof(bool),
     .check = check_protect,
     .run = protect,
+};
+
+/* A command that has the VM's lock may be waiting for this very start. */
+static int make_promotable_main(const struct kmr_ctl_args *args)
+{
+    g_autofree char *error = NULL;
+
+    kmr_ctl_vm_resource_make_promotable(args->operands[0], args->operands[1],
+                                        false, &error);
+    return kmr_ctl_error_exit_status(error);
+}
+
+KMR_CTL_COMMAND(make_promotable) = {
+    .name = "make-promotable",
+    .operands = "VM RESOURCE",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Put a primitive into a promotable clone, for the agent",
+    .main = make_promotable_main,
 };
 
 static int parse_duration(struct kmr_ctl_operation *op, char **ret_error)

@@ -4,15 +4,20 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
 
 #define QUERY_TIMEOUT_MS 10000u
 #define CHANGE_TIMEOUT_MS 20000u
+#define WAIT_TIMEOUT_MS 180000u
 #define NOT_CONNECTED 102 /* exit codes of cibadmin */
 #define NO_SUCH_OBJECT 105
 #define MATCHES "xpath-query" /* cibadmin's wrapper of several matches */
@@ -60,19 +65,47 @@ int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
     return 0;
 }
 
+int kmr_ctl_cib_test(const char *condition, char **ret_error)
+{
+    g_autofree char *xpath = g_strdup_printf("/cib[%s]", condition);
+    int err = cibadmin(KMR_ARGV("cibadmin", "--query", "--no-children",
+                                "--xpath", xpath),
+                       NULL, QUERY_TIMEOUT_MS, NULL, ret_error);
+
+    return err < 0 ? err : err == 0;
+}
+
+int kmr_ctl_cib_wait(const char *verb, const char *id, char **ret_error,
+                     const char *format, ...)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = WAIT_TIMEOUT_MS };
+    g_autofree char *condition = NULL;
+    va_list args;
+    int met = 0;
+
+    va_start(args, format);
+    condition = g_strdup_vprintf(format, args);
+    va_end(args);
+    while (!met && kmr_ctl_wait_next(&wait)) {
+        met = kmr_ctl_cib_test(condition, ret_error);
+    }
+    return met ? MIN(met, 0)
+               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
+                                   "Pacemaker does not %s %s; see `pcs status`",
+                                   verb, id);
+}
+
 static int change(const char *const *argv, const char *input, char **ret_error)
 {
     int err =
-        cibadmin(KMR_ARGV("cibadmin", "--query", "--no-children", "--xpath",
-                          "/cib[@have-quorum='1' or @have-quorum='true']"),
-                 NULL, QUERY_TIMEOUT_MS, NULL, ret_error);
+        kmr_ctl_cib_test("@have-quorum='1' or @have-quorum='true'", ret_error);
 
-    if (err == NO_SUCH_OBJECT) {
+    if (err == 0) {
         return kmr_ctl_error_set(
             ret_error, -ENOLINK,
             "this node has no quorum; start more nodes, and try again");
     }
-    if (!err) {
+    if (err > 0) {
         err = cibadmin(argv, input, CHANGE_TIMEOUT_MS, NULL, ret_error);
     }
     return MIN(err, 0);
@@ -85,29 +118,115 @@ int kmr_ctl_cib_merge(const char *xml, char **ret_error)
                   xml, ret_error);
 }
 
-int kmr_ctl_cib_exchange(const xmlNode *old, const char *xml, char **ret_error)
-{
-    g_autoptr(GString) path = g_string_new("");
-    g_autofree char *patch = NULL;
-
-    for (; !kmr_xml_is(old, MATCHES); old = old->parent) {
-        g_autofree char *id = kmr_xml_text(kmr_xml_find(old, "@id"));
-        g_autofree char *step =
-            g_markup_printf_escaped("/%s[@id='%s']", old->name, id);
-
-        g_string_prepend(path, step);
-    }
-    patch = g_strdup_printf(
-        "<diff format='2'><change operation='delete' path=\"%s%s\"/>"
-        "<change operation='create' path='%s' position='0'>%s</change></diff>",
-        KMR_CTL_CIB_RESOURCES, path->str, KMR_CTL_CIB_RESOURCES, xml);
-    return change(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"), patch,
-                  ret_error);
-}
-
 int kmr_ctl_cib_delete(const char *xpath, char **ret_error)
 {
     return change(KMR_ARGV("cibadmin", "--delete-all", "--force", "--xpath",
                            xpath),
                   NULL, ret_error);
+}
+
+/* ---- Changes with several parts ---- */
+
+int kmr_ctl_cib_read(struct kmr_ctl_cib *cib, char **ret_error)
+{
+    g_autoptr(xmlDoc) doc = NULL;
+    int err = kmr_ctl_cib_query("/cib/configuration", &doc, ret_error);
+    xmlNode *root = xmlDocGetRootElement(doc);
+
+    if (!kmr_xml_find(root, "configuration[resources][constraints]")) {
+        return err ? err
+                   : kmr_ctl_error_set(ret_error, -EACCES,
+                                       "this user cannot read the whole CIB");
+    }
+    xmlNodeSetName(root, BAD_CAST "cib");
+    /* Without a feature set, crm_diff prints an obsolete format. */
+    kmr_xml_set(root, "crm_feature_set", "3.0.9");
+    cib->config = kmr_xml_child(root, "configuration");
+    cib->committed = kmr_xml_dump(g_steal_pointer(&doc), "UTF-8");
+    return 0;
+}
+
+int kmr_ctl_cib_commit(struct kmr_ctl_cib *cib, char **ret_error)
+{
+    /* crm_diff exits with 1 if it has printed a difference. */
+    static const char script[] =
+        "patch=$(crm_diff --no-version --original $0 --new /dev/stdin) || "
+        "[ -n \"$patch\" ] && printf %s \"$patch\"";
+    g_autofree char *now = kmr_xml_dump(cib->config->doc, "UTF-8");
+    KMR_CTL_FD_AUTO int fd = memfd_create("cib", MFD_CLOEXEC);
+    g_autofree char *old = g_strdup_printf("/proc/%d/fd/%d", getpid(), fd);
+    g_autofree char *patch = NULL;
+    int err;
+
+    if (dprintf(fd, "%s", cib->committed) < 0) {
+        return kmr_ctl_error_file("write", old, -errno, ret_error);
+    }
+    if (kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, old), now,
+                            QUERY_TIMEOUT_MS, &patch, ret_error) != 0) {
+        return -EIO;
+    }
+    err = strchr(patch, '<')
+              ? change(KMR_ARGV("cibadmin", "--patch", "--xml-pipe"), patch,
+                       ret_error)
+              : 0;
+    if (!err) {
+        g_free(cib->committed);
+        cib->committed = g_steal_pointer(&now);
+    }
+    return err;
+}
+
+void kmr_ctl_cib_clear(struct kmr_ctl_cib *cib)
+{
+    xmlFreeDoc(cib->config ? cib->config->doc : NULL);
+    g_free(cib->committed);
+    *cib = (struct kmr_ctl_cib){ 0 };
+}
+
+xmlNode *kmr_ctl_cib_put_copy(xmlNode *parent, const xmlNode *element)
+{
+    g_autofree char *id = kmr_xml_text(kmr_xml_find(element, "@id"));
+    xmlNode *copy = xmlDocCopyNode((xmlNode *)element, parent->doc, 1);
+    xmlNode *old = kmr_xml_findf(parent, "*[@id='%s']", id);
+
+    if (!old) {
+        return xmlAddChild(parent, copy);
+    }
+    xmlFreeNode(xmlReplaceNode(old, copy));
+    return copy;
+}
+
+xmlNode *kmr_ctl_cib_put(xmlNode *parent, const char *format, ...)
+{
+    g_autoptr(xmlDoc) doc = NULL;
+    g_autofree char *xml = NULL;
+    va_list args;
+
+    va_start(args, format);
+    xml = g_markup_vprintf_escaped(format, args);
+    va_end(args);
+    doc = kmr_xml_parse(xml, strlen(xml));
+    return kmr_ctl_cib_put_copy(parent, xmlDocGetRootElement(doc));
+}
+
+/* The IDs are those that pcs would choose. */
+void kmr_ctl_cib_set_meta(xmlNode *resource, const char *name,
+                          const char *value)
+{
+    g_autofree char *id = kmr_xml_text(kmr_xml_find(resource, "@id"));
+    g_autofree char *old =
+        g_strdup_printf("meta_attributes/nvpair[@name='%s']", name);
+    xmlNode *set = kmr_xml_find(resource, "meta_attributes[@id][not(rule)]");
+
+    kmr_xml_drop_all(resource, old);
+    if (value && !set) {
+        set = kmr_ctl_cib_put(resource,
+                              "<meta_attributes id='%s-meta_attributes'/>", id);
+    }
+    if (value) {
+        kmr_ctl_cib_put(set,
+                        "<nvpair id='%s-meta_attributes-%s' name='%s' "
+                        "value='%s'/>",
+                        id, name, name, value);
+    }
 }

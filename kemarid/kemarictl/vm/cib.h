@@ -9,12 +9,17 @@
  * g_free().
  */
 
+#include <glib.h>
 #include <libxml/tree.h>
 
 #define KMR_CTL_CIB_RESOURCES "/cib/configuration/resources"
 /* This template has the record of the VM %s; see site_record.h. */
 #define KMR_CTL_CIB_SITES "template[@id='kemari-sites-%s']"
 #define KMR_CTL_CIB_VM "primitive[@provider='kemari'][@type='vm']"
+/* These two select the mandatory constraints. */
+#define KMR_CTL_CIB_ORDER "rsc_order[not(@kind!='Mandatory' or @score='0')]"
+#define KMR_CTL_CIB_COLOCATION \
+    "rsc_colocation[@score='INFINITY' or @score='+INFINITY']"
 
 /*
  * Gets the elements that match `xpath`. They are the children of the root of
@@ -28,13 +33,50 @@ int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error);
  */
 int kmr_ctl_cib_merge(const char *xml, char **ret_error);
 
-/*
- * In one step, deletes `old` and adds the element `xml` to the resources
- * section. `old` lies within a queried child of that section.
- */
-int kmr_ctl_cib_exchange(const xmlNode *old, const char *xml, char **ret_error);
-
 /* Deletes the elements that match `xpath`, if any. This needs quorum, too. */
 int kmr_ctl_cib_delete(const char *xpath, char **ret_error);
+
+/* Returns 1 if <cib> meets the XPath `condition`, 0 if not, or -errno. */
+int kmr_ctl_cib_test(const char *condition, char **ret_error);
+
+/*
+ * Waits up to three minutes for the condition that the printf(3) `format`
+ * yields. The error then is "Pacemaker does not VERB ID".
+ */
+int kmr_ctl_cib_wait(const char *verb, const char *id, char **ret_error,
+                     const char *format, ...) G_GNUC_PRINTF(4, 5);
+
+/* A copy of the configuration serves for a change with several parts. */
+struct kmr_ctl_cib {
+    xmlNode *config; /* <configuration>, or NULL after a failed read */
+    char *committed; /* private */
+};
+
+/* Fills in the zeroed `cib`. */
+int kmr_ctl_cib_read(struct kmr_ctl_cib *cib, char **ret_error);
+
+/*
+ * Applies what has changed in the copy since its read or its last commit, in
+ * one step. Other changes of the CIB are kept. This needs quorum.
+ */
+int kmr_ctl_cib_commit(struct kmr_ctl_cib *cib, char **ret_error);
+
+/* Frees the members of `cib`. The attribute does so at the end of a scope. */
+void kmr_ctl_cib_clear(struct kmr_ctl_cib *cib);
+#define KMR_CTL_CIB_AUTO __attribute__((cleanup(kmr_ctl_cib_clear)))
+
+/*
+ * Gives `parent` a copy of `element`, in place of any child with the same ID.
+ * Returns the copy.
+ */
+xmlNode *kmr_ctl_cib_put_copy(xmlNode *parent, const xmlNode *element);
+
+/* Likewise, for the XML that `format` yields. The arguments are escaped. */
+xmlNode *kmr_ctl_cib_put(xmlNode *parent, const char *format, ...)
+    G_GNUC_PRINTF(2, 3);
+
+/* Sets a meta attribute of `resource`, or removes it if `value` is NULL. */
+void kmr_ctl_cib_set_meta(xmlNode *resource, const char *name,
+                          const char *value);
 
 #endif

@@ -17,13 +17,6 @@
 #define KMR_CTL_META                                   \
     "notify=true interleave=true failure-timeout=60s " \
     "resource-stickiness=INFINITY"
-#define KMR_CTL_CLONE "promoted-max=1 clone-max=2 " KMR_CTL_META
-
-/*
- * Replicated disks need a clone instance on every node, because Pacemaker does
- * not know which nodes have a current replica.
- */
-#define KMR_CTL_CLONE_ALL_NODES "promoted-max=1 " KMR_CTL_META
 
 /* The state that the cluster configuration intends for a VM. */
 enum kmr_ctl_target {

@@ -50,9 +50,8 @@ static int advise_resource(const struct kmr_ctl_vm *vm, char **ret_error)
     return kmr_ctl_error_set(
         ret_error, -ENOENT,
         "%s has no resource; run: pcs resource create %s ocf:kemari:vm "
-        "config=/etc/kemari/%s.xml%s%s promotable %s",
-        name, name, name, disks, origin,
-        *disks ? KMR_CTL_CLONE_ALL_NODES : KMR_CTL_CLONE);
+        "config=/etc/kemari/%s.xml%s%s promotable " KMR_CTL_META,
+        name, name, name, disks, origin);
 }
 
 int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
@@ -71,9 +70,8 @@ int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
     case KMR_CTL_TARGET_NONPROMOTABLE:
         return kmr_ctl_error_set(
             ret_error, -ENOTSUP,
-            "%s is not a promotable resource; "
-            "run: pcs resource promotable %s " KMR_CTL_CLONE,
-            name, name);
+            "%s is not a promotable resource; run: kemarictl protect %s", name,
+            name);
     case KMR_CTL_TARGET_UNKNOWN:
         return vm->pair ? 0
                         : kmr_ctl_error_set(ret_error, -ENOENT,
@@ -130,8 +128,13 @@ static void print_progress(struct kmr_ctl_wait *wait,
     long long percent = kmr_ctl_json_int(vm->pair, "progress");
 
     if (!vm->pair) {
-        kmr_ctl_wait_progress(wait,
-                              "  stopped: Pacemaker has not started it yet");
+        struct kmr_ctl_vm_resource resource = { 0 };
+
+        kmr_ctl_vm_resource_get(vm->name, &resource, NULL);
+        kmr_ctl_wait_progress(wait, "  stopped: %s",
+                              resource.failure[0]
+                                  ? resource.failure
+                                  : "Pacemaker has not started it yet");
     } else if (strcmp(state, "syncing") == 0 && percent > 0) {
         kmr_ctl_wait_progress(wait, "  syncing %lld%%", percent / 10 * 10);
     } else if (vm->is_protected) {

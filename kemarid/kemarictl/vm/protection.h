@@ -20,7 +20,7 @@ int kmr_ctl_protection_suspend(struct kmr_ctl_vm *vm, unsigned seconds,
 /* Ends a suspension, without waiting for a standby. */
 int kmr_ctl_protection_resume(struct kmr_ctl_vm *vm, char **ret_error);
 
-/* Fails if the resource is missing, disabled or not promotable. */
+/* Fails if the resource is missing, disabled or (-ENOTSUP) not promotable. */
 int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
                                       char **ret_error);
 

@@ -241,8 +241,9 @@ int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
     g_autofree char *text = kmr_ctl_root_dir_read(in, KMR_CTL_SITE_FILE, &why);
     json_auto_t *published = json_loads(text ? text : "", 0, NULL);
     json_auto_t *record = pack(site, site->role);
-    const xmlNode *pair;
-    xmlDoc *doc;
+    g_autofree char *pair = g_strdup_printf("resources//" PAIR, site->vm);
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    g_autoptr(xmlDoc) template = NULL;
     int err;
 
     if (strcmp(in, site->incoming) != 0 || strcmp(out, site->outgoing) != 0 ||
@@ -255,14 +256,15 @@ int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
             "resource meta %s " ATTRIBUTE "=",
             site->vm, why ? why : "it differs", in, site->vm);
     }
-    if ((err = query(&doc, ret_error))) {
+    if ((err = kmr_ctl_cib_read(&cib, ret_error))) {
         return err;
     }
     xml = template_xml(site->vm, text);
-    pair = find_pair(doc, site->vm);
-    err = pair ? kmr_ctl_cib_exchange(pair, xml, ret_error)
-               : kmr_ctl_cib_merge(xml, ret_error);
-    xmlFreeDoc(doc);
+    template = kmr_xml_parse(xml, strlen(xml));
+    kmr_xml_drop_all(cib.config, pair);
+    kmr_ctl_cib_put_copy(kmr_xml_child(cib.config, "resources"),
+                         xmlDocGetRootElement(template));
+    err = kmr_ctl_cib_commit(&cib, ret_error);
     if (!err) {
         printf("%s: the record is confirmed; this site is %s\n", site->vm,
                roles[site->role]);

@@ -13,8 +13,8 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/unfinished.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -23,11 +23,11 @@
 #define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME
 #define PIN_ID "kemari-transfer-%s"
 #define PIN_XPATH "/cib/configuration/constraints/*[@id='" PIN_ID "']"
-#define CIB_TIMEOUT_MS 30000u
 
-#define FLAGS(X)  \
-    X(to_libvirt) \
-    X(running) X(transient) X(autostart) X(replicated) X(pinned) X(accepted)
+#define FLAGS(X)                                                         \
+    X(to_libvirt)                                                        \
+    X(virtual_domain) X(running) X(transient) X(autostart) X(replicated) \
+        X(pinned) X(accepted)
 
 static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
 {
@@ -102,7 +102,8 @@ int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
     const char *vm = transfer->vm;
     struct kmr_ctl_vm_resource resource;
     int err = kmr_ctl_vm_resource_get(vm, &resource, ret_error);
-    g_autofree char *xml = NULL;
+    g_autofree char *id = g_strdup_printf(PIN_ID, vm);
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
 
     if (err) {
         return err;
@@ -113,19 +114,15 @@ int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
             "Pacemaker does not manage %s now; `pcs status` shows why",
             resource.id);
     }
-    xml = g_markup_printf_escaped(
-        "<constraints><rsc_location id='" PIN_ID "' rsc='%s'>"
-        "<rule id='" PIN_ID "-rule' score='-INFINITY'>"
-        "<expression id='" PIN_ID "-node' attribute='#uname' operation='ne' "
-        "value='%s'/></rule></rsc_location></constraints>",
-        vm, resource.clone[0] ? resource.clone : resource.id, vm, vm, node);
-    if (kmr_ctl_program_run(KMR_ARGV("cibadmin", "--modify",
-                                     "--scope=constraints", "--xml-pipe"),
-                            xml, CIB_TIMEOUT_MS, NULL, ret_error) != 0) {
-        return -EIO;
+    if ((err = kmr_ctl_cib_read(&cib, ret_error))) {
+        return err;
     }
-    transfer->pinned = true;
-    return 0;
+    kmr_ctl_constraints_pin(cib.config, id,
+                            resource.clone[0] ? resource.clone : resource.id,
+                            node);
+    err = kmr_ctl_cib_commit(&cib, ret_error);
+    transfer->pinned |= !err;
+    return err;
 }
 
 /* Gets the node to which the VM is pinned, or "". */

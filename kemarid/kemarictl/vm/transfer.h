@@ -25,11 +25,12 @@ struct kmr_ctl_transfer {
     bool to_libvirt;   /* This is a release, or an adoption is being undone. */
     bool running;      /* The guest was running, so libvirt has to run it. */
     bool transient;    /* The adopted domain had no definition. */
-    bool autostart;    /* libvirt started the adopted domain at its start. */
-    bool replicated;   /* The VM has replicated disks in the cluster. */
-    bool pinned;       /* The pin must exist. */
-    bool accepted;     /* kemarid may boot from this node's images. */
-    json_t *evidence;  /* the proof for a saved state (transfer_save.c) */
+    bool virtual_domain; /* In libvirt, VirtualDomain manages the guest. */
+    bool autostart;      /* libvirt started the adopted domain at its start. */
+    bool replicated;     /* The VM has replicated disks in the cluster. */
+    bool pinned;         /* The pin must exist. */
+    bool accepted;       /* kemarid may boot from this node's images. */
+    json_t *evidence;    /* the proof for a saved state (transfer_save.c) */
 };
 
 /*

@@ -17,6 +17,7 @@
 
 #define RESOURCE_TIMEOUT_MS 600000u
 #define INSPECT_TIMEOUT_MS 120000
+#define CLEANUP_TIMEOUT_MS 90000u
 #define SETTLE_TIMEOUT_MS 15000u
 #define REPLICA_FILE KMR_LOCALSTATEDIR "/lib/kemari/%s.replica"
 #define STUCK_TIMEOUT_MS 60000u
@@ -281,6 +282,15 @@ int kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm, char **ret_error)
     return kmr_ctl_error_prefix(ret_error, err,
                                 "cannot replace the ownership record of %s: ",
                                 vm->name);
+}
+
+int kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return !vm->resource.failure[0] || vm->primary[0]
+               ? 0
+               : kmr_ctl_program_run(KMR_ARGV("crm_resource", "--cleanup",
+                                              "--resource", vm->resource.id),
+                                     NULL, CLEANUP_TIMEOUT_MS, NULL, ret_error);
 }
 
 int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)

@@ -91,6 +91,9 @@ int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error);
  */
 int kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm, char **ret_error);
 
+/* Lets Pacemaker retry the nodes on which a stopped VM has failed to start. */
+int kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm, char **ret_error);
+
 /* Enables the resource, and waits until the guest runs. Prints the progress. */
 int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error);
 

@@ -15,6 +15,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/pacemaker.h"
 
@@ -200,67 +201,83 @@ static unsigned promote_timeout_s(const char *vm)
     return MAX(90, kmr_ctl_settings_start_ms(vm) / 1000 + 60);
 }
 
-/* The IDs of the nested elements are those that pcs would choose. */
-static char *clone_xml(const char *vm)
+/* Adds the missing operations, with the IDs that pcs would choose. */
+static void add_operations(xmlNode *primitive, const char *id, const char *vm)
 {
     /* These are the actions in the agent's metadata, which pcs would copy. */
     const struct {
         const char *name;
         unsigned interval_s, timeout_s;
-        const char *attributes;
+        bool promoted;
     } operations[] = {
-        { "start", 0, 90, "" },
-        { "stop", 0, 120, "" },
-        { "promote", 0, promote_timeout_s(vm), "" },
-        { "demote", 0, 240, "" },
-        { "monitor", 10, 20, "role='Promoted'" },
-        { "monitor", 11, 20, "" },
-        { "notify", 0, 20, "" },
-        { "migrate_to", 0, 3600, "" },
-        { "migrate_from", 0, 90, "" },
+        { "start", 0, 90, false },
+        { "stop", 0, 120, false },
+        { "promote", 0, promote_timeout_s(vm), false },
+        { "demote", 0, 240, false },
+        { "monitor", 10, 20, true },
+        { "monitor", 11, 20, false },
+        { "notify", 0, 20, false },
+        { "migrate_to", 0, 3600, false },
+        { "migrate_from", 0, 90, false },
     };
-    g_auto(GStrv) options =
-        g_strsplit("promotable=true target-role=Stopped " KMR_CTL_META, " ",
-                   -1);
-    GString *xml = g_string_new(NULL);
+    xmlNode *list = kmr_xml_ensure_child(primitive, "operations");
 
-    g_string_append_printf(
-        xml,
-        "<clone id='%s-clone'><primitive id='%s' class='ocf' "
-        "provider='kemari' type='vm'><operations>",
-        vm, vm);
     for (size_t i = 0; i < G_N_ELEMENTS(operations); i++) {
-        g_string_append_printf(xml,
-                               "<op id='%s-%s-interval-%us' name='%s' "
-                               "interval='%us' timeout='%us' %s/>",
-                               vm, operations[i].name, operations[i].interval_s,
-                               operations[i].name, operations[i].interval_s,
-                               operations[i].timeout_s,
-                               operations[i].attributes);
+        const char *name = operations[i].name;
+        unsigned interval_s = operations[i].interval_s;
+        xmlNode *op;
+
+        if (kmr_xml_findf(list,
+                          "op[@name='%s'][(@role='Promoted' or "
+                          "@role='Master')=%d]",
+                          name, operations[i].promoted)) {
+            continue;
+        }
+        /* Pacemaker tells the monitors apart by their intervals. */
+        while (kmr_xml_findf(list,
+                             "op[@name='%s'][translate(@interval, 's', '')=%u]",
+                             name, interval_s)) {
+            interval_s++;
+        }
+        op = kmr_ctl_cib_put(list,
+                             "<op id='%s-%s-interval-%us' name='%s' "
+                             "interval='%us' timeout='%us'/>",
+                             id, name, interval_s, name, interval_s,
+                             operations[i].timeout_s);
+        kmr_xml_set(op, "role", operations[i].promoted ? "Promoted" : NULL);
     }
-    g_string_append_printf(xml,
-                           "</operations></primitive>"
-                           "<meta_attributes id='%s-clone-meta_attributes'>",
-                           vm);
+}
+
+/* Puts the primitive `id` into a promotable clone, and returns the clone. */
+static xmlNode *add_clone(xmlNode *primitive, const char *id, const char *vm)
+{
+    g_auto(GStrv) options =
+        g_strsplit("promotable=true " KMR_CTL_META, " ", -1);
+    xmlNode *clone =
+        kmr_ctl_cib_put(primitive->parent, "<clone id='%s-clone'/>", id);
+
+    xmlUnlinkNode(primitive);
+    xmlAddChild(clone, primitive);
+    add_operations(primitive, id, vm);
+    /* These would apply to each instance. */
+    kmr_ctl_cib_set_meta(primitive, "allow-migrate", NULL);
+    kmr_ctl_cib_set_meta(primitive, "kemari-migration", NULL);
     for (char **option = options; *option; option++) {
         g_auto(GStrv) pair = g_strsplit(*option, "=", 2);
 
-        g_string_append_printf(xml,
-                               "<nvpair id='%s-clone-meta_attributes-%s' "
-                               "name='%s' value='%s'/>",
-                               vm, pair[0], pair[0], pair[1]);
+        kmr_ctl_cib_set_meta(clone, pair[0], pair[1]);
     }
-    g_string_append(xml, "</meta_attributes></clone>");
-    return g_string_free(xml, FALSE);
+    return clone;
 }
 
-int kmr_ctl_vm_resource_check_id(const char *vm, char **ret_error)
+int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
+                                 char **ret_error)
 {
     /* The IDs of nodes, ACL users and references need not be unique. */
     g_autofree char *path =
         g_strdup_printf("/cib/configuration/*[not(self::nodes or self::acls)]"
-                        "//*[@id='%s' or @id='%s-clone']",
-                        vm, vm);
+                        "//*[@id='%s' or @id='%s-clone'][@id!='%s']",
+                        vm, vm, replaced ? replaced : "");
     xmlDoc *doc;
     int err;
 
@@ -287,15 +304,49 @@ int kmr_ctl_vm_resource_check_id(const char *vm, char **ret_error)
 
 int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
 {
-    g_autofree char *xml = clone_xml(vm);
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    xmlNode *primitive;
     struct kmr_ctl_vm_resource resource;
     int err;
 
     if (kmr_ctl_vm_resource_find(vm, &resource, NULL) == 0) {
         return 0;
     }
-    err = kmr_ctl_vm_resource_check_id(vm, ret_error);
-    return err ? err : kmr_ctl_cib_merge(xml, ret_error);
+    if ((err = kmr_ctl_vm_resource_check_id(vm, NULL, ret_error)) ||
+        (err = kmr_ctl_cib_read(&cib, ret_error))) {
+        return err;
+    }
+    primitive = kmr_ctl_cib_put(
+        kmr_xml_child(cib.config, "resources"),
+        "<primitive id='%s' class='ocf' provider='kemari' type='vm'/>", vm);
+    kmr_ctl_cib_set_meta(add_clone(primitive, vm, vm), "target-role",
+                         "Stopped");
+    return kmr_ctl_cib_commit(&cib, ret_error);
+}
+
+int kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
+                                        bool dry_run, char **ret_error)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    g_autofree char *clone = g_strconcat(id, "-clone", NULL);
+    xmlNode *primitive;
+    int err;
+
+    if ((err = kmr_ctl_cib_read(&cib, ret_error)) ||
+        (err =
+             kmr_ctl_constraints_check_promotable(cib.config, id, ret_error)) ||
+        (err = kmr_ctl_vm_resource_check_id(id, id, ret_error))) {
+        return err;
+    }
+    primitive =
+        kmr_xml_findf(cib.config, "resources/" KMR_CTL_CIB_VM "[@id='%s']", id);
+    if (!primitive) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "%s has no Pacemaker resource", vm);
+    }
+    add_clone(primitive, id, vm);
+    kmr_ctl_constraints_move(cib.config, id, clone);
+    return dry_run ? 0 : kmr_ctl_cib_commit(&cib, ret_error);
 }
 
 int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error)
@@ -380,8 +431,7 @@ static const char with_references[] =
 /* The position within a resource set is not evaluated. */
 static const char dependencies[] =
     "//group[primitive[@id=$IDS]/following-sibling::primitive] | "
-    "(//rsc_order[not(@kind!='Mandatory' or @score='0')] | "
-    "//rsc_colocation[@score='INFINITY' or @score='+INFINITY'])"
+    "(//" KMR_CTL_CIB_ORDER " | //" KMR_CTL_CIB_COLOCATION ")"
     "[(@first|@with-rsc|*/resource_ref/@id)=$IDS]";
 
 /* Returns the XPath for the primitive `id`, to g_free(). */

@@ -48,14 +48,25 @@ int kmr_ctl_vm_resource_get(const char *vm,
                             struct kmr_ctl_vm_resource *ret_resource,
                             char **ret_error);
 
-/* Tests whether the IDs VM and VM-clone are valid and unused. */
-int kmr_ctl_vm_resource_check_id(const char *vm, char **ret_error);
+/*
+ * Tests whether the IDs VM and VM-clone are valid, and unused except by the
+ * optional resource `replaced`.
+ */
+int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
+                                 char **ret_error);
 
 /*
  * Creates a disabled promotable clone for a defined VM (definition.h), unless
  * the VM has a resource. The IDs are VM and VM-clone.
  */
 int kmr_ctl_vm_resource_create(const char *vm, char **ret_error);
+
+/*
+ * Puts the VM's primitive `id` into the promotable clone ID-clone, which gets
+ * its constraints (constraints.h). A guest keeps running.
+ */
+int kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
+                                        bool dry_run, char **ret_error);
 
 /* Enables or disables the resource, and does not wait. */
 int kmr_ctl_vm_resource_enable(const char *vm, bool enable, char **ret_error);

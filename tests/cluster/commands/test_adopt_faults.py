@@ -9,6 +9,7 @@ import shlex
 import pytest
 
 from kmrtest.lab import admin, cluster, faults, ledger, pacemaker, pair, plain
+from kmrtest.lab.adoption import Domain, install_wrappers
 from kmrtest.lab.disks import live_path, loop_device
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import now_us
@@ -16,24 +17,16 @@ from kmrtest.wait import now_us
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
 
-WRAPPER = """#!/bin/sh
-PATH=${PATH#*:}
-case $* in
-*--xml-pipe*) input=$(cat); printf %s "$input" | ${0##*/} "$@" ;;
-*) ${0##*/} "$@" ;;
-esac || exit
-case "${0##*/} $* $input " in $LAST_STEP) eval "$ACTION"; esac
-"""
 # These are the changes of each command, in their order.
 STEPS = {
     "adopt": ["cibadmin --modify kemari-operation*",
               "cibadmin --modify kemari-definition*",
-              "cibadmin --modify <clone", "cibadmin --scope=constraints",
+              "cibadmin --patch <clone", "cibadmin --patch <rsc_location",
               "crm_resource Unpromoted", "virsh undefine", "virsh .save",
               "cibadmin --delete-all target-role*",
               "cibadmin --delete-all kemari-transfer*"],
     "release": ["cibadmin --modify kemari-operation*",
-                "cibadmin --scope=constraints", "virsh --xml=/dev/stdin",
+                "cibadmin --patch <rsc_location", "virsh --xml=/dev/stdin",
                 "crm_resource Stopped", "virsh restore", "virsh resume",
                 "virsh define", "cibadmin --delete-all //primitive*",
                 "cibadmin --delete-all kemari-definition*"],
@@ -45,84 +38,6 @@ NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
 
 def last_word(step):
     return re.findall(r"\w+", step)[-1]
-
-
-def install_wrappers():
-    directory = live_path("node1", "/var/wrappers")
-    directory.mkdir()
-    for name in ("virsh", "cibadmin", "crm_resource"):
-        (directory / name).write_text(WRAPPER)
-        (directory / name).chmod(0o755)
-
-
-class Domain:
-    """A LedgerVM that starts in plain libvirt on node1."""
-
-    def __init__(self, guest):
-        self.guest = guest
-        self.name = guest.name
-        self.saved = f"/var/lib/kemari/{self.name}.save"
-        guest.define()
-        guest.install("node1")
-        self.start()
-
-    def start(self):
-        """Marks the machine in a spare CMOS byte, which a cold boot clears."""
-        pair.on("node1", "virsh", "define", self.guest.xml)
-        self.virsh("start")
-        self.write()
-        self.cmos("o /b 0x71 0x5a")
-
-    def virsh(self, command):
-        return pair.on("node1", "virsh", command, self.name)
-
-    def cmos(self, access):
-        self.guest.monitor("node1", "o /b 0x70 0x7e")
-        return self.guest.monitor("node1", access)
-
-    def write(self):
-        """Asserts that the guest has its whole ledger, and appends to it."""
-        def has_ledger():
-            return self.guest.written("node1") == len(self.guest.ledger)
-
-        self.guest.wait("to run", has_ledger)
-        self.guest.ledger += "x"
-        self.guest.monitor("node1", "sendkey x 1")
-        self.guest.wait("to write", has_ledger)
-
-    def assert_runs(self, rebooted=False):
-        self.write()
-        assert ("0x5a" not in self.cmos("i /b 0x71")) == rebooted
-        assert not re.search(rf"{self.name}\.(save|retired|transfer)",
-                             pair.on("node1", "ls", "-a", "/var/lib/kemari"))
-
-    def assert_plain(self, rebooted=False):
-        self.assert_runs(rebooted)
-        assert self.name in plain.domains("node1", "--persistent")
-        assert self.name not in pair.on("node1", "cibadmin", "-Q", "-o",
-                                        "configuration")
-
-    def run(self, command, status=0, text="", node="node1"):
-        return assert_kemarictl(node, f"{command} {self.name}", status, text)
-
-    def disturb(self, command, step, action):
-        """Runs a script when kemarictl has run a program with these words."""
-        pattern = shlex.quote(step.replace(" ", "*") + " *")
-        return pair.output(
-            "node1", f"exec 2>&1; PATH=/var/wrappers:$PATH LAST_STEP={pattern} "
-            f"ACTION={shlex.quote(action)} kemarictl {command} {self.name}; "
-            "kill -l $?")
-
-    def advice(self, pattern):
-        """Returns a command line from the refusal on another node."""
-        return re.search(pattern, self.run("release", 1, node="node2"))[1]
-
-    def undo(self):
-        return pair.shell("node1", self.advice("give it up, there: ([^;]*)"))
-
-    def interrupt(self, command, step, signal="KILL"):
-        printed = self.disturb(command, step, f"kill -s {signal} $PPID")
-        assert printed.split()[-1] == signal, printed
 
 
 @pytest.fixture
@@ -181,7 +96,7 @@ def test_release_is_given_up_without_its_node(domain, guest, lab):
     domain.run("adopt")
     guest.write()
     guest.stop()
-    domain.interrupt("release", "cibadmin --scope=constraints")
+    domain.interrupt("release", "cibadmin --patch <rsc_location")
     admin.run("systemctl stop pacemaker kemarid corosync", "node1")
     pair.shell("node2", domain.advice("if node1 is lost: (.*)"))
     printed = domain.run("start", node="node2")
@@ -268,7 +183,7 @@ def test_canceled_adoption_is_not_resumed(domain):
 
 def test_snapshot_during_adoption_is_noticed(domain):
     snapshot = f"snapshot-create-as {domain.name} --disk-only --no-metadata"
-    printed = domain.disturb("adopt", "cibadmin --scope=constraints",
+    printed = domain.disturb("adopt", "cibadmin --patch <rsc_location",
                              f"virsh {snapshot}")
     assert "has changed the domain" in printed, printed
     domain.assert_plain()
@@ -470,11 +385,6 @@ def test_refusals_change_nothing(domain, guest, lab):
     domain.virsh("managedsave")
     domain.run("adopt", 1, "has a managed save")
     domain.virsh("start")
-    admin.pcs("resource create old ocf:heartbeat:VirtualDomain "
-              f"config={guest.xml} meta is-managed=false")
-    domain.run("adopt", 1, "the VirtualDomain resource old manages")
-    admin.run("crm_attribute -n stop-orphan-resources -v false; "
-              "crm_resource --delete -t primitive -r old")
 
     guest.create_image("node2")
     guest.qemu_io("node2", "write 0 4k")

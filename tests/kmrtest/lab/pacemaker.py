@@ -48,7 +48,8 @@ def clear(resource):
 def delete(resource):
     """Deletes a clone with its constraints, and does not wait for its stop."""
     _run("cibadmin", "--delete-all", "--force", "--xpath",
-         f"//clone[@id='{resource}'] | //rsc_location[@rsc='{resource}']")
+         f"//clone[@id='{resource}'] | "
+         f"//constraints/*[(@rsc|@with-rsc|@first|@then)='{resource}']")
 
 
 def confirm_fenced(node):

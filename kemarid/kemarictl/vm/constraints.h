@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_CONSTRAINTS_H
+#define KMR_KEMARICTL_VM_CONSTRAINTS_H
+
+/*
+ * Moves the constraints, tags and ACLs of a VM between a primitive and a
+ * promotable clone, in a copy of the CIB's <configuration> (cib.h).
+ */
+
+#include <libxml/tree.h>
+
+/*
+ * Fails, as in error.h, if the constraints of the resource `id` cannot be moved
+ * from or to a promoted role.
+ */
+int kmr_ctl_constraints_check_movable(const xmlNode *config, const char *id,
+                                      char **ret_error);
+
+/* Also fails if a constraint would shut the guest down after a takeover. */
+int kmr_ctl_constraints_check_promotable(const xmlNode *config, const char *id,
+                                         char **ret_error);
+
+/*
+ * Makes all that refers to the resource `from` refer to `to`, except for the
+ * pins of Kemari's commands. If `to` is a clone, the constraints apply to its
+ * promoted role. Only bans and dependencies on cloned services also apply to
+ * the standby.
+ */
+void kmr_ctl_constraints_move(xmlNode *config, const char *from,
+                              const char *to);
+
+/* Bans `resource` from all nodes but `node`, and returns that constraint. */
+xmlNode *kmr_ctl_constraints_pin(xmlNode *config, const char *id,
+                                 const char *resource, const char *node);
+
+#endif

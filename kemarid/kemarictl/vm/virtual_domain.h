@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_VIRTUAL_DOMAIN_H
+#define KMR_KEMARICTL_VM_VIRTUAL_DOMAIN_H
+
+/*
+ * Takes a VM from its VirtualDomain resource, and gives it back. Neither the
+ * guest nor the resources that depend on it stop: during the transfer, a Dummy
+ * resource has the VM's constraints. See docs/design/adoption.md.
+ *
+ * The functions block, follow error.h, and may be repeated. They do nothing for
+ * a VM that has never had such a resource.
+ */
+
+#include "kemarictl/vm/transfer.h"
+#include "kemarictl/vm/vm.h"
+
+/*
+ * Gets the ID of the VirtualDomain resource that the VM has, or had before its
+ * adoption, to g_free(), or NULL. Fails if the transfer is impossible.
+ */
+int kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id,
+                                 char **ret_error);
+
+/*
+ * Begins a transfer of a guest whose definition in the cluster is `xml`. A
+ * VirtualDomain resource is recorded and deleted.
+ */
+int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
+                                 const struct kmr_ctl_transfer *transfer,
+                                 const char *xml, char **ret_error);
+
+/*
+ * Records how the VM returns to VirtualDomain, and rewrites the resource's
+ * `config` file if that is outdated. The resource is `enabled`, or else
+ * stopped. It is pinned if other nodes may have stale disks or a stale file.
+ */
+int kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
+                                   const struct kmr_ctl_transfer *transfer,
+                                   bool enabled, char **ret_error);
+
+/*
+ * Ends a transfer. Kemari's resource gets the constraints, if it exists.
+ * Otherwise the VirtualDomain resource is restored.
+ */
+int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error);
+
+/* Returns 1 if a transfer has begun and its node is online, 0 or -errno. */
+int kmr_ctl_virtual_domain_is_moving(const char *vm, char **ret_error);
+
+/* Deletes the record of the former resource. */
+int kmr_ctl_virtual_domain_forget(const char *vm, char **ret_error);
+
+#endif

@@ -1,0 +1,169 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A running VM moves between VirtualDomain and Kemari, with its constraints."""
+
+from xml.etree import ElementTree
+
+import pytest
+
+from kmrtest.lab import admin, faults, ledger, pacemaker, pair, plain
+from kmrtest.lab.adoption import Domain, install_wrappers
+from kmrtest.lab.disks import live_path
+
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1200),
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+DUMMY = "class='ocf' provider='pacemaker' type='Dummy'"
+# `app` depends on the VM, but would rather run on node3.
+SITE = """<configuration><resources>
+<clone id='fs-clone'><primitive id='fs' {dummy}/></clone>
+<primitive id='app' {dummy}/>
+<primitive id='{id}' class='ocf' provider='heartbeat' type='VirtualDomain'>
+<instance_attributes id='i'><nvpair id='i1' name='config' value='{xml}'/>
+<nvpair id='i2' name='hypervisor' value='qemu:///system'/>
+</instance_attributes>
+<meta_attributes id='m'><nvpair id='m1' name='priority' value='7'/>
+</meta_attributes>
+<utilization id='u'><nvpair id='u1' name='seats' value='3'/></utilization>
+<operations><op id='o' name='monitor' interval='10s' timeout='90s'/>
+<op id='o2' name='start' interval='0' timeout='90s'/></operations>
+</primitive></resources><constraints>
+<rsc_location id='home' rsc='{id}' node='node1' score='500'/>
+<rsc_location id='never' rsc='{id}'><rule id='r' score='-INFINITY'>
+<expression id='e' attribute='unfit' operation='defined'/></rule></rsc_location>
+<rsc_location id='away' rsc='app' node='node3' score='5'/>
+<rsc_colocation id='on-fs' rsc='{id}' with-rsc='fs-clone' score='INFINITY'/>
+<rsc_order id='after-fs' first='fs-clone' then='{id}' then-action='start'/>
+<rsc_colocation id='on-vm' rsc='app' with-rsc='{id}' score='INFINITY'/>
+<rsc_order id='after-vm' first='{id}' first-action='start' then='app'
+ then-action='start'/>
+</constraints></configuration>"""
+# These are the changes that only such a VM needs, in their order.
+ADOPT_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch never*",
+               "crm_resource --refresh", "cibadmin --patch <clone",
+               "virsh .save"]
+RELEASE_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch on-vm*",
+                 "virsh resume", "cibadmin --patch is-managed*",
+                 "crm_resource --refresh"]
+
+
+def merge(xml, scope="configuration"):
+    pair.on("node1", "cibadmin", "--modify", "--scope", scope, "-X", xml)
+
+
+def query(scope):
+    return ElementTree.fromstring(admin.run(f"cibadmin -Q -o {scope}"))
+
+
+def constraints():
+    return {each.get("id"): each.attrib for each in query("constraints").iter()}
+
+
+def last_action_of_app():
+    return query("status").find("node_state[@uname='node1']//"
+                                "lrm_rsc_op[@id='app_last_0']").get("call-id")
+
+
+class ManagedDomain(Domain):
+    def __init__(self, guest, resource):
+        self.resource = resource
+        super().__init__(guest)
+        self.constraints, self.app = constraints(), last_action_of_app()
+
+    def boot(self):
+        for node in ledger.NODES:  # VirtualDomain reads the file by lines.
+            pair.on(node, "xmllint", "--format", "--output", self.guest.xml,
+                    self.guest.xml)
+        merge(SITE.format(dummy=DUMMY, id=self.resource, xml=self.guest.xml))
+        pacemaker.settle()
+
+    def assert_undisturbed(self):
+        pacemaker.settle()
+        self.assert_runs()
+        assert last_action_of_app() == self.app
+        assert "placeholder" not in admin.run("cibadmin -Q -o configuration")
+
+    def assert_returned(self):
+        self.assert_undisturbed()
+        now = constraints()
+        assert {name: now[name] for name in self.constraints} \
+            == self.constraints
+        assert now[f"kemari-released-{self.name}-node"]["value"] == "node1"
+        status = ElementTree.fromstring(admin.run("crm_mon --output-as=xml"))
+        assert status.findall(f"resources/resource[@id='{self.resource}']"
+                              "[@managed='true']/node[@name='node1']")
+        assert not query("resources").findall("template")
+        assert self.guest.qemu_nodes() == ["node1"]
+
+
+@pytest.fixture
+def domain(request, guest):
+    """By default, the resource has the ID that Kemari's will need."""
+    install_wrappers()
+    return ManagedDomain(guest, getattr(request, "param", guest.name))
+
+
+@pytest.mark.ci
+def test_adoption_and_release(domain, guest):
+    domain.run("adopt", 0, "replaces the VirtualDomain resource")
+    domain.assert_undisturbed()
+    assert not pair.failed_actions()
+    now = constraints()
+    assert now["home"]["role"] == now["on-vm"]["with-rsc-role"] == "Promoted"
+    assert now["after-vm"]["first-action"] == "promote"
+    assert now["on-fs"]["rsc"] == now["never"]["rsc"] == guest.resource
+    assert "rsc-role" not in now["on-fs"] and "role" not in now["r"]
+    clone = query("resources").find(f"clone[@id='{guest.resource}']")
+    assert clone.findall("*/nvpair[@name='priority'][@value='7']")
+    assert clone.findall("primitive/utilization/nvpair[@name='seats']")
+
+    domain.run("release", 0, "may run only on node1")
+    domain.assert_returned()
+
+
+def test_killed_commands_are_finished(domain, guest):
+    """A repeated adoption first goes back, unless the guest is saved."""
+    for step in ADOPT_STEPS[0], ADOPT_STEPS[-1]:
+        domain.interrupt("adopt", step)
+        domain.run("cancel", 1, "is unfinished")
+    domain.run("adopt")
+    domain.assert_undisturbed()
+    for step in RELEASE_STEPS:
+        domain.interrupt("release", step)
+    domain.run("release")
+    domain.assert_returned()
+
+
+@pytest.mark.parametrize("domain", ["old"], indirect=True)
+def test_killed_adoption_is_undone(domain):
+    for step in ADOPT_STEPS:
+        domain.interrupt("adopt", step)
+        domain.undo()
+        domain.assert_returned()
+
+
+def test_release_after_a_takeover_and_an_edit(domain, guest):
+    for name, xml, text in [
+            ("c", "<rsc_colocation id='c' rsc='{}' with-rsc='app' "
+             "score='INFINITY'/>", "it would stop the guest"),
+            ("s", "<rsc_order id='s' kind='Optional'><resource_set id='t'>"
+             "<resource_ref id='{}'/></resource_set></rsc_order>", "a set")]:
+        merge(f"<constraints>{xml.format(guest.name)}</constraints>",
+              "constraints")
+        domain.run("adopt", 1, text)
+        admin.run(f"cibadmin -D --xpath \"//constraints/*[@id='{name}']\"")
+    domain.run("adopt")
+    _, standby = guest.wait_protected()
+    faults.power_off("node1")
+    pacemaker.wait_promoted(standby, guest.resource)
+    guest.write(protected=False)
+    assert standby in pair.on(standby, "crm_resource", "-W", "-r", "app")
+
+    faults.repair()
+    pair.shell(standby, "TMPDIR=/run EDITOR='sed -i s/16384/24576/' "
+               f"kemarictl edit {guest.name}")
+    domain.run("release --reboot", 0, f"only on {standby}", node=standby)
+    pacemaker.settle()
+    assert "24576" in live_path(standby, guest.xml).read_text()
+    assert plain.domains(standby) == [guest.name]
+    assert guest.qemu_nodes() == [standby]
+    guest.wait("to boot", lambda: guest.written(standby) == len(guest.ledger))
