@@ -321,13 +321,11 @@ class Selftests(Workload):
     SUCCESS = "stopped"
     # Under emulation, each of these takes longer than all others together.
     SLOW = "ldt_gdt|syscall_numbering"
-    # Unlike AMD's processors, the L1 host executes SYSENTER in compatibility
-    # mode. KVM keeps only 32 bits of its target, so the guest's kernel hangs.
-    SYSENTER = "|mov_ss_trap_32|syscall_arg_fault_32"
 
     def __init__(self, guest, *names):
         self.names, self.excluded = [], []
-        omitted = self.SLOW + self.SYSENTER * nested.is_inside()
+        # On the L1 host, some 32-bit tests hang even an unprotected kernel.
+        omitted = self.SLOW + "|_32" * nested.is_inside()
         for name in names or guest.run(
                 f"ls /usr/selftests | grep -vE '{omitted}'").split():
             status = guest.run(f"/usr/selftests/{name} >output 2>&1; echo $?")
