@@ -3,8 +3,8 @@
  *
  * The standby has the only copy of the guest's RAM, so it waits for the images
  * without a timeout.  An image may stay locked until the old primary has
- * exited, or until its lease expires (90 s with NFS).  The storage server may
- * also have failed together with the primary.
+ * exited, or until a file server has given its host up.  That server may also
+ * have failed together with the primary.
  *
  * Activation may read the image, which blocks the main loop, and a read error
  * closes the image permanently.  So each image is first probed with an

@@ -31,6 +31,7 @@
 #include "qemu/memalign.h"
 #include "qemu/units.h"
 #include "system/block-backend.h"
+#include "system/runstate.h"
 #include "system/system.h"
 #include "devices.h"
 #include "shared-images.h"
@@ -58,6 +59,7 @@ typedef struct KemariImage {
     int64_t size;
     int fd;                     /* -1 unless the image is a file */
     uint64_t lock_offset;       /* offset of the locked byte, or 0 */
+    int inherit_error;          /* from file_posix_inherit_locks() */
     bool is_copy;               /* The file is read-only, and is sampled. */
 } KemariImage;
 
@@ -165,6 +167,7 @@ static KemariImage *kemari_image_new(BlockBackend *blk, BlockDriverState *bs)
 {
     DeviceState *dev = blk_get_attached_dev(blk);
     KemariImage *image = g_new0(KemariImage, 1);
+    bool is_written = blk_supports_write_perm(blk) && bs == blk_bs(blk);
     const char *socket;
 
     image->disk = g_strdup(kemari_blk_name(blk));
@@ -190,6 +193,9 @@ static KemariImage *kemari_image_new(BlockBackend *blk, BlockDriverState *bs)
         image->name = g_strdup(qemu_rbd_fence_identity(bs) ?: "");
     }
     image->fd = !strcmp(image->driver, "file") ? file_posix_dup_fd(bs) : -1;
+    if (image->fd >= 0 && is_written && runstate_check(RUN_STATE_INMIGRATE)) {
+        image->inherit_error = file_posix_inherit_locks(bs);
+    }
     return image;
 }
 
@@ -309,6 +315,23 @@ void kemari_shared_images_lock(GPtrArray *images, GHashTable *machine)
 }
 
 /*
+ * With NFS version 3, a test can miss a lock that an attempt runs into.
+ * Returns -EAGAIN for such a conflict, and otherwise 0.
+ */
+static int try_lock(const KemariImage *image, uint64_t offset)
+{
+    g_autofree char *path = g_strdup_printf("/proc/self/fd/%d", image->fd);
+    int fd = qemu_open(path, O_RDWR, NULL);
+    int ret = 0;
+
+    if (fd >= 0) {
+        ret = qemu_lock_fd(fd, offset, 1, true);
+        close(fd);
+    }
+    return ret == -EAGAIN ? ret : 0;
+}
+
+/*
  * Checks that @image is the primary's file.  @theirs is "lock OFFSET", or the
  * result of describe_file() if the primary could not lock.
  *
@@ -323,6 +346,12 @@ static bool check_file(const KemariImage *image, const char *theirs,
     uint64_t lock_offset;
     int ret;
 
+    if (image->inherit_error) {
+        error_setg_errno(errp, -image->inherit_error,
+                         "disk '%s': cannot open %s for writing", image->disk,
+                         image->name);
+        return false;
+    }
     if (!strstart(theirs, "lock ", &offset)) {
         warn_report("the file system of '%s' has no locks: disk '%s' is "
                     "compared with the primary's only by inode and size",
@@ -336,7 +365,8 @@ static bool check_file(const KemariImage *image, const char *theirs,
                    image->disk);
         return false;
     } else {
-        ret = qemu_lock_fd_test(image->fd, lock_offset, 1, true);
+        ret = qemu_lock_fd_test(image->fd, lock_offset, 1, true) ?:
+              try_lock(image, lock_offset);
     }
     if (ret == 0) {
         error_setg(errp,
