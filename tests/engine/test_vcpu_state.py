@@ -120,11 +120,8 @@ def test_apic_timer_continues(qemu, machine):
 
 @pytest.mark.parametrize("loop", [
     "FAULT", "STEP",
-    pytest.param("SHADOW", id="shadow_amd",
-                 marks=pytest.mark.nested_kvm("amd")),
-    # With PML, a write does not fault, so the guest hardly pauses at it.
-    pytest.param("SHADOW", id="shadow_intel",
-                 marks=pytest.mark.nested_kvm("intel,kvm_intel.pml=0"))])
+    # With APICv, the loop needs no VM exit, and so hardly pauses in the shadow.
+    pytest.param("SHADOW", marks=pytest.mark.nested_kvm("amd"))])
 def test_event_in_progress(qemu, machine, loop):
     """The interrupt shadow, an error code and a pending trap survive."""
     guest = Guest(qemu, *machine)
