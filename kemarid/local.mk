@@ -88,7 +88,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/domain_prepare.c kemarid/daemon/domain_prepare.h \
 	kemarid/daemon/engine_driver.c kemarid/daemon/engine_driver.h \
 	kemarid/daemon/frame_relay.c kemarid/daemon/frame_relay.h \
-	kemarid/daemon/guest_thaw.c kemarid/daemon/guest_thaw.h \
+	kemarid/daemon/guest_agent.c kemarid/daemon/guest_agent.h \
 	kemarid/daemon/guest_watch.c kemarid/daemon/guest_watch.h \
 	kemarid/daemon/hardware_report.c kemarid/daemon/hardware_report.h \
 	kemarid/daemon/health_query.c kemarid/daemon/health_query.h \

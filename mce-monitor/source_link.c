@@ -382,7 +382,7 @@ static int32_t on_readable(int32_t fd, int32_t events, void *data)
     return 0;
 }
 
-/* Finds the interface that has the replication address. */
+/* Finds the interface that has the replication address, unless it is a list. */
 static void find_replication_nic(struct kmr_link *link, const char *address)
 {
     struct ifaddrs *all;

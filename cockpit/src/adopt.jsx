@@ -21,6 +21,10 @@ const OPTIONS = {
         "Allow changes that the guest can see",
         "An example is the replacement of QXL video.",
     ],
+    "--allow-host-network": [
+        "Allow a network that ends at the host",
+        "With NAT, for example, each takeover breaks the guest's connections.",
+    ],
 };
 const NO_DOMAIN =
     "This host has no VM to adopt. Open this page on the host whose libvirt has the VM.";

@@ -116,22 +116,26 @@ int kmr_cmap_node_name(char *ret_name, size_t size)
     return 0;
 }
 
-int kmr_cmap_node_address(char *ret_address, size_t size)
+int kmr_cmap_node_addresses(char *ret_list, size_t size)
 {
     cmap_handle_t cmap;
-    bool found = false;
+    size_t used = 0;
 
     if (cmap_initialize(&cmap) != CS_OK) {
         return -ENOTCONN;
     }
-    for (int link = 0; !found && link < LINKS_MAX; link++) {
-        char key[16];
+    for (int link = 0; link < LINKS_MAX; link++) {
+        char key[16], address[256];
 
         snprintf(key, sizeof(key), "ring%d_addr", link);
-        found = get_local_option(cmap, key, ret_address, size);
+        if (get_local_option(cmap, key, address, sizeof(address)) &&
+            used + strlen(address) + 1 < size) {
+            used += (size_t)sprintf(ret_list + used, "%s%s", used ? " " : "",
+                                    address);
+        }
     }
     cmap_finalize(cmap);
-    return found ? 0 : -ENOENT;
+    return used ? 0 : -ENOENT;
 }
 
 /* corosync's value has the form "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1)". */

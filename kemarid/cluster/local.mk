@@ -10,6 +10,7 @@ kemarid_cluster_libkmrcluster_a_SOURCES = \
 	kemarid/cluster/fencer_compat.h \
 	kemarid/cluster/fencewatch.c kemarid/cluster/fencewatch.h \
 	kemarid/cluster/hmac.c kemarid/cluster/hmac.h \
+	kemarid/cluster/links.c kemarid/cluster/links.h \
 	kemarid/cluster/mtu.c kemarid/cluster/mtu.h \
 	kemarid/cluster/quorum.c kemarid/cluster/quorum.h \
 	kemarid/cluster/udp_channel.c kemarid/cluster/udp_channel.h \

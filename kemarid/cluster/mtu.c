@@ -80,8 +80,7 @@ static void try_once(struct path *path, unsigned mtu)
     }
 }
 
-/* The kernel reaches a local address from that same address. */
-static bool is_local(int fd, const struct addrinfo *to)
+static bool sends_from(int fd, const struct addrinfo *address)
 {
     struct sockaddr_storage from;
     socklen_t size = sizeof(from);
@@ -90,8 +89,8 @@ static bool is_local(int fd, const struct addrinfo *to)
     return getsockname(fd, (struct sockaddr *)&from, &size) == 0 &&
            getnameinfo((struct sockaddr *)&from, size, text[0], NI_MAXHOST,
                        NULL, 0, NI_NUMERICHOST) == 0 &&
-           getnameinfo(to->ai_addr, to->ai_addrlen, text[1], NI_MAXHOST, NULL,
-                       0, NI_NUMERICHOST) == 0 &&
+           getnameinfo(address->ai_addr, address->ai_addrlen, text[1],
+                       NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
            strcmp(text[0], text[1]) == 0;
 }
 
@@ -109,7 +108,8 @@ static enum kmr_mtu_result test_path(struct path *path,
                        path->v6 ? IPV6_MTU : IP_MTU, &mtu, &size) != 0) {
             return KMR_MTU_UNTESTED;
         }
-        if (is_local(path->fd, to)) {
+        /* The kernel reaches a local address from that same address. */
+        if (sends_from(path->fd, to)) {
             return KMR_MTU_LOCAL;
         }
         try_once(path, mtu);
@@ -143,4 +143,28 @@ enum kmr_mtu_result kmr_mtu_test(const char *host, unsigned *ret_bytes)
     }
     freeaddrinfo(to);
     return result;
+}
+
+bool kmr_mtu_is_source(const char *local, const char *host)
+{
+    struct addrinfo hints = { .ai_socktype = SOCK_DGRAM }, *from, *to;
+    bool found = false;
+    int fd;
+
+    /* Connecting a UDP socket sends nothing, so any port will do. */
+    if (getaddrinfo(host, "9", &hints, &to) != 0) {
+        return false;
+    }
+    hints.ai_family = to->ai_family;
+    fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0) {
+        if (connect(fd, to->ai_addr, to->ai_addrlen) == 0 &&
+            getaddrinfo(local, NULL, &hints, &from) == 0) {
+            found = sends_from(fd, from);
+            freeaddrinfo(from);
+        }
+        close(fd);
+    }
+    freeaddrinfo(to);
+    return found;
 }

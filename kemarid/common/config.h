@@ -94,6 +94,7 @@ struct kmr_config {
 
     /* [io_error] and [guest] */
     struct kmr_guest_policy policy;
+    bool set_clock;
     char dump_dir[KMR_CONFIG_TEXT_MAX];
 
     /* [fencing] */

@@ -110,6 +110,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "guest", "internal_error",
       RECOVERY(internal_error, ACTION(TAKEOVER) | ACTION(RESTART) |
                                    ACTION(STOP) | ACTION(HOLD)) },
+    { "guest", "set_clock", FIELD(BOOLEAN, set_clock) },
     { "guest", "dump_dir", STRING(PATH, dump_dir) },
 
     { "libvirt", "uri", STRING(TEXT, libvirt_uri) },

@@ -32,12 +32,14 @@ static const struct kmr_nic *find_nic(const struct kmr_network_report *report,
     return NULL;
 }
 
-/* Returns true if the link is up, and its bridge has an address to probe. */
+/* Returns true if the link may be up, and has an address to probe. */
 static bool takes_probes(const struct kmr_nic *nic)
 {
     static const uint8_t none[KMR_MAC_BYTES];
 
-    return nic && nic->link == KMR_LINK_UP && !same_mac(nic->bridge_mac, none);
+    return nic &&
+           (nic->link == KMR_LINK_UP || nic->link == KMR_LINK_NO_BRIDGE) &&
+           !same_mac(nic->bridge_mac, none);
 }
 
 const struct kmr_nic *kmr_network_probe_target(
@@ -106,7 +108,10 @@ static void report_link_fault(const struct endpoint *endpoint, bool primary,
                "; on that node, check: ip link");
         return;
     }
-    append(verdict, endpoint->nic->bridge, texts[endpoint->nic->link]);
+    append(verdict,
+           endpoint->nic->link == KMR_LINK_NO_BRIDGE ? ""
+                                                     : endpoint->nic->bridge,
+           texts[endpoint->nic->link]);
     append(verdict, "; on that node, check: bridge link", "");
 }
 
@@ -136,7 +141,8 @@ static void evaluate_probes(const struct endpoint *primary,
         append(verdict, primary->nic->bridge, " is not the same network on ");
         append(verdict, primary->node, " and ");
         append(verdict, standby->node,
-               ": probes are lost; check the switch ports and their VLANs");
+               ": probes are lost; check the uplinks, the switch ports "
+               "and their VLANs");
     } else if (remote == KMR_PROBE_PENDING || local == KMR_PROBE_PENDING) {
         verdict->state = KMR_NETWORK_PROBING;
         verdict->move = KMR_NETWORK_MOVE_DEFERRED;
@@ -180,6 +186,12 @@ void kmr_network_evaluate(const struct kmr_network_report *primary,
     memset(ret_verdict, 0, sizeof(*ret_verdict));
     ret_verdict->state =
         primary->count > 0 ? KMR_NETWORK_OK : KMR_NETWORK_UNCHECKED;
+    if (primary->host_only) {
+        ret_verdict->state = KMR_NETWORK_HOST_ONLY;
+        append(ret_verdict, "a network of the guest ends at ", primary_node);
+        append(ret_verdict, ", so a move breaks its connections",
+               "; use a bridge to the LAN");
+    }
     for (unsigned i = 0; i < primary->count; i++) {
         const struct kmr_nic *nic = &primary->nics[i];
         struct endpoint local = { primary, nic, primary_node };

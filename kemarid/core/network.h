@@ -51,11 +51,12 @@ enum kmr_probe {
 };
 
 struct kmr_nic {
-    uint8_t id[KMR_MAC_BYTES];   /* the TAP's address, equal on both nodes */
+    uint8_t id[KMR_MAC_BYTES];   /* from the guest's; equal on both nodes */
     char bridge[KMR_IFNAME_MAX]; /* the bridge's name, or "" */
-    uint8_t bridge_mac[KMR_MAC_BYTES]; /* all zero if it cannot be probed */
-    uint8_t link;                      /* enum kmr_link */
-    uint8_t probe;                     /* enum kmr_probe */
+    uint8_t
+        bridge_mac[KMR_MAC_BYTES]; /* for probes; all zero if it takes none */
+    uint8_t link;                  /* enum kmr_link */
+    uint8_t probe;                 /* enum kmr_probe */
 };
 
 /*
@@ -66,6 +67,7 @@ struct kmr_network_report {
     uint64_t token;
     uint64_t peer_token; /* 0: there is no peer */
     uint64_t sent;       /* probes per NIC in this session */
+    bool host_only;      /* A NIC uses NAT, or the like. */
     uint8_t count;
     struct kmr_nic nics[KMR_NICS_MAX];
 };
@@ -74,6 +76,7 @@ struct kmr_network_report {
 #define KMR_NETWORK_STATES(X)                                              \
     X(OK, "ok")                                                            \
     X(UNCHECKED, "unchecked") /* No fault is known; no probes are sent. */ \
+    X(HOST_ONLY, "host-only") /* The network ends at the host. */          \
     X(PROBING, "probing")     /* The first probes are in flight. */        \
     X(BLOCKED, "blocked")     /* A bridge port does not forward. */        \
     X(SEPARATE, "separate")   /* The probes are lost. */                   \
@@ -151,7 +154,7 @@ struct kmr_network_probe {
     uint64_t from_token, to_token;
     uint64_t sequence; /* from 1 */
     uint8_t nic[KMR_MAC_BYTES];
-    char bridge[KMR_IFNAME_MAX]; /* where it leaves or enters this host */
+    char bridge[KMR_IFNAME_MAX]; /* where it has entered this host */
 };
 
 /* Counts a received probe, unless it belongs to another session. */

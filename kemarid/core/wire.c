@@ -302,6 +302,9 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_u8(walk, &pair->transport.used);
         walk_u32(walk, &pair->transport.fallback);
     }
+    if (walk->version >= 19) {
+        walk_bool(walk, &pair->network.host_only);
+    }
     end_part(walk, part);
 }
 

@@ -18,6 +18,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
+#include "cluster/links.h"
 #include "common/config.h"
 #include "common/loop.h"
 #include "core/command.h"
@@ -63,6 +64,8 @@ struct kmr_engine_driver {
     uint32_t staging_mib;       /* the size of the standby's staging buffer */
     uint32_t rate_mib_s;        /* the bandwidth limit that QEMU has */
     bool compares_ram;          /* The standby can compare its RAM. */
+    struct kmr_links *links;    /* to the inviting primary, or NULL */
+    unsigned unreached; /* standbys in a row that the primary never reached */
     struct kmr_timer poll;
     uint64_t polled_generation; /* pair.engine_generation at the last poll */
     bool overloaded;            /* The engine asks to continue unprotected. */
@@ -83,6 +86,13 @@ void kmr_engine_driver_reset(struct kmr_vm *vm)
     kmr_status_reset_progress(vm);
     kmr_timer_stop(&vm->engine->poll);
     kmr_online_verify_reset(vm);
+}
+
+void kmr_engine_driver_on_invite(struct kmr_vm *vm, const char *addresses)
+{
+    g_clear_pointer(&vm->engine->links, kmr_links_free);
+    vm->engine->links =
+        kmr_links_test(vm->daemon->config.replication_address, addresses);
 }
 
 void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
@@ -296,9 +306,15 @@ static int build_stream_sequence(struct kmr_vm *vm,
 static int build_standby_sequence(struct kmr_vm *vm,
                                   const struct kmr_effect *effect)
 {
-    const char *host = vm->daemon->config.replication_address;
-    int port = kmr_stream_setup_port(vm->daemon);
+    const char *host;
+    int port;
 
+    /* An earlier kemarid may have got the invitation. */
+    if (!vm->engine->links) {
+        kmr_engine_driver_on_invite(vm, "");
+    }
+    host = kmr_links_choose(vm->engine->links, vm->engine->unreached++);
+    port = kmr_stream_setup_port(vm->daemon, host);
     if (port < 0) {
         return port;
     }
@@ -306,6 +322,8 @@ static int build_standby_sequence(struct kmr_vm *vm,
                                sizeof(vm->engine->address)) < 0) {
         return -ENAMETOOLONG;
     }
+    qb_log(LOG_NOTICE, "pair %s: the standby listens at %s", vm->pair.vm,
+           vm->engine->address);
     vm->engine->staging_mib = vm->config.staging_mib;
     kmr_bitmap_file_pass(vm);
     return build_stream_sequence(vm, effect, true);
@@ -493,6 +511,10 @@ void kmr_engine_driver_ensure_polling(struct kmr_vm *vm)
 
 void kmr_engine_driver_on_transition(struct kmr_vm *vm)
 {
+    if (vm->pair.phase == KMR_PHASE_STANDBY_SYNCING ||
+        vm->pair.phase == KMR_PHASE_SYNCHRONIZED || kmr_pair_owns(&vm->pair)) {
+        vm->engine->unreached = 0;
+    }
     if (vm->pair.phase != KMR_PHASE_SYNCING &&
         vm->pair.phase != KMR_PHASE_IN_SYNC) {
         kmr_status_reset_progress(vm);
@@ -526,5 +548,6 @@ void kmr_engine_driver_attach(struct kmr_vm *vm)
 void kmr_engine_driver_detach(struct kmr_vm *vm)
 {
     kmr_timer_stop(&vm->engine->poll);
+    g_clear_pointer(&vm->engine->links, kmr_links_free);
     g_clear_pointer(&vm->engine, g_free);
 }

@@ -72,4 +72,7 @@ void kmr_engine_driver_on_connected(void *user);
  */
 void kmr_engine_driver_on_overload(struct kmr_vm *vm, bool unprotected);
 
+/* Tests the links to an inviting primary, while the standby's QEMU starts. */
+void kmr_engine_driver_on_invite(struct kmr_vm *vm, const char *addresses);
+
 #endif

@@ -47,11 +47,9 @@ void kmr_frame_relay_open(struct kmr_vm *vm)
     }
 }
 
-unsigned kmr_frame_relay_tap_names(const struct kmr_vm *vm,
-                                   const char **ret_names, unsigned max)
+struct kmr_taps *kmr_frame_relay_taps(const struct kmr_vm *vm)
 {
-    return vm->relay->taps ? kmr_taps_names(vm->relay->taps, ret_names, max)
-                           : 0;
+    return vm->relay->taps;
 }
 
 static void forward_frames(const uint8_t *blob, size_t len, void *user)

@@ -24,12 +24,8 @@ void kmr_frame_relay_open(struct kmr_vm *vm);
 /* Closes all TAP descriptors of the VM. */
 void kmr_frame_relay_close(struct kmr_vm *vm);
 
-/*
- * Stores the names of up to `max` TAP devices of the local QEMU, and returns
- * their number. The strings are valid until QEMU exits.
- */
-unsigned kmr_frame_relay_tap_names(const struct kmr_vm *vm,
-                                   const char **ret_names, unsigned max);
+/* Returns the TAP devices of the local QEMU (hypervisor/taps.h), or NULL. */
+struct kmr_taps *kmr_frame_relay_taps(const struct kmr_vm *vm);
 
 /* Starts or stops forwarding, according to the engine's state. */
 void kmr_frame_relay_on_engine_state(struct kmr_vm *vm, enum kmr_engine engine);

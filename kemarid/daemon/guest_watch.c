@@ -17,7 +17,7 @@
 #include "core/guest_fault.h"
 #include "core/process.h"
 #include "core/text.h"
-#include "daemon/guest_thaw.h"
+#include "daemon/guest_agent.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
 #include "hypervisor/qmp.h"
@@ -35,7 +35,7 @@ struct kmr_guest_watch {
     bool crashed;     /* libvirt shows the domain as crashed. */
     char disk[KMR_GUEST_WATCH_DISK_MAX]; /* the disk with the last I/O error */
 
-    struct kmr_guest_thaw thaw;
+    struct kmr_guest_agent agent;
 
     uint32_t dump_tag;         /* the tag of the running KMR_COMMAND_DUMP */
     struct kmr_child *listing; /* lists the VM's earlier dumps */
@@ -113,7 +113,8 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
                               KMR_COMMAND_TIMEOUT_MS, on_resumed);
     }
     if (event.guest.state == KMR_RUN_RUNNING) {
-        kmr_guest_thaw_poll(&guest->thaw, vm->pair.vm);
+        guest->agent.sets_clock = vm->daemon->config.set_clock;
+        kmr_guest_agent_poll(&guest->agent, vm->pair.vm);
     }
     if (event.guest.state != vm->pair.fault.run) {
         kmr_vm_step(vm, &event);
@@ -147,7 +148,7 @@ void kmr_guest_watch_on_io_error(struct kmr_vm *vm, const char *disk,
 
 void kmr_guest_watch_on_takeover(struct kmr_vm *vm)
 {
-    vm->guest->thaw.inherited = true;
+    vm->guest->agent.inherited = true;
     kmr_guest_watch_query(vm);
 }
 
@@ -253,7 +254,7 @@ int kmr_guest_watch_dump(struct kmr_vm *vm, uint32_t tag)
 void kmr_guest_watch_reset(struct kmr_vm *vm)
 {
     kmr_child_cancel(vm->guest->listing);
-    kmr_guest_thaw_reset(&vm->guest->thaw);
+    kmr_guest_agent_reset(&vm->guest->agent);
     *vm->guest = (struct kmr_guest_watch){ 0 };
 }
 

@@ -4,7 +4,8 @@
  * this file periodically checks the bridge of each guest NIC, and exchanges
  * probe frames with the peer's bridge. core/network.c evaluates the results.
  * After a takeover, the file also brings the guest's macvtap devices up, and
- * re-announces its MAC addresses.
+ * re-announces its MAC addresses. After a live change in libvirt, such as of a
+ * NIC's bridge, it has the standby replaced.
  *
  * The "peer" is the node with the VM's other QEMU. On the owner, the node that
  * runs the guest, the result (a "verdict") goes to the VM's state machine
@@ -15,6 +16,8 @@
 #include "daemon/network_watch.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <glib.h>
@@ -33,12 +36,16 @@
 #include "daemon/qemu_monitor.h"
 #include "daemon/status.h"
 #include "hypervisor/bridge.h"
+#include "hypervisor/live_domain.h"
 #include "hypervisor/macvtap.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/taps.h"
 
 #define FRAMES_MAX 8192u /* bounds the work per check during a flood */
 #define ANNOUNCE_MS 1000u
+#define REPLACE_MS 10000u  /* between attempts to replace an outdated standby */
+#define LOCAL_UNICAST 0x02 /* the first byte of a MAC address */
+#define LIBVIRT_TAP 0xfe   /* likewise, of a TAP device that libvirt creates */
 /* The id keeps QEMU from cancelling other announcements for this one. */
 #define ANNOUNCE                                                       \
     "{\"execute\":\"announce-self\",\"arguments\":{\"id\":\"kemari\"," \
@@ -46,6 +53,11 @@
 
 struct kmr_network_watch {
     struct kmr_network_session session;
+    /* for each NIC, the TAP device for its probes, or "" to use its bridge */
+    char ports[KMR_NICS_MAX][KMR_IFNAME_MAX];
+    struct kmr_live_domain live;
+    uint64_t invited;    /* `live.settings` of the last invitation, or 0 */
+    uint64_t replace_ms; /* time of the next attempt, or 0 before the first */
     enum kmr_network_state reported; /* the state that was logged last */
     uint64_t announce_ms;            /* time of the next announce-self, or 0 */
     bool announcing;                 /* An announce-self is in flight. */
@@ -75,12 +87,19 @@ static void send_probes(struct kmr_vm *vm,
         struct kmr_network_probe probe = { .from_token = local->token,
                                            .to_token = local->peer_token,
                                            .sequence = local->sent };
+        const char *port = vm->network->ports[i];
+        uint8_t frame[ETH_ZLEN];
 
-        if (target) {
-            memcpy(probe.nic, nic->id, sizeof(probe.nic));
-            kmr_text_set(probe.bridge, sizeof(probe.bridge), nic->bridge);
-            kmr_bridge_probe_send(vm->daemon->probe_fd, target->bridge_mac,
-                                  &probe);
+        if (!target) {
+            continue;
+        }
+        memcpy(probe.nic, nic->id, sizeof(probe.nic));
+        kmr_bridge_probe_format(nic->bridge_mac, target->bridge_mac, &probe,
+                                frame);
+        if (port[0]) {
+            kmr_taps_send(kmr_frame_relay_taps(vm), port, frame, sizeof(frame));
+        } else {
+            kmr_bridge_probe_send(vm->daemon->probe_fd, nic->bridge, frame);
         }
     }
 }
@@ -97,6 +116,30 @@ static void receive_probes(const struct kmr_daemon *daemon)
         }
         for (unsigned i = 0; !err && i < daemon->vm_count; i++) {
             kmr_network_receive(&daemon->vms[i]->network->session, &probe);
+        }
+    }
+}
+
+static void receive_on_ports(struct kmr_vm *vm)
+{
+    struct kmr_network_session *session = &vm->network->session;
+
+    for (unsigned i = 0; i < session->report.count; i++) {
+        int fd = kmr_taps_capture(kmr_frame_relay_taps(vm),
+                                  vm->network->ports[i], KMR_BRIDGE_PROBE_TYPE);
+
+        for (unsigned n = 0; fd >= 0 && n < FRAMES_MAX; n++) {
+            struct kmr_network_probe probe;
+            int err = kmr_bridge_probe_receive(fd, &probe);
+
+            if (err && err != -EBADMSG) {
+                break;
+            }
+            if (!err &&
+                !memcmp(probe.nic, session->report.nics[i].id, KMR_MAC_BYTES)) {
+                strcpy(probe.bridge, session->report.nics[i].bridge);
+                kmr_network_receive(session, &probe);
+            }
         }
     }
 }
@@ -168,6 +211,7 @@ static void update(struct kmr_vm *vm, bool probes_due)
         send_probes(vm, peer);
     }
     receive_probes(vm->daemon);
+    receive_on_ports(vm);
     changed |= kmr_network_count_lost(session, peer);
     kmr_status_set_network(vm, &session->report);
     if (changed) {
@@ -186,7 +230,8 @@ static void update(struct kmr_vm *vm, bool probes_due)
 static void update_macvtaps(struct kmr_vm *vm)
 {
     const char *taps[KMR_TAPS_MAX];
-    unsigned count = kmr_frame_relay_tap_names(vm, taps, KMR_TAPS_MAX);
+    unsigned count =
+        kmr_taps_names(kmr_frame_relay_taps(vm), taps, KMR_TAPS_MAX);
     bool up = kmr_pair_owns(&vm->pair);
     struct kmr_macvtap device;
 
@@ -202,24 +247,76 @@ static void update_macvtaps(struct kmr_vm *vm)
     }
 }
 
+/* A precreated TAP device has an address of its own on each node. */
+static void identify(const struct kmr_vm *vm, const struct kmr_live_nic *live,
+                     struct kmr_nic *nic)
+{
+    if (memcmp(nic->id + 1, live->mac + 1, KMR_MAC_BYTES - 1) != 0) {
+        memcpy(nic->id, live->mac, KMR_MAC_BYTES);
+        nic->id[0] = LIBVIRT_TAP;
+        kmr_taps_set_mac(kmr_frame_relay_taps(vm), live->tap, live->mac);
+    }
+    if (live->ovs_bridge[0]) {
+        strcpy(nic->bridge, live->ovs_bridge);
+    }
+}
+
+/*
+ * The host has no port in the guest's VLAN on Open vSwitch, or on a bridge with
+ * VLAN filtering. Probes then use the guest's port, with an address of their
+ * own. Returns true in that case.
+ */
+static bool use_guests_port(const struct kmr_vm *vm,
+                            const struct kmr_live_nic *live,
+                            struct kmr_nic *nic)
+{
+    static const uint8_t none[KMR_MAC_BYTES];
+    g_autofree char *digest = NULL;
+    uint64_t address;
+
+    if (!nic->bridge[0] || live->restricted ||
+        memcmp(nic->bridge_mac, none, KMR_MAC_BYTES) != 0 ||
+        kmr_taps_capture(kmr_frame_relay_taps(vm), live->tap,
+                         KMR_BRIDGE_PROBE_TYPE) < 0) {
+        return false;
+    }
+    digest = g_compute_hmac_for_string(G_CHECKSUM_SHA256, live->mac,
+                                       KMR_MAC_BYTES, vm->pair.node, -1);
+    sscanf(digest, "%16" SCNx64, &address);
+    memcpy(nic->bridge_mac, &address, KMR_MAC_BYTES);
+    nic->bridge_mac[0] = LOCAL_UNICAST;
+    return true;
+}
+
 /* Reads the state of each NIC's bridge. A zero bridge MAC disables probes. */
 static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
 {
     struct kmr_network_session *session = &vm->network->session;
     const char *taps[KMR_NICS_MAX];
     struct kmr_nic nics[KMR_NICS_MAX];
-    unsigned found = kmr_frame_relay_tap_names(vm, taps, KMR_NICS_MAX),
+    unsigned found =
+                 kmr_taps_names(kmr_frame_relay_taps(vm), taps, KMR_NICS_MAX),
              count = 0;
     /* A booting QEMU is paused, so its macvtap devices may still be down. */
     bool has_guest =
         kmr_pair_owns(&vm->pair) && vm->pair.phase != KMR_PHASE_BOOTING;
 
+    kmr_live_domain_update(&vm->network->live, vm->pair.vm);
+    memset(vm->network->ports, 0, sizeof(vm->network->ports));
     for (unsigned i = 0; i < found; i++) {
+        const struct kmr_live_nic *live =
+            kmr_live_domain_nic(&vm->network->live, taps[i]);
+
         if (kmr_bridge_inspect(scan, taps[i], has_guest, &nics[count]) != 0) {
             continue;
         }
+        if (live) {
+            identify(vm, live, &nics[count]);
+        }
         if (vm->daemon->probe_fd < 0 || !vm->daemon->config.network_probes) {
             memset(nics[count].bridge_mac, 0, KMR_MAC_BYTES);
+        } else if (live && use_guests_port(vm, live, &nics[count])) {
+            strcpy(vm->network->ports[count], live->tap);
         }
         count++;
     }
@@ -230,9 +327,40 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
     while (session->report.token == 0) {
         session->report.token = (uint64_t)g_random_int() << 32;
     }
-    if (kmr_network_set_links(session, nics, count)) {
+    if (kmr_network_set_links(session, nics, count) ||
+        session->report.host_only != vm->network->live.host_only) {
+        session->report.host_only = vm->network->live.host_only;
         kmr_status_schedule(vm->daemon);
     }
+}
+
+/*
+ * A takeover would undo a live change that the standby lacks. The next standby
+ * starts from the present XML, and the shortest suspension gets one safely.
+ */
+static void replace_outdated_standby(struct kmr_vm *vm)
+{
+    static const char text[] = "libvirt's settings of the guest have changed, "
+                               "so it needs a new standby";
+    struct kmr_network_watch *watch = vm->network;
+
+    if (watch->invited == 0) {
+        watch->invited = watch->live.settings;
+    }
+    if (vm->pair.phase != KMR_PHASE_PROTECTED || vm->pair.nonpromotable ||
+        vm->pair.suspended_until_ms != 0 ||
+        watch->invited == watch->live.settings ||
+        kmr_now_ms() < watch->replace_ms) {
+        return;
+    }
+    if (watch->replace_ms == 0) {
+        qb_log(LOG_WARNING, "pair %s: %s", vm->pair.vm, text);
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "network", "changed",
+                            text);
+    }
+    watch->replace_ms = kmr_now_ms() + REPLACE_MS;
+    kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_SUSPEND,
+                                         .suspend.seconds = 1 });
 }
 
 static void on_announced(const struct kmr_qmp_client_reply *reply, void *user)
@@ -294,6 +422,7 @@ static void on_timer(void *data)
             update(vm, true); /* Probes are due. */
             announce(vm);
             update_macvtaps(vm);
+            replace_outdated_standby(vm);
         }
     }
     kmr_bridge_scan_free(scan);
@@ -321,6 +450,8 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 
         check_links(vm, scan);
         kmr_bridge_scan_free(scan);
+        vm->network->invited = vm->network->live.settings;
+        vm->network->replace_ms = 0;
         update(vm, false);
     } else if (!kmr_phase_has_qemu(phase)) {
         memset(vm->network, 0, sizeof(*vm->network));

@@ -32,6 +32,18 @@
 
 #define IGNORED_LOG_INTERVAL_MS 60000u
 
+static const char *replication_addresses(struct kmr_daemon *daemon,
+                                         const char *node)
+{
+    const struct kmr_member *member = kmr_group_by_name(&daemon->group, node);
+    const struct kmr_node_health *health =
+        member
+            ? kmr_host_health_get(daemon, (int)(member - daemon->group.members))
+            : NULL;
+
+    return health ? health->replication_address : "";
+}
+
 /* Handles a message about one VM, and adds the VM if it is unknown. */
 static void route_vm_message(struct kmr_daemon *daemon,
                              const struct kmr_msg *msg)
@@ -80,6 +92,8 @@ static void route_vm_message(struct kmr_daemon *daemon,
     }
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
+        kmr_engine_driver_on_invite(vm,
+                                    replication_addresses(daemon, msg->node));
         event.invite.load = kmr_node_load_get(daemon);
     }
     /* A reply counts only from the standby that is being invited now. */

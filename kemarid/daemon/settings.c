@@ -16,6 +16,7 @@
 #include <qb/qblog.h>
 
 #include "cluster/cmap.h"
+#include "cluster/links.h"
 #include "common/child.h"
 #include "common/config.h"
 #include "common/log.h"
@@ -56,9 +57,9 @@ static bool is_loopback(const struct sockaddr *address)
 }
 
 /*
- * Defaults the replication address to that of corosync's first link, and
- * rejects a loopback address. A reload must not block on DNS, so it checks only
- * numeric addresses. `systemctl reload` runs `kemarid -t` for the rest.
+ * Defaults the replication addresses to those of corosync's links. The first
+ * must be no loopback address. A reload must not block on DNS, so it checks
+ * only numeric addresses. `systemctl reload` runs `kemarid -t` for the rest.
  */
 static int default_replication_address(struct kmr_config *config,
                                        bool reloading, char *ret_error,
@@ -66,18 +67,19 @@ static int default_replication_address(struct kmr_config *config,
 {
     const struct addrinfo hints = { .ai_flags = AI_NUMERICHOST };
     struct addrinfo *found = NULL;
+    g_auto(GStrv) links = NULL;
     bool loopback;
 
     if (config->replication_address[0]) {
         return 0;
     }
-    if (kmr_cmap_node_address(config->replication_address,
-                              sizeof(config->replication_address)) != 0) {
+    if (kmr_cmap_node_addresses(config->replication_address,
+                                sizeof(config->replication_address)) != 0) {
         kmr_text_set(config->replication_address,
                      sizeof(config->replication_address), config->node_name);
     }
-    if (getaddrinfo(config->replication_address, NULL,
-                    reloading ? &hints : NULL, &found) != 0) {
+    links = kmr_links_split(config->replication_address);
+    if (getaddrinfo(links[0], NULL, reloading ? &hints : NULL, &found) != 0) {
         return 0; /* The name may become resolvable later. */
     }
     loopback = is_loopback(found->ai_addr);
@@ -86,8 +88,7 @@ static int default_replication_address(struct kmr_config *config,
         snprintf(ret_error, size,
                  "%s resolves to a loopback address (see /etc/hosts); set "
                  "replication_address in [node] of %s",
-                 config->replication_address,
-                 KMR_SYSCONFDIR "/kemari/kemari.conf");
+                 links[0], KMR_SYSCONFDIR "/kemari/kemari.conf");
         return -EADDRNOTAVAIL;
     }
     return 0;

@@ -12,7 +12,7 @@
 #include "hypervisor/stream_address.h"
 #include "hypervisor/streamkey.h"
 
-int kmr_stream_setup_port(struct kmr_daemon *daemon)
+int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host)
 {
     const struct kmr_config *config = &daemon->config;
     unsigned count = config->port_last - config->port_first + 1;
@@ -20,8 +20,7 @@ int kmr_stream_setup_port(struct kmr_daemon *daemon)
     for (unsigned i = 0; i < count; i++) {
         unsigned port =
             config->port_first + (daemon->last_port_offset + 1 + i) % count;
-        int err = kmr_stream_address_probe(config->replication_address,
-                                           (uint16_t)port);
+        int err = kmr_stream_address_probe(host, (uint16_t)port);
 
         if (err == 0) {
             daemon->last_port_offset = port - config->port_first;

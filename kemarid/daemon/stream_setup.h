@@ -12,7 +12,7 @@
  * Returns an unused port of the replication range, or -errno. QEMU binds the
  * port only later, so the next search starts after it.
  */
-int kmr_stream_setup_port(struct kmr_daemon *daemon);
+int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host);
 
 /*
  * Selects the TLS credentials for the stream to the standby `instance`. Sets

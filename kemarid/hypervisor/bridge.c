@@ -17,8 +17,9 @@
 #include "common/file.h"
 #include "hypervisor/macvtap.h"
 
-#define DEPTH_MAX 4     /* of stacked devices, such as a VLAN on a bond */
-#define TICKS_PER_S 100 /* the unit of forward_delay */
+#define DEPTH_MAX 4 /* of stacked devices, such as a VLAN on a bond */
+#define OVS_MASTER "ovs-system" /* of all ports of Open vSwitch in the kernel */
+#define TICKS_PER_S 100         /* the unit of forward_delay */
 
 struct kmr_bridge_scan {
     const char *net_dir;
@@ -113,7 +114,7 @@ static const struct kmr_nic *find_bridge(struct kmr_bridge_scan *scan,
     nic->link = (uint8_t)best_uplink(scan->net_dir, name);
     /*
      * With VLAN filtering, a probe would not travel in the guest's VLAN. The
-     * address then stays zero, which disables probing.
+     * address then stays zero.
      */
     if (read_number(scan->net_dir, name, "bridge/vlan_filtering") <= 0) {
         read_mac(scan->net_dir, name, nic->bridge_mac);
@@ -167,6 +168,10 @@ int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
                        ? KMR_LINK_UP
                        : KMR_LINK_DOWN;
     }
+    if (!bridge &&
+        read_number(scan->net_dir, tap, "upper_" OVS_MASTER "/ifindex") > 0) {
+        strcpy(nic.bridge, OVS_MASTER);
+    }
     if (!read_mac(scan->net_dir, tap, nic.id)) {
         return -ENODEV;
     }
@@ -200,7 +205,7 @@ unsigned kmr_bridge_stp_delay_s(const char *bridge)
 int kmr_bridge_probe_open(void)
 {
     int fd = socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK,
-                    htons(ETH_P_802_EX1));
+                    htons(KMR_BRIDGE_PROBE_TYPE));
     int bytes = QUEUE_BYTES;
 
     if (fd < 0) {
@@ -211,25 +216,37 @@ int kmr_bridge_probe_open(void)
     return fd;
 }
 
-void kmr_bridge_probe_send(int fd, const uint8_t to[KMR_MAC_BYTES],
-                           const struct kmr_network_probe *probe)
+void kmr_bridge_probe_format(const uint8_t from[KMR_MAC_BYTES],
+                             const uint8_t to[KMR_MAC_BYTES],
+                             const struct kmr_network_probe *probe,
+                             uint8_t ret_frame[ETH_ZLEN])
 {
-    struct sockaddr_ll address = {
-        .sll_family = AF_PACKET,
-        .sll_protocol = htons(ETH_P_802_EX1),
-        .sll_ifindex = (int)read_number(KMR_SYS_NET, probe->bridge, "ifindex"),
-        .sll_halen = KMR_MAC_BYTES,
-    };
     uint64_t numbers[3] = { htobe64(probe->from_token),
                             htobe64(probe->to_token),
                             htobe64(probe->sequence) };
+    struct ethhdr header = { .h_proto = htons(KMR_BRIDGE_PROBE_TYPE) };
     uint8_t payload[ETH_ZLEN - ETH_HLEN] = MAGIC;
 
-    memcpy(address.sll_addr, to, KMR_MAC_BYTES);
+    memcpy(header.h_dest, to, KMR_MAC_BYTES);
+    memcpy(header.h_source, from, KMR_MAC_BYTES);
     memcpy(payload + NUMBERS_AT, numbers, sizeof(numbers));
     memcpy(payload + NIC_AT, probe->nic, KMR_MAC_BYTES);
-    sendto(fd, payload, sizeof(payload), 0, (struct sockaddr *)&address,
-           sizeof(address));
+    memcpy(mempcpy(ret_frame, &header, ETH_HLEN), payload, sizeof(payload));
+}
+
+void kmr_bridge_probe_send(int fd, const char *bridge,
+                           const uint8_t frame[ETH_ZLEN])
+{
+    struct sockaddr_ll address = {
+        .sll_family = AF_PACKET,
+        .sll_protocol = htons(KMR_BRIDGE_PROBE_TYPE),
+        .sll_ifindex = (int)read_number(KMR_SYS_NET, bridge, "ifindex"),
+        .sll_halen = KMR_MAC_BYTES,
+    };
+
+    memcpy(address.sll_addr, frame, KMR_MAC_BYTES);
+    sendto(fd, frame + ETH_HLEN, ETH_ZLEN - ETH_HLEN, 0,
+           (struct sockaddr *)&address, sizeof(address));
 }
 
 int kmr_bridge_probe_receive(int fd, struct kmr_network_probe *ret_probe)
@@ -244,7 +261,9 @@ int kmr_bridge_probe_receive(int fd, struct kmr_network_probe *ret_probe)
     if (len < 0) {
         return -errno;
     }
-    if (len != PROBE_BYTES || address.sll_pkttype != PACKET_HOST ||
+    if (len != PROBE_BYTES ||
+        (address.sll_pkttype != PACKET_HOST &&
+         address.sll_pkttype != PACKET_OUTGOING) ||
         memcmp(payload, MAGIC, NUMBERS_AT) != 0) {
         return -EBADMSG;
     }

@@ -12,9 +12,12 @@
  * whose tokens identify that exchange. core/network.h evaluates the results.
  */
 
+#include <linux/if_ether.h>
+
 #include "core/network.h"
 
 #define KMR_SYS_NET "/sys/class/net"
+#define KMR_BRIDGE_PROBE_TYPE ETH_P_802_EX1
 
 /*
  * Caches each bridge's state, so that many guests cost one walk of its ports.
@@ -41,13 +44,19 @@ unsigned kmr_bridge_stp_delay_s(const char *bridge);
  * CAP_NET_RAW). */
 int kmr_bridge_probe_open(void);
 
+/* Builds the Ethernet frame of a probe. */
+void kmr_bridge_probe_format(const uint8_t from[KMR_MAC_BYTES],
+                             const uint8_t to[KMR_MAC_BYTES],
+                             const struct kmr_network_probe *probe,
+                             uint8_t ret_frame[ETH_ZLEN]);
+
 /* Sends a unicast frame from the bridge's own address, never from the guest's.
  * A probe that can't be sent is lost like any other. */
-void kmr_bridge_probe_send(int fd, const uint8_t to[KMR_MAC_BYTES],
-                           const struct kmr_network_probe *probe);
+void kmr_bridge_probe_send(int fd, const char *bridge,
+                           const uint8_t frame[ETH_ZLEN]);
 
-/* Reads one frame. Returns 0, -EBADMSG if it is no probe for this host, or
- * another -errno (-EAGAIN: none is left). */
+/* Reads one frame, also from kmr_taps_capture(). Returns 0, -EBADMSG if it is
+ * no probe for this host, or another -errno (-EAGAIN: none is left). */
 int kmr_bridge_probe_receive(int fd, struct kmr_network_probe *ret_probe);
 
 #endif

@@ -208,6 +208,7 @@ const char *kmr_domxml_backends_unsupported_nic(const xmlNode *node)
         { "macvtap with trustGuestRxFilters",
           "(. | portgroup)/@trustGuestRxFilters='yes' and "
           "(@type='direct' or (forward and not(bridge)))" },
+        { "a network of passed-through NICs", "forward/@mode='hostdev'" },
         { "an <ip> or <route> in <source>", "source/ip or source/route" },
         { "macTableManager='libvirt'", "bridge/@macTableManager='libvirt'" },
     };

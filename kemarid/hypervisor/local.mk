@@ -15,9 +15,9 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/domxml_tpm.c kemarid/hypervisor/domxml_tpm.h \
 	kemarid/hypervisor/guest_ram.c kemarid/hypervisor/guest_ram.h \
 	kemarid/hypervisor/hw_usage.c kemarid/hypervisor/hw_usage.h \
+	kemarid/hypervisor/live_domain.c kemarid/hypervisor/live_domain.h \
 	kemarid/hypervisor/macvtap.c kemarid/hypervisor/macvtap.h \
 	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \
-	kemarid/hypervisor/macvtap.c kemarid/hypervisor/macvtap.h \
 	kemarid/hypervisor/qmp_client.c kemarid/hypervisor/qmp_client.h \
 	kemarid/hypervisor/qmp_event.c kemarid/hypervisor/qmp_event.h \
 	kemarid/hypervisor/qomwalk.c kemarid/hypervisor/qomwalk.h \

@@ -3,8 +3,10 @@
  * taps.h explains why. */
 #include "hypervisor/taps.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
 #include <linux/if_packet.h>
 #include <linux/if_tun.h>
 #include <linux/sockios.h>
@@ -18,6 +20,7 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <qb/qblog.h>
@@ -44,6 +47,7 @@
 struct tap {
     struct kmr_taps *taps;
     int fd;
+    int capture_fd; /* packet socket, or -1 until first used */
     char name[IFNAMSIZ];
     bool has_vnet; /* A virtio-net header precedes each frame. */
     uint8_t nic_id[NIC_ID_LEN];
@@ -110,6 +114,7 @@ static void duplicate_tap(struct kmr_taps *taps, int pidfd, int number)
 
     memset(tap, 0, sizeof(*tap));
     tap->taps = taps;
+    tap->capture_fd = -1;
     tap->fd = (int)syscall(SYS_pidfd_getfd, pidfd, number, 0u);
     if (tap->fd < 0) {
         return; /* QEMU has closed the descriptor meanwhile. */
@@ -165,6 +170,9 @@ static void *close_all(void *data)
 
     for (unsigned i = 0; i < taps->count; i++) {
         close(taps->tap[i].fd);
+        if (taps->tap[i].capture_fd >= 0) {
+            close(taps->tap[i].capture_fd);
+        }
     }
     if (taps->inject_fd >= 0) {
         close(taps->inject_fd);
@@ -436,6 +444,9 @@ unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
 {
     unsigned count = 0;
 
+    if (!taps) {
+        return 0;
+    }
     for (; count < MIN(taps->macvtap_count, max); count++) {
         ret_names[count] = taps->macvtap[count];
     }
@@ -501,4 +512,78 @@ unsigned kmr_taps_inject(struct kmr_taps *taps, const uint8_t *batch,
         len -= HEAD_LEN + size;
     }
     return done;
+}
+
+/* ---- Probing the guest's port ---- */
+
+static struct tap *find_by_name(struct kmr_taps *taps, const char *name)
+{
+    for (unsigned i = 0; taps && i < taps->count; i++) {
+        if (strcmp(taps->tap[i].name, name) == 0) {
+            return &taps->tap[i];
+        }
+    }
+    return NULL;
+}
+
+void kmr_taps_set_mac(struct kmr_taps *taps, const char *name,
+                      const uint8_t *mac)
+{
+    for (unsigned i = 0; i < taps->count; i++) {
+        if (strcmp(taps->tap[i].name, name) == 0) {
+            memcpy(taps->tap[i].nic_id, mac + 1, NIC_ID_LEN);
+        }
+    }
+}
+
+void kmr_taps_send(struct kmr_taps *taps, const char *name,
+                   const uint8_t *frame, size_t len)
+{
+    const struct tap *tap = find_by_name(taps, name);
+    int vnet = tap ? vnet_len(tap) : -1;
+    uint8_t header[VNET_MAX] = { 0 };
+    struct iovec parts[] = { { header, (size_t)vnet }, { (void *)frame, len } };
+
+    if (vnet >= 0 && vnet <= VNET_MAX) {
+        (void)!writev(tap->fd, parts, G_N_ELEMENTS(parts));
+    }
+}
+
+/* Only a socket for all protocols sees the frames that leave a device. */
+static int open_capture(const char *name, uint16_t type)
+{
+    struct sock_filter code[] = {
+        BPF_STMT(BPF_LD | BPF_H | BPF_ABS,
+                 (uint32_t)(SKF_AD_OFF + SKF_AD_PROTOCOL)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, type, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, ETH_ZLEN),
+        BPF_STMT(BPF_RET | BPF_K, 0),
+    };
+    struct sock_fprog filter = { G_N_ELEMENTS(code), code };
+    struct sockaddr_ll device = { .sll_family = AF_PACKET,
+                                  .sll_protocol = htons(ETH_P_ALL),
+                                  .sll_ifindex = (int)if_nametoindex(name) };
+    int fd =
+        device.sll_ifindex
+            ? socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)
+            : -1;
+
+    if (fd >= 0 &&
+        (setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter,
+                    sizeof(filter)) != 0 ||
+         bind(fd, (struct sockaddr *)&device, sizeof(device)) != 0)) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+int kmr_taps_capture(struct kmr_taps *taps, const char *name, uint16_t type)
+{
+    struct tap *tap = find_by_name(taps, name);
+
+    if (tap && tap->capture_fd < 0) {
+        tap->capture_fd = open_capture(name, type);
+    }
+    return tap ? tap->capture_fd : -1;
 }

@@ -11,8 +11,8 @@
  * descriptors with pidfd_getfd(2), reads the frames, and has the new primary's
  * node inject them.
  *
- * This is only an optimization. Frames go to the guest and never onto the wire,
- * and any network may duplicate, delay or lose them.
+ * This is only an optimization. These frames go to the guest and never onto the
+ * wire, and any network may duplicate, delay or lose them.
  */
 
 #include <stdbool.h>
@@ -41,7 +41,7 @@ void kmr_taps_close(struct kmr_taps *taps);
 
 /* Gets up to `max` device names, valid until kmr_taps_close(), and returns
  * their number. This includes macvtap devices. A multiqueue device counts
- * once. */
+ * once. `taps` may be NULL. */
 unsigned kmr_taps_names(const struct kmr_taps *taps, const char **ret_names,
                         unsigned max);
 
@@ -78,5 +78,19 @@ void kmr_taps_reattach(struct kmr_taps *taps);
  * those for unknown NICs are dropped. Returns the number delivered. */
 unsigned kmr_taps_inject(struct kmr_taps *taps, const uint8_t *batch,
                          size_t len);
+
+/* Tells the guest's MAC address, which a precreated device does not show. */
+void kmr_taps_set_mac(struct kmr_taps *taps, const char *name,
+                      const uint8_t *mac);
+
+/* Sends a frame on the guest's path. Errors and a NULL `taps` are ignored. */
+void kmr_taps_send(struct kmr_taps *taps, const char *name,
+                   const uint8_t *frame, size_t len);
+
+/*
+ * Returns a packet socket for the device's frames of one EtherType, valid until
+ * kmr_taps_close(), or -1. The first call sets `type`. `taps` may be NULL.
+ */
+int kmr_taps_capture(struct kmr_taps *taps, const char *name, uint16_t type);
 
 #endif

@@ -52,6 +52,8 @@ enum kmr_virt_op {
     /* Gets the guest agent's reply to guest-fsfreeze-status. */
     KMR_VIRT_OP_FREEZE_STATUS,
     KMR_VIRT_OP_THAW, /* Thaws the guest's file systems. */
+    /* Sets a clock that is a second or more behind, and gets those seconds. */
+    KMR_VIRT_OP_SET_CLOCK,
 };
 
 struct kmr_virt_request {

@@ -151,6 +151,25 @@ static int query_freeze(virDomainPtr dom, struct request *request)
     return request->result ? 0 : translate_error(request);
 }
 
+/* The host's time is read first, so that a slow reply does not count as lag. */
+static int set_clock(virDomainPtr dom, struct request *request)
+{
+    long long host_us = g_get_real_time(), guest_s, lag_s;
+    unsigned guest_ns;
+
+    if (virDomainGetTime(dom, &guest_s, &guest_ns, 0) < 0) {
+        return -1;
+    }
+    lag_s = (host_us - guest_ns / 1000) / G_USEC_PER_SEC - guest_s;
+    if (lag_s < 1) {
+        return 0;
+    }
+    request->result = g_strdup_printf("%lld", lag_s);
+    host_us = g_get_real_time();
+    return virDomainSetTime(dom, host_us / G_USEC_PER_SEC,
+                            (unsigned)(host_us % G_USEC_PER_SEC) * 1000, 0);
+}
+
 static int do_domain(virDomainPtr dom, struct request *request)
 {
     int err = -1;
@@ -170,6 +189,9 @@ static int do_domain(virDomainPtr dom, struct request *request)
         break;
     case KMR_VIRT_OP_FREEZE_STATUS:
         return query_freeze(dom, request);
+    case KMR_VIRT_OP_SET_CLOCK:
+        err = set_clock(dom, request);
+        break;
     case KMR_VIRT_OP_THAW:
         err = virDomainFSThaw(dom, NULL, 0, 0);
         break;

@@ -74,6 +74,7 @@ kemarictl_SOURCES = \
 	%D%/doctor/doctor_node.c %D%/doctor/doctor_node.h \
 	%D%/doctor/doctor_quorum.c %D%/doctor/doctor_quorum.h \
 	%D%/doctor/doctor_resources.c %D%/doctor/doctor_resources.h \
+	%D%/doctor/doctor_storage.c %D%/doctor/doctor_storage.h \
 	%D%/operate/cancel.c \
 	%D%/operate/cd.c \
 	%D%/operate/device_change.c %D%/operate/device_change.h \
@@ -83,6 +84,7 @@ kemarictl_SOURCES = \
 	%D%/operate/hotplug.c \
 	%D%/operate/power.c \
 	%D%/operate/protect.c \
+	%D%/operate/provision_hosts.c \
 	%D%/operate/rebalance.c \
 	%D%/operate/replica_choice.c \
 	%D%/operate/upgrade.c \
@@ -98,6 +100,7 @@ kemarictl_SOURCES = \
 	%D%/adopt/transfer_xml.c %D%/adopt/transfer_xml.h \
 	%D%/backup/backup.c %D%/backup/backup.h \
 	%D%/backup/backup_job.c %D%/backup/backup_job.h \
+	%D%/backup/recover.c \
 	%D%/backup/restore.c %D%/backup/restore.h \
 	%D%/backup/restore_replicas.c %D%/backup/restore_replicas.h \
 	%D%/backup/site_copy.c \

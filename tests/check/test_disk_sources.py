@@ -162,6 +162,11 @@ def test_nfs_is_shared():
                              Path("/proc/thread-self/mountinfo").read_text()))
     run("mount", "--bind", "/run/proc", "/proc")
     define(driver="cache='none' io='threads'")
+    run("mount", "-t", "tmpfs", "none", "/etc/libvirt")
+    settings = Path("/etc/libvirt/qemu.conf")
+    settings.write_text("#dynamic_ownership = 0\n")
+    assert "set dynamic_ownership = 0" in findings()
+    settings.write_text("\ndynamic_ownership=0  # for NFS\n")
     assert "disk vda" not in findings()
 
 

@@ -85,3 +85,14 @@ def test_names_cpu_state_that_a_takeover_resets(cpu, features, named, workdir):
 def test_tpm_state_survives_stop():
     assert 'persistent_state="yes"' in run(program("tests/check/derive"),
                                            SAMPLES / "20-tpm-and-sata.xml")
+
+
+@pytest.mark.parametrize("scheduler, warns", [("fifo' priority='1", True),
+                                              ("batch", False)],
+                         ids=["fifo", "batch"])
+def test_warns_of_real_time(scheduler, warns, workdir):
+    path = Domain("06-invtsc", workdir).path
+    path.write_text(path.read_text().replace(
+        "<devices>", f"<cputune><vcpusched vcpus='0' scheduler='{scheduler}'/>"
+        "</cputune><devices>"))
+    assert ("real-time" in kemarictl("check", path, status=None)) == warns

@@ -67,6 +67,13 @@ def test_status_of_one_vm():
     assert "p50 1  p95 2  p99 3  max 4 us" in text
 
 
+def test_status_warns_of_shared_disks_without_fencing(set_output):
+    kemarictl("status", "vm1")
+    set_output("crm_mon", "<pacemaker-result><summary><cluster_options "
+               "stonith-enabled='false'/></summary></pacemaker-result>")
+    assert "needs fencing" in kemarictl("status", "vm1", status=1)
+
+
 def test_status_warns_of_unreadable_sectors():
     assert "worn: protected" in kemarictl("status", "worn", status=1)
 

@@ -150,7 +150,7 @@ tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 tests_unit_test_config_docs_CFLAGS = $(AM_CFLAGS) \
 	-DTOP_SRCDIR='"$(abs_top_srcdir)"'
 tests_unit_test_dump_limit_SOURCES = tests/unit/test_dump_limit.c \
-	kemarid/daemon/guest_thaw.c kemarid/daemon/guest_watch.c
+	kemarid/daemon/guest_agent.c kemarid/daemon/guest_watch.c
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 	kemarid/kemarictl/monitor/incident.c kemarid/kemarictl/monitor/incident_json.c \
 	kemarid/kemarictl/util/timestamp.c

@@ -18,11 +18,16 @@ static struct kmr_network_session ends[2];
 
 static void set_links(unsigned end, enum kmr_link first, enum kmr_link second)
 {
-    const struct kmr_nic nics[] = {
+    struct kmr_nic nics[] = {
         { { 0xfe, 1 }, "br0", { 2, (uint8_t)end }, (uint8_t)first, 0 },
         { { 0xfe, 2 }, "br1", { 6, (uint8_t)end }, (uint8_t)second, 0 },
     };
 
+    for (unsigned i = 0; i < 2; i++) {
+        if (nics[i].link == KMR_LINK_NO_BRIDGE) {
+            memset(nics[i].bridge_mac, 0, sizeof(nics[i].bridge_mac));
+        }
+    }
     kmr_network_set_links(&ends[end], nics, 2);
     kmr_network_set_peer(&ends[!end], &ends[end].report);
 }

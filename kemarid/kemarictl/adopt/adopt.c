@@ -427,6 +427,8 @@ static const struct kmr_ctl_option adopt_options[] = {
     { "--disks=shared", NULL, "Use the same disks on all nodes", false },
     { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
       false },
+    { "--allow-host-network", NULL, "Allow a network that ends at the host",
+      false },
     { 0 },
 };
 

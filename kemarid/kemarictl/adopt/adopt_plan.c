@@ -19,15 +19,18 @@
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
+#include "kemarictl/check/finding.h"
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/define/convert.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/virtual_domain.h"
 
+#define VIRSH_TIMEOUT_MS 30000u
 #define PROMOTE_S 3u       /* from the end of the save to the restore */
 #define RESTORE_MIB_S 300u /* a cautious rate for loading a saved state */
 
@@ -107,6 +110,23 @@ static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
 
 /* ---- The new definition ---- */
 
+/* The conversion replaces a pool's volume by its path only later. */
+static bool find_path(const xmlNode *disk, char ret_path[PATH_MAX])
+{
+    g_autofree char *pool = kmr_xml_text(kmr_xml_find(disk, "source/@pool"));
+    g_autofree char *name = kmr_xml_text(kmr_xml_find(disk, "source/@volume"));
+    g_autofree char *path = NULL;
+
+    if (pool && name &&
+        kmr_ctl_program_virsh(KMR_ARGV("vol-path", "--pool", pool, "--vol",
+                                       name),
+                              NULL, VIRSH_TIMEOUT_MS, &path, NULL) == 0) {
+        g_strlcpy(ret_path, g_strchomp(path), PATH_MAX);
+        return ret_path[0] == '/';
+    }
+    return kmr_ctl_replica_images_source_path(disk, ret_path);
+}
+
 /*
  * Returns true unless all writable disks are on a network or a cluster storage.
  */
@@ -120,8 +140,7 @@ static bool has_local_disk(xmlDoc *doc)
         struct kmr_sharedfs fs = { 0 };
         char path[PATH_MAX];
 
-        if (!kmr_domxml_is_writable(n) ||
-            !kmr_ctl_replica_images_source_path(n, path)) {
+        if (!kmr_domxml_is_writable(n) || !find_path(n, path)) {
             continue;
         }
         if (kmr_shareddisk_find(path, NULL, &device) != 0) {
@@ -164,8 +183,10 @@ static char *reason_to_reboot(xmlDoc *live,
  * boots anyway. Returns the XML, or NULL, and any reason why it has to boot.
  */
 static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
-                     bool allow_guest_changes, char **ret_reason)
+                     const struct kmr_ctl_args *args, char **ret_reason)
 {
+    bool allow_guest_changes =
+        kmr_ctl_command_flag(args, "--allow-guest-changes");
     struct kmr_ctl_conversion conversion =
         kmr_ctl_convert(live ? live : next, replicated, allow_guest_changes);
     char *xml;
@@ -176,6 +197,12 @@ static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
         conversion = kmr_ctl_convert(next, replicated, allow_guest_changes);
     }
     fputs(conversion.report->str, stdout);
+    if (strstr(conversion.report->str, KMR_FINDING_HOST_ONLY) &&
+        !kmr_ctl_command_flag(args, "--allow-host-network")) {
+        puts("ERROR    a network ends at this host; to accept that, add "
+             "--allow-host-network");
+        g_clear_pointer(&conversion.xml, g_free);
+    }
     xml = g_steal_pointer(&conversion.xml);
     kmr_ctl_convert_clear(&conversion);
     return xml;
@@ -207,9 +234,7 @@ static int build_definition(const struct kmr_ctl_args *args,
         plan->definition = g_new0(struct kmr_ctl_definition, 1);
         plan->definition->vm = g_strdup(vm);
         plan->definition->xml =
-            convert(live, next, transfer->replicated,
-                    kmr_ctl_command_flag(args, "--allow-guest-changes"),
-                    ret_reason);
+            convert(live, next, transfer->replicated, args, ret_reason);
         plan->live = live && !*ret_reason;
         plan->pause_s =
             PROMOTE_S +

@@ -388,11 +388,14 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     } else {
         err = plan(op, &domain, ret_error);
     }
-    g_snprintf(op->record.undo, sizeof(op->record.undo), "kemarictl adopt %s%s",
-               vm->name,
+    g_snprintf(op->record.undo, sizeof(op->record.undo),
+               "kemarictl adopt %s%s%s", vm->name,
                release->done                  ? ""
                : release->transfer.replicated ? " --disks=replicated"
-                                              : " --disks=shared");
+                                              : " --disks=shared",
+               kmr_ctl_pair_status_network_is(vm->pair, "host-only")
+                   ? " --allow-host-network"
+                   : "");
     return err;
 }
 

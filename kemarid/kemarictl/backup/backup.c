@@ -24,6 +24,8 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/last_backup.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/pacemaker.h"
 
 #define CHAIN_MAX 14u /* backups in a chain */
 #define KEEP_MAX 10000u
@@ -214,17 +216,30 @@ static int copy_all(const char *vm, const char *socket, const char *path,
 static int copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
                         const char *link, char **ret_error)
 {
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm before = { .name = vm->name };
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm after = { .name = vm->name };
     g_autofree char *xml = NULL;
     int err;
 
-    if ((err = kmr_ctl_program_run(
+    /* The check waits until the record shows the last stop. */
+    if ((err = kmr_ctl_vm_refresh(&before, ret_error)) ||
+        (err = kmr_ctl_vm_check_images(&before, ret_error)) ||
+        (err = kmr_ctl_vm_refresh(&before, ret_error)) ||
+        (err = kmr_ctl_program_run(
              KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
              vm->definition->xml, TOOL_TIMEOUT_MS, &xml, ret_error)) ||
         (err = kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
-                                      ret_error))) {
+                                      ret_error)) ||
+        (err = copy_all(vm->name, NULL, path, link, ret_error)) ||
+        (err = kmr_ctl_vm_refresh(&after, ret_error))) {
         return err;
     }
-    return copy_all(vm->name, NULL, path, link, ret_error);
+    /* Pacemaker does not know of our lock. Each boot changes the record. */
+    return after.generation == before.generation && !after.primary[0] &&
+                   !after.unmanaged[0]
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EAGAIN,
+                                   "it was started meanwhile");
 }
 
 /* Fills the directory `path`. `link` is the way to the parent, or is NULL. */
@@ -292,7 +307,18 @@ static char *store_of(const struct kmr_ctl_operation *op)
 static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm)
 {
-    return vm->runs_here && !kmr_throwaway_is(vm->name);
+    const char *node = kmr_ctl_vm_data_node(vm);
+    struct kmr_ctl_site site;
+
+    if (kmr_throwaway_is(vm->name) ||
+        (!vm->primary[0] &&
+         (kmr_ctl_pacemaker_target(vm->pair) != KMR_CTL_TARGET_STOPPED ||
+          (kmr_ctl_site_record_load(vm->name, &site, NULL) == 0 &&
+           !kmr_ctl_site_record_is_primary(&site))))) {
+        return false;
+    }
+    return node ? strcmp(node, vm->node) == 0
+                : kmr_ctl_nodes_is_first_host(vm->name, vm->node);
 }
 
 static int parse(struct kmr_ctl_operation *op, char **ret_error)
@@ -307,14 +333,42 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
+static int check_stopped(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error);
+
+    if (err) {
+        return err;
+    }
+    /* Its definition may not name the disks that the guest has last used. */
+    if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    if (vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site)) {
+        return kmr_ctl_error_set(ret_error, -ESTALE,
+                                 "the other site has the newest data of %s; "
+                                 "back it up there",
+                                 vm->name);
+    }
+    return vm->resource.enabled || vm->resource.active
+               ? kmr_ctl_error_set(ret_error, -EBUSY,
+                                   "%s is neither running nor disabled; see: "
+                                   "kemarictl status %s",
+                                   vm->name, vm->name)
+               : 0;
+}
+
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
     g_autofree char *store = store_of(op);
     int err = op->vm.unfinished.enforced
                   ? kmr_ctl_operation_refuse(op, ret_error)
-                  : kmr_ctl_backup_check(op, store, ret_error);
+              : op->vm.primary[0] ? 0
+                                  : check_stopped(op, ret_error);
 
+    err = err ? err : kmr_ctl_backup_check(op, store, ret_error);
     if (!err && keep && op->vm.unfinished.kind == KMR_CTL_UNFINISHED_RESTORE) {
         puts(
             "No chain is removed, because the unfinished restore may need it.");
@@ -345,7 +399,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 static const struct kmr_ctl_option options[] = {
-    { "--all", NULL, "Back up all VMs that run on this node", false },
+    { "--all", NULL, "Back up this node's share of all VMs", false },
     { "--full", NULL, "Begin a new chain with a full backup", false },
     { "--keep", "COUNT", "Then remove all but the newest COUNT chains", false },
     KMR_CTL_BACKUP_SCRATCH_OPTION,
@@ -357,10 +411,10 @@ KMR_CTL_COMMAND(backup) = {
     .operands = "VM|--all DIRECTORY",
     .options = options,
     .group = KMR_CTL_GROUP_BACKUP,
-    .summary = "Back up the disks of a running VM, incrementally",
-    .details = "Run this command on the primary node.",
+    .summary = "Back up the disks of a VM, incrementally",
+    .details = "Run this command on the primary node, or on one that could "
+               "boot the VM.",
     .waits_for = "site", /* Its timer must not make a nightly backup fail. */
-    .needs = KMR_CTL_NEEDS_GUEST,
     .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
     .state_size = sizeof(guint64),
     .selects = selects,

@@ -187,6 +187,12 @@ static int skip_disk(struct kmr_ctl_operation *op,
         vm->name, vm->node);
 }
 
+static bool is_wanted(const struct kmr_ctl_restore *restore,
+                      const xmlNode *disk)
+{
+    return !restore->disk || strcmp(restore->disk, target_of(disk)) == 0;
+}
+
 static int plan_disks(struct kmr_ctl_operation *op,
                       struct kmr_ctl_restore *restore, const char *path,
                       char **ret_error)
@@ -201,8 +207,9 @@ static int plan_disks(struct kmr_ctl_operation *op,
         struct kmr_ctl_restore_image *image;
         int err = 0;
 
-        if (!counterpart(restore->saved, disk)) {
-            printf("  %s is NOT in the backup, and keeps its data\n", target);
+        if (!is_wanted(restore, disk) || !counterpart(restore->saved, disk)) {
+            printf("  %s is NOT %s, and keeps its data\n", target,
+                   is_wanted(restore, disk) ? "in the backup" : "selected");
             err =
                 replicated ? skip_disk(op, &restore->own, disk, ret_error) : 0;
         } else if (kmr_xml_child(disk, "shareable")) {
@@ -223,12 +230,17 @@ static int plan_disks(struct kmr_ctl_operation *op,
                    target_of(disk));
         }
     }
+    if (restore->images->len == 0 && restore->disk) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOENT, "--disk: %s has no disk %s that %s can restore",
+            op->vm.name, restore->disk, path);
+    }
     if (restore->images->len == 0) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
                                  "%s has none of the disks in %s", op->vm.name,
                                  path);
     }
-    if (nvram && access(saved, F_OK) == 0) {
+    if (nvram && !restore->disk && access(saved, F_OK) == 0) {
         printf("  the UEFI variables replace %s\n", nvram);
         g_ptr_array_add(restore->images,
                         kmr_ctl_restore_image_nvram(nvram, saved));
@@ -236,19 +248,34 @@ static int plan_disks(struct kmr_ctl_operation *op,
     return 0;
 }
 
-static int verify(const struct kmr_ctl_restore *restore, char **ret_error)
+int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
+                           char **ret_name, char **ret_error)
 {
-    g_auto(GStrv) names = kmr_ctl_backup_store_list(restore->store);
+    const char *from = kmr_ctl_command_value(args, "--from");
+    int err = kmr_ctl_root_dir_check(store, NULL, ret_error);
+
+    if (err) {
+        return err;
+    }
+    *ret_name = from ? g_strdup(from) : kmr_ctl_backup_store_newest(store);
+    return *ret_name ? 0
+                     : kmr_ctl_error_set(ret_error, -ENOENT, "%s has no backup",
+                                         store);
+}
+
+int kmr_ctl_restore_verify(const char *store, const char *name,
+                           char **ret_error)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
     g_autofree char *damage = NULL;
     int err;
 
-    if (!g_strv_contains((const char *const *)names, restore->name)) {
+    if (!g_strv_contains((const char *const *)names, name)) {
         return kmr_ctl_error_set(
             ret_error, -ENOENT,
-            "there is no backup %s; for the names, run: ls %s", restore->name,
-            restore->store);
+            "there is no backup %s; for the names, run: ls %s", name, store);
     }
-    err = kmr_ctl_backup_store_verify(restore->store, restore->name, &damage);
+    err = kmr_ctl_backup_store_verify(store, name, &damage);
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "%s; choose another backup with --from",
                                    damage)
@@ -270,7 +297,8 @@ int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
         (err = kmr_ctl_restore_replicas_check_node(&op->vm, ret_error)) ||
         (err = kmr_ctl_restore_replicas_judge(&op->vm, &restore->own, named,
                                               ret_error)) ||
-        (err = verify(restore, ret_error)) ||
+        (err = kmr_ctl_restore_verify(restore->store, restore->name,
+                                      ret_error)) ||
         (err = kmr_ctl_backup_store_domain(path, &restore->saved, ret_error)) ||
         (err = plan_disks(op, restore, path, ret_error))) {
         return err;
@@ -431,7 +459,7 @@ static bool is_doubtful(struct kmr_ctl_operation *op,
     FOR_EACH_DISK(disk, restore->dom) {
         const xmlNode *saved = counterpart(restore->saved, disk);
 
-        if (saved) {
+        if (saved && is_wanted(restore, disk)) {
             found |= differs(op, disk, saved, "source",
                              "source/@file|source/@dev|source/@name");
             found |= differs(op, disk, saved, "server", "source/host/@name");
@@ -439,6 +467,22 @@ static bool is_doubtful(struct kmr_ctl_operation *op,
         }
     }
     return found;
+}
+
+/* The other disks of an interrupted restore may be partly written. */
+static int check_covers_earlier(const struct kmr_ctl_operation *op,
+                                char **ret_error)
+{
+    const struct kmr_ctl_restore *restore = op->state;
+    g_autofree char *option = g_strconcat("--disk=", restore->disk, NULL);
+    g_auto(GStrv) earlier = NULL;
+
+    return !restore->disk || !op->vm.unfinished.enforced ||
+                   (g_shell_parse_argv(op->vm.unfinished.finish, NULL, &earlier,
+                                       NULL) &&
+                    g_strv_contains((const char *const *)earlier, option))
+               ? 0
+               : kmr_ctl_operation_refuse(op, ret_error);
 }
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)
@@ -450,14 +494,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     restore->store = kmr_ctl_backup_store_path(op->args->operands[1], vm);
-    if ((err = kmr_ctl_root_dir_check(restore->store, NULL, ret_error))) {
+    restore->disk = kmr_ctl_command_value(op->args, "--disk");
+    if ((err = check_covers_earlier(op, ret_error)) ||
+        (err = kmr_ctl_restore_choose(op->args, restore->store, &restore->name,
+                                      ret_error))) {
         return err;
-    }
-    restore->name =
-        from ? g_strdup(from) : kmr_ctl_backup_store_newest(restore->store);
-    if (!restore->name) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "%s has no backup",
-                                 restore->store);
     }
     if ((err = kmr_ctl_site_record_check_boot(vm, &obstacle)) &&
         op->vm.primary[0]) {
@@ -481,9 +522,10 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     kmr_ctl_operation_loses(
         op,
-        "Plan: %s shuts down, loses its writes after %s, and %s. Its old "
+        "Plan: %s shuts down, loses its writes%s%s after %s, and %s. Its old "
         "images are kept.",
-        vm, restore->name, obstacle ? "stays off" : "boots");
+        vm, restore->disk ? " to " : "", restore->disk ? restore->disk : "",
+        restore->name, obstacle ? "stays off" : "boots");
     return 0;
 }
 
@@ -512,7 +554,8 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 }
 
 static const struct kmr_ctl_option options[] = {
-    { "--from", "BACKUP", "Restore BACKUP instead of the newest one", false },
+    KMR_CTL_RESTORE_FROM_OPTION,
+    { "--disk", "TARGET", "Restore only this disk, such as vdb", false },
     { 0 },
 };
 

@@ -10,14 +10,28 @@
 #include "hypervisor/domxml.h"
 #include "kemarictl/vm/operation.h"
 
+#define KMR_CTL_RESTORE_FROM_OPTION                                           \
+    {                                                                         \
+        "--from", "BACKUP", "Restore BACKUP instead of the newest one", false \
+    }
+
 /* The caller zeroes this, and sets the backup's `store` and `name`. */
 struct kmr_ctl_restore {
     char *store, *name;
+    const char *disk;               /* the only target to restore, or NULL */
     struct kmr_domxml *dom, *saved; /* the VM's XML, and the backup's */
     GPtrArray *images;              /* of struct kmr_ctl_restore_image */
     struct kmr_ctl_replica own; /* this node's replica, before it is replaced */
     GString *named;             /* the preview's lines about other replicas */
 };
+
+/* Gets the name of the backup that --from selects in `store`, to g_free(). */
+int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
+                           char **ret_name, char **ret_error);
+
+/* Checks that the backup exists, and is intact. */
+int kmr_ctl_restore_verify(const char *store, const char *name,
+                           char **ret_error);
 
 /* Checks that the VM's configuration allows a restore of all its disks. */
 int kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm, char **ret_error);

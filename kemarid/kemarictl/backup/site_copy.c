@@ -186,22 +186,8 @@ static int run_sync(struct kmr_ctl_operation *op, char **ret_error)
 static bool is_in_charge(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                          const struct kmr_ctl_vm *vm)
 {
-    json_auto_t *status = NULL, *hosts = NULL;
-    const json_t *node;
-    size_t i;
-
-    if (vm->primary[0] || kmr_ctl_nodes_hosts(vm->name, &hosts, NULL) != 0) {
-        return vm->runs_here;
-    }
-    status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    json_array_foreach(json_object_get(status, "nodes"), i, node) {
-        const char *name = json_string_value(node);
-
-        if (json_object_get(hosts, name) && strcmp(name, vm->node) < 0) {
-            return false;
-        }
-    }
-    return json_object_get(hosts, vm->node);
+    return vm->primary[0] ? vm->runs_here
+                          : kmr_ctl_nodes_is_first_host(vm->name, vm->node);
 }
 
 /* A guest that runs at both sites must wait for no lock, and for no copy. */

@@ -15,6 +15,7 @@
 #include "hypervisor/domxml_backends.h"
 #include "kemarictl/check/device_map.h"
 #include "kemarictl/check/libvirt.h"
+#include "kemarictl/check/finding.h"
 
 #define XHCI_XML \
     "<controller type='usb' index='%s' model='qemu-xhci' ports='15'/>"
@@ -134,24 +135,27 @@ static void check_nic_backend(struct kmr_check *check, const xmlNode *nic,
 {
     char network[KMR_CHECK_VALUE_MAX];
     const char *setting = kmr_domxml_backends_unsupported_nic(nic);
+    g_autoptr(xmlDoc) doc = NULL;
     json_t *edits;
 
     kmr_check_attr_or(kmr_xml_child(nic, "source"), "network", "", network);
     if (!setting && network[0]) {
-        xmlDoc *doc = kmr_check_libvirt_network(check, network);
-
+        doc = kmr_check_libvirt_network(check, network);
         setting =
             kmr_domxml_backends_unsupported_nic(xmlDocGetRootElement(doc));
-        xmlFreeDoc(doc);
     }
     if (setting) {
         edits = kmr_check_error(check, nic, label,
                                 "%s does not survive a takeover", setting);
     } else if (strcmp(type, "user") == 0) {
-        edits = kmr_check_warning(
-            check, nic, label,
-            "with type='user', a takeover breaks the guest's connections");
-    } else if (strcmp(type, "network") == 0) {
+        edits = kmr_check_warning(check, nic, label,
+                                  "type='user' " KMR_FINDING_HOST_ONLY);
+    } else if (kmr_xml_find(xmlDocGetRootElement(doc),
+                            "self::*[bridge][not(forward/@mode='bridge')]")) {
+        edits = kmr_check_warning(check, nic, label,
+                                  "the network '%s' " KMR_FINDING_HOST_ONLY,
+                                  network);
+    } else if (!doc && strcmp(type, "network") == 0) {
         edits = kmr_check_warning(check, nic, label,
                                   "if the network '%s' uses NAT, a takeover "
                                   "breaks the guest's connections",

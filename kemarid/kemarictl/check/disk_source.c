@@ -22,6 +22,8 @@
 #include "storage/shareddisk.h"
 #include "storage/sharedfs.h"
 
+#define QEMU_CONF "/etc/libvirt/qemu.conf"
+
 #define ISCSI_DEFAULT_PORT "3260"
 
 /* One image of a disk's backing chain. */
@@ -95,6 +97,38 @@ static void check_sharing(struct kmr_check *check, const struct layer *layer,
     }
 }
 
+/* The pattern matches a whole line of libvirt's qemu.conf. */
+static bool has_setting(const char *text, const char *pattern)
+{
+    g_autofree char *line =
+        g_strconcat("^\\s*(", pattern, ")\\s*(#.*)?$", NULL);
+
+    return g_regex_match_simple(line, text, G_REGEX_MULTILINE | G_REGEX_RAW, 0);
+}
+
+/* An NFS server checks the owner at each write, and not only at the open. */
+static void check_nfs_owner(struct kmr_check *check, const struct layer *layer,
+                            const char *path)
+{
+    g_autofree char *text = NULL;
+
+    /* Only root can read the file, and only root can adopt or boot a VM. */
+    if (!g_file_get_contents(QEMU_CONF, &text, NULL, NULL) ||
+        has_setting(text, "dynamic_ownership\\s*=\\s*0|"
+                          "user\\s*=\\s*\"(root|\\+0)\"") ||
+        kmr_xml_find(layer->source,
+                     "(seclabel | /*/seclabel)[@model='dac'][@relabel='no']")) {
+        return;
+    }
+    kmr_edit_manual(
+        kmr_check_error(check, layer->source, layer->label,
+                        "when one QEMU exits, libvirt gives %s to root, and "
+                        "the other loses its access",
+                        path),
+        "set dynamic_ownership = 0 in " QEMU_CONF " on each host, restart "
+        "libvirtd, and make QEMU's user the owner of all images");
+}
+
 static void check_file(struct kmr_check *check, const struct layer *layer,
                        const char *path)
 {
@@ -103,6 +137,19 @@ static void check_file(struct kmr_check *check, const struct layer *layer,
     /* If the lookup fails, `fs` describes an unknown file system. */
     kmr_sharedfs_find(path, NULL, &fs);
     check_sharing(check, layer, path, fs.shared, fs.type);
+    if (!layer->writable || check->replicated_disks) {
+        return;
+    }
+    if (g_str_has_prefix(fs.type, "nfs")) {
+        check_nfs_owner(check, layer, path);
+    } else if (fs.shared == KMR_SHARED_YES) {
+        kmr_edit_manual(
+            kmr_check_warning(check, layer->source, layer->label,
+                              "a takeover waits until %s has released the dead "
+                              "host's lock on %s",
+                              fs.type, path),
+            "test a power cut, or use --disks=replicated");
+    }
 }
 
 static void check_block_device(struct kmr_check *check,

@@ -13,6 +13,10 @@
 #include <glib.h>
 #include <jansson.h>
 
+/* An adoption needs the user's consent to a warning that ends like this. */
+#define KMR_FINDING_HOST_ONLY \
+    "ends at this host, so a takeover breaks the guest's connections"
+
 struct kmr_finding {
     bool error;    /* true for an error, false for a warning */
     int line;      /* line in the domain XML, or 0 */

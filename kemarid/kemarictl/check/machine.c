@@ -343,6 +343,23 @@ static void check_machine_type(struct kmr_check *check, const xmlNode *type)
                            kmr_check_is_q35(check) ? "q35" : "pc");
 }
 
+static void check_real_time(struct kmr_check *check)
+{
+    const xmlNode *setting =
+        kmr_xml_find(check->root,
+                     "cputune/*[@scheduler='fifo' or @scheduler='rr']");
+
+    if (setting) {
+        kmr_edit_manual(
+            kmr_check_warning(check, setting, "cputune",
+                              "a real-time guest misses deadlines at each "
+                              "checkpoint and takeover, and can starve the "
+                              "replication"),
+            "make the application redundant instead, or give <emulatorpin> "
+            "cores of its own on each host");
+    }
+}
+
 bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom)
 {
     const xmlNode *type =
@@ -359,6 +376,7 @@ bool kmr_check_machine(struct kmr_check *check, const struct kmr_domxml *dom)
     }
     check_machine_type(check, type);
     check_vcpus(check, dom);
+    check_real_time(check);
     check_memory(check);
     check_features(check);
     check_cpu_model(check);

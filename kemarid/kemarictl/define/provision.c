@@ -17,10 +17,17 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/nodes.h"
 
-/* Adds the sizes of the replicated disks that are new to `sizes`. */
-static bool measure(const struct kmr_ctl_provision *provision,
-                    const struct kmr_domxml *dom, json_t *sizes,
-                    char ret_error[KMR_IMAGE_WHY_MAX])
+void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
+                                uint64_t bytes, uint64_t room)
+{
+    json_object_set_new(sizes, target,
+                        json_pack("{s:I, s:I}", "bytes", (json_int_t)bytes,
+                                  "room", (json_int_t)room));
+}
+
+/* Adds the sizes of the replicated disk `only`, or of all, to `sizes`. */
+static bool measure(const char *only, const struct kmr_domxml *dom,
+                    json_t *sizes, char ret_error[KMR_IMAGE_WHY_MAX])
 {
     json_auto_t *images = json_object();
     const char *name;
@@ -34,7 +41,7 @@ static bool measure(const struct kmr_ctl_provision *provision,
         struct kmr_image now;
 
         if (!kmr_ctl_json_is(image, "kind", "disk") ||
-            (provision->disk && strcmp(provision->disk, name) != 0)) {
+            (only && strcmp(only, name) != 0)) {
             continue;
         }
         /* kemarid creates this node's TPM state image later. */
@@ -45,12 +52,27 @@ static bool measure(const struct kmr_ctl_provision *provision,
                                      &now, ret_error) != 0) {
             return false;
         }
-        json_object_set_new(sizes, name,
-                            json_pack("{s:I, s:I}", "bytes",
-                                      (json_int_t)now.virtual_bytes, "room",
-                                      (json_int_t)now.allocated_bytes));
+        kmr_ctl_provision_add_size(sizes, name, now.virtual_bytes,
+                                   now.allocated_bytes);
     }
     return true;
+}
+
+int kmr_ctl_provision_measure(const char *xml, char **ret_sizes,
+                              char **ret_error)
+{
+    char error[KMR_IMAGE_WHY_MAX] = "the domain XML is invalid";
+    json_auto_t *sizes = json_object();
+    struct kmr_domxml *dom = NULL;
+    bool ok = kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL) == 0 &&
+              measure(NULL, dom, sizes, error);
+
+    kmr_domxml_free(dom);
+    if (!ok) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s", error);
+    }
+    *ret_sizes = json_dumps(sizes, JSON_COMPACT);
+    return 0;
 }
 
 /* Gets the request of provision_node.h. */
@@ -70,21 +92,22 @@ static int build_request(const struct kmr_ctl_provision *provision,
                             ? provision->grow_bytes - provision->old_bytes
                             : 0;
 
-        json_object_set_new(sizes, provision->disk,
-                            json_pack("{s:I, s:I}", "bytes",
-                                      (json_int_t)provision->grow_bytes, "room",
-                                      (json_int_t)room));
+        kmr_ctl_provision_add_size(sizes, provision->disk,
+                                   provision->grow_bytes, room);
+    } else if (provision->sizes) {
+        json_object_update(sizes, provision->sizes);
     } else if (provision->replicated &&
-               !measure(provision, dom, sizes, error)) {
+               !measure(provision->disk, dom, sizes, error)) {
         return kmr_ctl_error_set(ret_error, -EIO, "%s: %s", provision->source,
                                  error);
     }
     *ret_request =
-        json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b, s:b}", "xml",
+        json_pack("{s:s, s:s, s:O, s:O, s:b, s:b, s:b, s:b, s:b, s:b}", "xml",
                   provision->xml, "source", provision->source, "hosts", hosts,
                   "sizes", sizes, "replicated", provision->replicated, "new",
                   !provision->disk, "grow", provision->grow_bytes != 0, "apply",
-                  provision->apply, "keep_data", provision->keep_data);
+                  provision->apply, "keep_data", provision->keep_data,
+                  "only_missing", provision->only_missing);
     return 0;
 }
 
@@ -125,7 +148,13 @@ int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
     if (!(err = build_request(provision, dom, &request, ret_error)) &&
         !(err = kmr_ctl_nodes_run("provision", request, &results, ret_error))) {
         json_object_foreach(json_object_get(request, "hosts"), node, unused) {
-            report(node, json_object_get(results, node), errors);
+            const json_t *result = json_object_get(results, node);
+
+            if (result || !provision->only_missing) {
+                report(node, result, errors);
+            } else {
+                printf("  %s: skipped, because it is offline\n", node);
+            }
         }
     }
     if (errors->len > 0) {

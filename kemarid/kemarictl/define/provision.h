@@ -10,6 +10,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <jansson.h>
+
 struct kmr_ctl_provision {
     const char *xml;    /* the domain as it will be */
     const char *source; /* the node that has the data */
@@ -22,6 +24,8 @@ struct kmr_ctl_provision {
     uint64_t grow_bytes; /* the size to which `disk` will grow, or 0 */
     uint64_t old_bytes;  /* its size before that */
     bool keep_data;      /* An image with data is no error. */
+    bool only_missing;   /* Existing images and offline hosts are skipped. */
+    json_t *sizes;       /* of the new images; NULL to measure this node's */
     bool apply;          /* Create the missing images. */
 };
 
@@ -32,5 +36,13 @@ struct kmr_ctl_provision {
  */
 int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
                       char **ret_error);
+
+/* Adds a disk to `sizes`. Its data takes `room` bytes on a file system. */
+void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
+                                uint64_t bytes, uint64_t room);
+
+/* Gets the `sizes` of this node's images of the domain `xml`, as JSON text. */
+int kmr_ctl_provision_measure(const char *xml, char **ret_sizes,
+                              char **ret_error);
 
 #endif

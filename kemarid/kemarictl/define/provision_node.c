@@ -372,6 +372,9 @@ static void provide_disk(struct task *task, const xmlNode *disk)
     }
     image.bytes = kmr_ctl_json_int(sizes, "bytes");
     image.room = kmr_ctl_json_int(sizes, "room");
+    if (has_flag(task, "only_missing") && access(image.path, F_OK) == 0) {
+        return;
+    }
     if (is_device || grow || access(image.path, F_OK) == 0) {
         check_image(task, &image, is_device);
     } else {

@@ -15,6 +15,7 @@
  *   grow        whether the disks in `sizes` exist, and will grow
  *   apply       whether to create the missing images
  *   keep_data   whether an image may have data
+ *   only_missing  whether an existing image is accepted as it is
  *
  * Or it has only "checksum", a request for kmr_ctl_checksum_node().
  */

@@ -18,6 +18,7 @@
 
 #include <glib.h>
 
+#include "cluster/links.h"
 #include "cluster/mtu.h"
 #include "common/clock.h"
 #include "hypervisor/bridge.h"
@@ -93,7 +94,12 @@ static void check_mtu(json_t *findings, const json_t *nodes)
 
     start_corosync_tests(paths);
     json_array_foreach(nodes, i, node) {
-        start_test(paths, kmr_ctl_json_str(node, "replication_address"));
+        g_auto(GStrv) links =
+            kmr_links_split(kmr_ctl_json_str(node, "replication_address"));
+
+        for (char **link = links; *link; link++) {
+            start_test(paths, *link);
+        }
     }
     for (i = 0; i < paths->count; i++) {
         const struct path *path = &paths->list[i];
@@ -133,8 +139,11 @@ static void check_guest(json_t *findings, const json_t *pair)
     const char *fault = kmr_ctl_pair_status_network_fault(pair);
 
     if (*fault) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "network", "%s: %s",
-                              name, fault);
+        kmr_ctl_diagnosis_add(findings,
+                              kmr_ctl_pair_status_network_is(pair, "host-only")
+                                  ? KMR_DIAG_WARNING
+                                  : KMR_DIAG_ERROR,
+                              "network", "%s: %s", name, fault);
     } else if (kmr_ctl_pair_status_network_is(pair, "ok")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "network",
                               "%s: both nodes are on its network", name);

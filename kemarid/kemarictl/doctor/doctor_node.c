@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "config.h"
+#include "cluster/links.h"
 #include "common/clock.h"
 #include "common/config.h"
 #include "common/file.h"
@@ -29,6 +30,7 @@
 #include "kemarictl/doctor/doctor_network.h"
 #include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/doctor/doctor_resources.h"
+#include "kemarictl/doctor/doctor_storage.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
@@ -425,9 +427,13 @@ json_t *kmr_ctl_doctor_node_report(void)
         if (!is_host) {
             kmr_ctl_doctor_quorum_vote_only(findings,
                                             kmr_ctl_json_str(health, "node"));
-        } else if (json_object_get(health, "replication_address")) {
-            check_link(findings,
-                       kmr_ctl_json_str(health, "replication_address"));
+        } else {
+            g_auto(GStrv) links = kmr_links_split(
+                kmr_ctl_json_str(health, "replication_address"));
+
+            for (char **link = links; *link; link++) {
+                check_link(findings, *link);
+            }
         }
     }
     kmr_ctl_doctor_quorum_two_nodes(findings);
@@ -437,6 +443,7 @@ json_t *kmr_ctl_doctor_node_report(void)
     if (is_host) {
         check_emulator(findings, emulator);
         kmr_ctl_doctor_memory_check(findings, &config);
+        kmr_ctl_doctor_storage_check(findings);
     }
     check_clock(findings);
     check_updates(findings);

@@ -8,6 +8,7 @@
 
 #include <glib.h>
 
+#include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
 #include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/helper/qualify.h"
@@ -38,6 +39,17 @@ static json_t *relay(const char *word, const json_t *request,
                             KMR_CTL_CLIENT_WAIT_MS, NULL, &error);
 
     return result_of(code, NULL, error);
+}
+
+static json_t *measure(const char *node, const json_t *request)
+{
+    g_autofree char *sizes = NULL, *error = NULL;
+    int code = kmr_ctl_json_is(request, "node", node)
+                   ? kmr_ctl_provision_measure(kmr_ctl_json_str(request, "xml"),
+                                               &sizes, &error)
+                   : 0;
+
+    return result_of(code, sizes, error);
 }
 
 static json_t *reset(const char *node, const json_t *request)
@@ -82,6 +94,7 @@ static const struct {
     const char *name;
     json_t *(*run)(const char *node, const json_t *request);
 } tasks[] = {
+    { "measure", measure },
     { "provision", kmr_ctl_provision_node },
     { "probe-emulator", kmr_ctl_upgrade_node_probe },
     { "qualify", kmr_ctl_qualify_node },

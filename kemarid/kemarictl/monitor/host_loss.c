@@ -100,6 +100,9 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
         return delay != WAITS && can_boot_elsewhere(loss, pair) ? REBOOTS
                                                                 : DOWN;
     }
+    if (*kmr_ctl_pair_status_fencing_fault(pair)) {
+        return WAITS;
+    }
     /* The guest would run, but its clients might not reach it. */
     if (*kmr_ctl_pair_status_network_fault(pair)) {
         return MIN(delay, UNKNOWN);

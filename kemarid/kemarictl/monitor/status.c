@@ -227,6 +227,10 @@ static void print_details(const json_t *pair)
         printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
                "emulator", kmr_ctl_json_str(pair, "name"));
     }
+    if (*kmr_ctl_pair_status_fencing_fault(pair)) {
+        printf("  %-9s %s\n", "WARNING",
+               kmr_ctl_pair_status_fencing_fault(pair));
+    }
     print_transport(pair);
     print_network(pair);
     print_disks(kmr_ctl_pair_status_disks(pair));

@@ -86,6 +86,9 @@ static char *first_remark(const json_t *pair)
     if (!protected && kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         return g_strdup_printf("%s; %s", reason, fault);
     }
+    if (*kmr_ctl_pair_status_fencing_fault(pair)) {
+        return g_strdup(kmr_ctl_pair_status_fencing_fault(pair));
+    }
     if (protected && throttle > 0 && !*fault) {
         return g_strdup_printf("throttled %lld %% of the time", throttle);
     }

@@ -120,6 +120,10 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
     if (!kmr_ctl_pair_status_is(pair, "protected")) {
         return "is not protected; wait for that with kemarictl protect";
     }
+    if (kmr_ctl_pair_status_network_is(pair, "host-only")) {
+        return "would lose its connections; to accept that, first run "
+               "kemarictl handover";
+    }
     if (*kmr_ctl_pair_status_network_fault(pair)) {
         return "has a network fault; see kemarictl status";
     }

@@ -12,6 +12,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/vm/pair_status.h"
 
 #define MOVE_WAIT_MS 25000 /* kemarid gives up first. */
 /* A longer downtime indicates that the clocks of the nodes differ. */
@@ -89,6 +90,24 @@ static double handover_downtime_s(const char *vm)
     return seconds;
 }
 
+/* A test must do no harm. */
+static int refuse_host_only(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return !kmr_ctl_pair_status_network_is(vm->pair, "host-only")
+               ? 0
+               : kmr_ctl_error_set(
+                     ret_error, -ENETDOWN,
+                     "%s; to move it anyway, run: kemarictl handover %s",
+                     kmr_ctl_pair_status_network_fault(vm->pair), vm->name);
+}
+
+static int check_drill(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = refuse_host_only(&op->vm, ret_error);
+
+    return err ? err : check(op, ret_error);
+}
+
 static int drill(struct kmr_ctl_operation *op, char **ret_error)
 {
     double seconds;
@@ -97,6 +116,7 @@ static int drill(struct kmr_ctl_operation *op, char **ret_error)
     /* A forgotten drill must not move the guest hours later. */
     signal(SIGHUP, SIG_DFL);
     if ((err = kmr_ctl_protection_wait(&op->vm, ret_error)) ||
+        (err = refuse_host_only(&op->vm, ret_error)) ||
         (err = kmr_ctl_vm_hand_over(&op->vm, ret_error))) {
         return err;
     }
@@ -115,6 +135,6 @@ KMR_CTL_COMMAND(drill) = {
     .summary = "Test a handover, and measure the downtime",
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
-    .check = check,
+    .check = check_drill,
     .run = drill,
 };

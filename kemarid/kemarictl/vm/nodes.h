@@ -8,6 +8,8 @@
  * error.h.
  */
 
+#include <stdbool.h>
+
 #include <jansson.h>
 
 /*
@@ -30,5 +32,8 @@ int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
  * Gets a new object whose keys are the nodes that may host `vm`, online or not.
  */
 int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error);
+
+/* Returns true if `local` is the first by name of the online hosts of `vm`. */
+bool kmr_ctl_nodes_is_first_host(const char *vm, const char *local);
 
 #endif

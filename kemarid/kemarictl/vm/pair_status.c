@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
 
@@ -77,6 +78,19 @@ bool kmr_ctl_pair_status_network_is_pending(const json_t *pair)
            kmr_ctl_pair_status_network_is(pair, "blocked");
 }
 
+const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair)
+{
+    /* Only fencing keeps the old primary from writing to shared disks (R6). */
+    bool needs = kmr_ctl_pair_status_is(pair, "protected") &&
+                 !kmr_ctl_pair_status_disks(pair) &&
+                 !kmr_ctl_json_bool(pair, "reserved");
+
+    return needs && kmr_xml_find(kmr_ctl_pacemaker_section("summary"),
+                                 "cluster_options[@stonith-enabled='false']")
+               ? "a takeover of shared disks needs fencing, which is disabled"
+               : "";
+}
+
 enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
 {
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
@@ -87,6 +101,7 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
     }
     if (kmr_ctl_pair_status_is(pair, "protected")) {
         return *kmr_ctl_pair_status_network_fault(pair) ||
+                       *kmr_ctl_pair_status_fencing_fault(pair) ||
                        kmr_ctl_json_bool(pair, "stale")
                    ? KMR_CTL_WARNING
                    : KMR_CTL_OK;

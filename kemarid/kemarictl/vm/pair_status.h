@@ -84,4 +84,7 @@ int kmr_ctl_pair_status_verify_percent(const json_t *pair);
 /* Returns the bytes that the last resync could not read, on all disks. */
 long long kmr_ctl_pair_status_unreadable_bytes(const json_t *pair);
 
+/* Returns why a protected VM would wait forever for a dead host, or "". */
+const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair);
+
 #endif

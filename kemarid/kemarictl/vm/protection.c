@@ -106,6 +106,11 @@ static int check_network(const struct kmr_ctl_vm *vm, char **ret_error)
 {
     const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
 
+    /* No wait can change that, and the administrator has chosen it. */
+    if (kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
+        printf("Warning: %s\n", fault);
+        return 0;
+    }
     return *fault ? kmr_ctl_error_set(ret_error, -ENETDOWN,
                                       "%s is in sync, but %s", vm->name, fault)
                   : 0;

@@ -24,10 +24,10 @@
 #define PIN_ID "kemari-transfer-%s"
 #define PIN_XPATH "/cib/configuration/constraints/*[@id='" PIN_ID "']"
 
-#define FLAGS(X)                                                         \
-    X(to_libvirt)                                                        \
-    X(virtual_domain) X(running) X(transient) X(autostart) X(replicated) \
-        X(pinned) X(accepted)
+#define FLAGS(X)      \
+    X(to_libvirt)     \
+    X(virtual_domain) \
+    X(running) X(transient) X(autostart) X(replicated) X(pinned) X(accepted)
 
 static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
 {

@@ -297,6 +297,16 @@ static void drop_placeholder(xmlNode *config, const char *vm,
     kmr_xml_drop_all(config, path);
 }
 
+/* A needless refresh would restart the dependents that it may still have. */
+static int refresh_if_stale(const char *id, char **ret_error)
+{
+    g_autofree char *condition =
+        g_strdup_printf(ONLINE "/" HISTORY "[../@type!='VirtualDomain']", id);
+    int stale = kmr_ctl_cib_test(condition, ret_error);
+
+    return stale > 0 ? refresh(id, ret_error) : stale;
+}
+
 /*
  * The resource is unmanaged until its probe has found the guest. With the old
  * history of its ID, Pacemaker could otherwise start a second one.
@@ -316,7 +326,7 @@ static int restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record,
                          "is-managed", "false");
     drop_placeholder(cib->config, vm, "-ban");
     if ((err = kmr_ctl_cib_commit(cib, ret_error)) ||
-        (err = refresh(id, ret_error)) ||
+        (err = refresh_if_stale(id, ret_error)) ||
         (err = kmr_ctl_cib_wait("probe", id, ret_error,
                                 "not(" ONLINE "[@uname=" PLACEHOLDER_NODE
                                 "][not(" HISTORY "[@op-status!=-1]"

@@ -37,6 +37,21 @@ const struct kmr_ctl_replica *kmr_ctl_vm_replica(const struct kmr_ctl_vm *vm,
     return NULL;
 }
 
+const char *kmr_ctl_vm_data_node(const struct kmr_ctl_vm *vm)
+{
+    const char *first = NULL;
+
+    for (unsigned i = 0; i < vm->replica_count; i++) {
+        const struct kmr_ctl_replica *each = &vm->replicas[i];
+
+        if (each->current && each->intact &&
+            (!first || strcmp(each->node, first) < 0)) {
+            first = each->node;
+        }
+    }
+    return vm->primary[0] ? vm->primary : first;
+}
+
 /* `report` is NULL for a replica that only the ownership record names. */
 static void add_replica(struct kmr_ctl_vm *vm, const json_t *node,
                         const json_t *current, const json_t *report)

@@ -69,6 +69,12 @@ void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm);
 const struct kmr_ctl_replica *kmr_ctl_vm_replica(const struct kmr_ctl_vm *vm,
                                                  const char *node);
 
+/*
+ * Returns the primary's node, or else the first by name that has reported a
+ * current and intact replica, or NULL.
+ */
+const char *kmr_ctl_vm_data_node(const struct kmr_ctl_vm *vm);
+
 /* Fails unless the loaded VM meets `needs`, a set of enum kmr_ctl_need. */
 int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error);
 

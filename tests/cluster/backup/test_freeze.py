@@ -6,11 +6,12 @@ The guest has the test kernel, an ext4 file system, and only qemu-ga.
 
 import re
 import shutil
+import time
 
 import pytest
 
 from kmrtest import build
-from kmrtest.lab import base, faults, ledger, pair
+from kmrtest.lab import base, configure, faults, ledger, pair
 from kmrtest.lab.backups import Backup, intercept, outside
 from kmrtest.lab.disks import live_path
 from kmrtest.wait import wait_for
@@ -26,6 +27,8 @@ for name in $(cat /modules/order) virtio_console.ko; do
     insmod /modules/$name
 done
 mount -t ext4 /dev/vda /mnt
+mkdir /sbin
+ln -s /busybox /sbin/hwclock  # qemu-ga sets no time without it.
 until [ -e /dev/vport?p1 ]; do sleep 0.1; done
 exec /usr/sbin/qemu-ga --statedir=/ --path /dev/vport?p1
 """
@@ -130,3 +133,17 @@ def test_forgotten_freeze_ends(guest):
     pair.on(node, "virsh", "domfsfreeze", "agent")
     assert "frozen" in freeze_status(node)
     wait_thawed(node, 120)
+
+
+def test_clock_is_set_on_request(guest):
+    def lag_s():
+        return time.time() - int(
+            pair.on(node, "virsh", "domtime", "agent").split()[1])
+
+    node, _ = guest.wait_protected()
+    pair.shell(node, "virsh suspend agent; sleep 10; virsh resume agent")
+    time.sleep(6)  # kemarid has asked the agent by now.
+    assert lag_s() > 9
+    configure.kemarid(node, "[guest]", "set_clock = yes")
+    wait_for("the clock to be set", lambda: lag_s() < 3, 60, 1)
+    configure.kemarid(node)

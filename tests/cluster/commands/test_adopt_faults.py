@@ -4,7 +4,6 @@
 import contextlib
 import os
 import re
-import shlex
 
 import pytest
 
@@ -423,3 +422,13 @@ def test_saved_guest_survives_power_cut(domain, guest, lab):
     assert not guest.qemu_nodes()
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()
+
+
+def test_volume_of_a_local_pool_is_replicated(domain, guest):
+    domain.virsh("destroy")
+    pair.shell("node1", f"""
+        virsh pool-create-as {guest.name} dir --target {guest.directory}
+        sed "s/type='file'/type='volume'/
+             s,file='.*/disk0,pool='{guest.name}' volume='disk0," {guest.xml} |
+            virsh define /dev/stdin""")
+    domain.run("adopt --dry-run", 0, "with replicated disks")

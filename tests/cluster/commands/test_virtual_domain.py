@@ -5,7 +5,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kmrtest.lab import admin, faults, ledger, pacemaker, pair, plain
+from kmrtest.lab import admin, ledger, pacemaker, pair, plain
 from kmrtest.lab.adoption import Domain, install_wrappers
 from kmrtest.lab.disks import live_path
 
@@ -42,8 +42,7 @@ ADOPT_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch never*",
                "crm_resource --refresh", "cibadmin --patch <clone",
                "virsh .save"]
 RELEASE_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch on-vm*",
-                 "virsh resume", "cibadmin --patch is-managed*",
-                 "crm_resource --refresh"]
+                 "virsh resume", "cibadmin --patch is-managed*"]
 
 
 def merge(xml, scope="configuration"):
@@ -153,12 +152,11 @@ def test_release_after_a_takeover_and_an_edit(domain, guest):
         admin.run(f"cibadmin -D --xpath \"//constraints/*[@id='{name}']\"")
     domain.run("adopt")
     _, standby = guest.wait_protected()
-    faults.power_off("node1")
+    guest.kill("node1")
     pacemaker.wait_promoted(standby, guest.resource)
-    guest.write(protected=False)
+    guest.write()
     assert standby in pair.on(standby, "crm_resource", "-W", "-r", "app")
 
-    faults.repair()
     pair.shell(standby, "TMPDIR=/run EDITOR='sed -i s/16384/24576/' "
                f"kemarictl edit {guest.name}")
     domain.run("release --reboot", 0, f"only on {standby}", node=standby)

@@ -197,13 +197,17 @@ class Chooser:
         added, removed = (set(world.writable) - before,
                           before - set(world.writable))
         yield self.ctl(f"backup VM {store}{option}",
-                       world.enabled and world.guest,
-                       3 if added and not removed else 0.5, world.guests)
+                       world.has_resource,
+                       3 if added and not removed else 0.5, self.homes(world))
+        if world.definition:  # The model does not know the new images.
+            yield self.ctl(f"recover VM {store}", False)
         # The names have times in them, which differ in a replay.
         older = (f" --from=$(ls {store}/VM | grep -E 'full$|inc$' | sed -n "
                  f"{self.random.randint(1, count)}p)"
                  if count and self.chance(0.4) else "")
-        yield self.ctl(f"restore VM {store}{older} {CONSENT}",
+        disk = (f" --disk={self.random.choice(sorted(saved))}"
+                if len(saved) > 1 and self.chance(0.3) else "")
+        yield self.ctl(f"restore VM {store}{older}{disk} {CONSENT}",
                        count and world.has_resource,
                        0.5 + len(added | removed) / 2, self.homes(world))
 
@@ -216,6 +220,9 @@ class Chooser:
                        and not world.protected, 0.5, world.guests)
         if world.plain or not world.has_resource:
             return
+        yield self.ctl("provision VM", any(
+            image not in world.files[node] for node in world.nodes
+            for image in world.writable), 12)
         for node in world.nodes:
             for image in world.writable:
                 if image not in world.files[node]:

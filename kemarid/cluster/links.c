@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Tests the links to a peer. The route to each of the peer's addresses tells
+ * which local address belongs to it, so directly cabled hosts need no map.
+ */
+#include "cluster/links.h"
+
+#include "cluster/mtu.h"
+#include "common/loop.h"
+
+/* The threads share it by a reference count. */
+struct kmr_links {
+    GStrv local, peer;
+    int next;         /* atomic: the peer's address for the next thread */
+    unsigned working; /* atomic: bit n is set if local[n] has got a reply. */
+};
+
+GStrv kmr_links_split(const char *list)
+{
+    g_auto(GStrv) words = g_strsplit_set(list, " \t,", -1);
+    GStrv entries = g_new0(char *, KMR_LINKS_PER_NODE + 1);
+
+    for (unsigned i = 0, n = 0; words[i] && n < KMR_LINKS_PER_NODE; i++) {
+        if (words[i][0]) {
+            entries[n++] = g_strdup(words[i]);
+        }
+    }
+    return entries;
+}
+
+static void clear(void *data)
+{
+    struct kmr_links *links = data;
+
+    g_strfreev(links->local);
+    g_strfreev(links->peer);
+}
+
+void kmr_links_free(struct kmr_links *links)
+{
+    g_atomic_rc_box_release_full(links, clear);
+}
+
+static void *test_one(void *data)
+{
+    struct kmr_links *links = data;
+    const char *peer = links->peer[g_atomic_int_add(&links->next, 1)];
+    unsigned bytes;
+
+    for (unsigned i = 0; links->local[i]; i++) {
+        if (kmr_mtu_is_source(links->local[i], peer) &&
+            kmr_mtu_test(peer, &bytes) == KMR_MTU_PASSES) {
+            g_atomic_int_or(&links->working, 1u << i);
+        }
+    }
+    kmr_links_free(links);
+    return NULL;
+}
+
+struct kmr_links *kmr_links_test(const char *local, const char *peer)
+{
+    struct kmr_links *links = g_atomic_rc_box_new0(struct kmr_links);
+
+    links->local = kmr_links_split(local);
+    links->peer = kmr_links_split(peer);
+    for (unsigned i = 0; links->local[1] && links->peer[i]; i++) {
+        if (kmr_loop_thread(test_one, g_atomic_rc_box_acquire(links)) != 0) {
+            kmr_links_free(links);
+        }
+    }
+    return links;
+}
+
+const char *kmr_links_choose(const struct kmr_links *links, unsigned attempt)
+{
+    unsigned working = (unsigned)g_atomic_int_get(&links->working), count = 0;
+    const char *order[KMR_LINKS_PER_NODE];
+
+    for (int works = 1; works >= 0; works--) {
+        for (unsigned i = 0; links->local[i]; i++) {
+            if ((int)(working >> i & 1) == works) {
+                order[count++] = links->local[i];
+            }
+        }
+    }
+    return count ? order[attempt % count] : "";
+}

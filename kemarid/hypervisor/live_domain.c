@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Reads libvirt's status file of a domain. See live_domain.h. */
+#include "hypervisor/live_domain.h"
+
+#include <netinet/ether.h>
+#include <string.h>
+
+#include "hypervisor/xmltree.h"
+
+#define STATUS_FILE "/run/libvirt/qemu/%s.xml"
+
+/*
+ * The guest itself changes other parts, such as its balloon. <actual> is what
+ * a NIC has got from a libvirt network.
+ */
+static const char settings[] =
+    "cputune | memtune | blkiotune | numatune | iothreadids | perf | "
+    "on_poweroff | on_reboot | on_crash | devices/disk/iotune | "
+    "devices/graphics/@*[starts-with(name(), 'passwd')] | "
+    "devices/interface//*[self::source or self::vlan or self::filterref or "
+    "self::bandwidth or self::port or self::virtualport or self::coalesce]";
+
+static uint64_t hash_settings(const xmlNode *domain)
+{
+    g_autoptr(GChecksum) sum = g_checksum_new(G_CHECKSUM_SHA256);
+    xmlBuffer *text = xmlBufferCreate();
+    uint64_t digest[4];
+    gsize size = sizeof(digest);
+    xmlNode *found;
+
+    for (int i = 1; (found = kmr_xml_findf(domain, "(%s)[%d]", settings, i));
+         i++) {
+        xmlNodeDump(text, domain->doc, found, 0, 0);
+    }
+    g_checksum_update(sum, xmlBufferContent(text), xmlBufferLength(text));
+    g_checksum_get_digest(sum, (guint8 *)digest, &size);
+    xmlBufferFree(text);
+    return digest[0] | 1;
+}
+
+static bool read_nic(const xmlNode *interface, struct kmr_live_nic *nic)
+{
+    char mac[32];
+
+    kmr_xml_prop(kmr_xml_find(interface,
+                              ".//source[@bridge][../virtualport/@type="
+                              "'openvswitch']"),
+                 "bridge", nic->ovs_bridge, sizeof(nic->ovs_bridge));
+    nic->restricted =
+        kmr_xml_find(interface, "filterref | .//vlan[@trunk='yes']");
+    kmr_xml_prop(kmr_xml_child(interface, "mac"), "address", mac, sizeof(mac));
+    return ether_aton_r(mac, (struct ether_addr *)nic->mac) &&
+           kmr_xml_prop(kmr_xml_child(interface, "target"), "dev", nic->tap,
+                        sizeof(nic->tap));
+}
+
+void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(STATUS_FILE, vm);
+    g_autoptr(xmlDoc) doc = NULL;
+    const xmlNode *domain;
+    struct stat file;
+
+    if (stat(path, &file) != 0 ||
+        (file.st_ino == live->file.st_ino &&
+         !memcmp(&file.st_mtim, &live->file.st_mtim, sizeof(file.st_mtim)))) {
+        return;
+    }
+    doc = kmr_xml_read_file(path);
+    if (!(domain = kmr_xml_child(xmlDocGetRootElement(doc), "domain"))) {
+        return;
+    }
+    *live = (struct kmr_live_domain){
+        .settings = hash_settings(domain),
+        .host_only = kmr_xml_find(domain, "devices/interface[@type='user' or "
+                                          "actual/@type='network']"),
+        .file = file,
+    };
+    for (const xmlNode *n = kmr_xml_find(domain, "devices/interface");
+         n && live->nic_count < KMR_NICS_MAX; n = n->next) {
+        live->nic_count += kmr_xml_is(n, "interface") &&
+                           read_nic(n, &live->nics[live->nic_count]);
+    }
+}
+
+const struct kmr_live_nic *kmr_live_domain_nic(
+    const struct kmr_live_domain *live, const char *tap)
+{
+    for (unsigned i = 0; i < live->nic_count; i++) {
+        if (strcmp(live->nics[i].tap, tap) == 0) {
+            return &live->nics[i];
+        }
+    }
+    return NULL;
+}

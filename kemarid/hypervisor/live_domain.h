@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_HYPERVISOR_LIVE_DOMAIN_H
+#define KMR_HYPERVISOR_LIVE_DOMAIN_H
+
+/*
+ * Follows the host's side of a running domain. libvirt has no event for most
+ * live changes, but rewrites its status file in /run after each. So nothing
+ * here waits for libvirtd.
+ */
+
+#include <sys/stat.h>
+
+#include "core/network.h"
+
+struct kmr_live_nic {
+    char tap[KMR_IFNAME_MAX];
+    uint8_t mac[KMR_MAC_BYTES];      /* the guest's */
+    char ovs_bridge[KMR_IFNAME_MAX]; /* of Open vSwitch, or "" */
+    /* Its port may drop untagged frames, or those from another address. */
+    bool restricted;
+};
+
+/* It starts out zeroed. */
+struct kmr_live_domain {
+    /* a hash of what libvirt can change but no checkpoint carries, or 0 */
+    uint64_t settings;
+    bool host_only; /* A NIC's network ends at this host, as with NAT. */
+    unsigned nic_count;
+    struct kmr_live_nic nics[KMR_NICS_MAX];
+    struct stat file; /* private */
+};
+
+/* Reads the domain again if it has changed. A failure keeps the old values. */
+void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm);
+
+/* Returns the NIC that has the device `tap`, or NULL. */
+const struct kmr_live_nic *kmr_live_domain_nic(
+    const struct kmr_live_domain *live, const char *tap);
+
+#endif

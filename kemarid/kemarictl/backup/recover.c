@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Makes a new VM from a backup alone: for a lost cluster, or for a trial beside
+ * the original. No existing image is written. The definition is stored last, so
+ * an incomplete VM cannot boot.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/backup/restore.h"
+#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/define/definition_pin.h"
+#include "kemarictl/define/provision.h"
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/disk/image_tool.h"
+#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/disk/restore_image.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/operation.h"
+
+#define IMAGES_DEFAULT "/var/lib/libvirt/images"
+#define CHARDEVS                                                    \
+    "devices/*[self::serial or self::console or self::parallel or " \
+    "self::channel]"
+
+struct recovery {
+    char *backup; /* its directory */
+    struct kmr_ctl_definition *definition;
+    struct kmr_ctl_provision provision;
+    GPtrArray *images; /* of struct kmr_ctl_restore_image */
+};
+
+/* ---- The new domain ---- */
+
+/* A backup has the whole disk, so the new image needs no base. */
+static void relocate(xmlNode *disk, const char *vm, const char *directory)
+{
+    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+    const char *format = kmr_domxml_tpm_is_image(disk) ? "raw" : "qcow2";
+    g_autofree char *name = g_strdup_printf("%s-%s.%s", vm, target, format);
+    g_autofree char *path = g_canonicalize_filename(name, directory);
+
+    kmr_xml_drop_all(disk, "source | backingStore | auth | shareable");
+    kmr_xml_set(disk, "type", "file");
+    kmr_xml_set(kmr_xml_ensure_child(disk, "driver"), "type", format);
+    kmr_xml_set(kmr_xml_ensure_child(disk, "source"), "file", path);
+}
+
+static void eject_if_missing(xmlNode *disk)
+{
+    char path[PATH_MAX];
+
+    if (kmr_xml_prop_is(disk, "device", "cdrom") &&
+        kmr_ctl_replica_images_source_path(disk, path) &&
+        access(path, F_OK) != 0) {
+        printf("  %s is missing, so its drive is empty\n", path);
+        kmr_xml_drop_all(disk, "source | backingStore");
+    }
+}
+
+/* A copy must share no address, socket or file with the original. */
+static void make_copy(xmlNode *root, const char *name)
+{
+    g_autofree char *uuid = g_uuid_string_random();
+    xmlNode *chardev;
+
+    puts("  the copy has a new UUID, and no NIC");
+    xmlNodeSetContent(kmr_xml_child(root, "name"), BAD_CAST name);
+    xmlNodeSetContent(kmr_xml_ensure_child(root, "uuid"), BAD_CAST uuid);
+    kmr_xml_drop_all(root, "devices/interface | os/nvram/node() | "
+                           "os/nvram/@type | sysinfo//entry[@name='uuid'] | "
+                           "devices/graphics//@socket | devices/*/log | "
+                           "devices/channel[@type='unix']/source");
+    while ((chardev = kmr_xml_find(root, CHARDEVS "[source[not(@channel)]]"))) {
+        kmr_xml_drop_all(chardev, "source | protocol");
+        kmr_xml_set(chardev, "type", "pty");
+    }
+}
+
+static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *images = kmr_ctl_command_value(op->args, "--images");
+    g_autofree char *directory =
+        g_canonicalize_filename(images ? images : IMAGES_DEFAULT, NULL);
+    struct recovery *recovery = op->state;
+    struct kmr_ctl_definition *new;
+    struct kmr_domxml *dom;
+    xmlNode *root;
+    int err = kmr_ctl_backup_store_domain(recovery->backup, &dom, ret_error);
+
+    if (err) {
+        return err;
+    }
+    root = xmlDocGetRootElement(kmr_domxml_doc(dom));
+    if (kmr_ctl_command_value(op->args, "--as")) {
+        make_copy(root, op->vm.name);
+    }
+    for (xmlNode *n = kmr_xml_find(root, "devices/disk"); n; n = n->next) {
+        if (kmr_domxml_is_writable(n)) {
+            relocate(n, op->vm.name, directory);
+        } else if (kmr_xml_is(n, "disk")) {
+            eject_if_missing(n);
+        }
+    }
+    new = recovery->definition = g_new0(struct kmr_ctl_definition, 1);
+    new->vm = g_strdup(op->vm.name);
+    new->xml = kmr_xml_dump(root->doc, "UTF-8");
+    new->storage = KMR_CTL_STORAGE_REPLICATED;
+    new->origin = g_strdup(op->vm.node);
+    kmr_domxml_free(dom);
+    if ((err = kmr_ctl_definition_pin(new, NULL, ret_error)) ||
+        (err = kmr_ctl_definition_validate(new, ret_error))) {
+        return err;
+    }
+    return kmr_ctl_definition_conflict_check(new, ret_error);
+}
+
+/* ---- The images ---- */
+
+/* Takes over `image`. */
+static int add_image(struct recovery *recovery,
+                     struct kmr_ctl_restore_image *image, char **ret_error)
+{
+    const char *path = kmr_ctl_restore_image_path(image);
+
+    g_ptr_array_add(recovery->images, image);
+    if (access(path, F_OK) == 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EEXIST,
+            "%s exists on %s, and is not overwritten; move it aside", path,
+            recovery->definition->origin);
+    }
+    printf("  %s is created\n", path);
+    return 0;
+}
+
+static int plan_disk(struct recovery *recovery, const xmlNode *disk,
+                     char **ret_error)
+{
+    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *saved = NULL;
+    struct kmr_ctl_restore_image *image;
+    uint64_t bytes, room;
+    int err;
+
+    if ((err = kmr_ctl_backup_store_chain(recovery->backup, target, &saved,
+                                          &bytes, ret_error)) ||
+        (err = kmr_ctl_image_tool_measure(saved, &room, ret_error)) ||
+        (err = kmr_ctl_restore_image_disk(disk, true, recovery->backup, &image,
+                                          ret_error))) {
+        return err;
+    }
+    kmr_ctl_provision_add_size(recovery->provision.sizes, target, bytes, room);
+    return add_image(recovery, image, ret_error);
+}
+
+static int plan_images(struct recovery *recovery, char **ret_error)
+{
+    struct kmr_domxml *dom =
+        kmr_ctl_definition_conflict_parse(recovery->definition);
+    g_autofree char *nvram = kmr_ctl_replica_images_nvram(dom);
+    g_autofree char *saved =
+        g_build_filename(recovery->backup, KMR_CTL_BACKUP_NVRAM, NULL);
+    const xmlNode *disk = NULL;
+    int err = 0;
+
+    while (!err && (disk = kmr_domxml_next_writable(dom, disk))) {
+        err = plan_disk(recovery, disk, ret_error);
+    }
+    if (!err && nvram && access(saved, F_OK) == 0) {
+        err = add_image(recovery, kmr_ctl_restore_image_nvram(nvram, saved),
+                        ret_error);
+    }
+    kmr_domxml_free(dom);
+    return err;
+}
+
+/* ---- The phases ---- */
+
+static int parse(struct kmr_ctl_operation *op, G_GNUC_UNUSED char **ret_error)
+{
+    const char *name = kmr_ctl_command_value(op->args, "--as");
+
+    op->vm.name = name ? name : op->vm.name;
+    return 0;
+}
+
+static int check_name(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *old = NULL;
+    struct kmr_ctl_local_domain domain;
+    int err = kmr_ctl_local_domain_get(vm->name, &domain, ret_error);
+
+    /* The view does not show a damaged definition. */
+    if (!err && (vm->has_resource || vm->has_site || vm->primary[0] ||
+                 domain.persistent || domain.state != KMR_CTL_RUN_OFF ||
+                 kmr_ctl_definition_load(vm->name, &old, NULL) != -ENOENT)) {
+        return kmr_ctl_error_set(ret_error, -EEXIST,
+                                 "%s exists; choose a new name with --as, or "
+                                 "see: kemarictl restore --help",
+                                 vm->name);
+    }
+    return err ? err : kmr_ctl_vm_resource_check_id(vm->name, NULL, ret_error);
+}
+
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct recovery *recovery = op->state;
+    g_autofree char *store =
+        kmr_ctl_backup_store_path(op->args->operands[1], op->args->operands[0]);
+    g_autofree char *name = NULL;
+    int err;
+
+    if ((err = check_name(&op->vm, ret_error)) ||
+        (err = kmr_ctl_restore_choose(op->args, store, &name, ret_error)) ||
+        (err = kmr_ctl_restore_verify(store, name, ret_error))) {
+        return err;
+    }
+    recovery->backup = g_build_filename(store, name, NULL);
+    recovery->images =
+        g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
+    printf("Plan: %s is made from %s, with replicated disks.\n", op->vm.name,
+           recovery->backup);
+    if ((err = build_definition(op, ret_error))) {
+        return err;
+    }
+    recovery->provision = (struct kmr_ctl_provision){
+        .xml = recovery->definition->xml,
+        .source = op->vm.node,
+        .replicated = true,
+        .sizes = json_object(),
+    };
+    err = plan_images(recovery, ret_error);
+    return err ? err : kmr_ctl_provision(&recovery->provision, ret_error);
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct recovery *recovery = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    void **images = recovery->images->pdata;
+    int err = 0;
+
+    for (unsigned i = 0; !err && i < recovery->images->len; i++) {
+        err = kmr_ctl_restore_image_unpack(images[i], ret_error);
+    }
+    recovery->provision.apply = true;
+    err = err ? err : kmr_ctl_provision(&recovery->provision, ret_error);
+    kmr_ctl_operation_hold_signals(true);
+    for (unsigned i = 0; !err && i < recovery->images->len; i++) {
+        err = kmr_ctl_restore_image_replace(images[i], ret_error);
+    }
+    /* An earlier VM of this name has left its ownership record. */
+    if (err ||
+        (err = kmr_ctl_definition_set(recovery->definition, ret_error)) ||
+        (vm->generation > 0 && vm->replicated &&
+         (err = kmr_ctl_vm_choose_replica(vm, ret_error)))) {
+        return err;
+    }
+    printf("%s is defined. To boot it, run: kemarictl start %s\n", vm->name,
+           vm->name);
+    return 0;
+}
+
+static void clear(void *state)
+{
+    struct recovery *recovery = state;
+
+    g_clear_pointer(&recovery->images, g_ptr_array_unref);
+    json_decref(recovery->provision.sizes);
+    kmr_ctl_definition_free(recovery->definition);
+    g_free(recovery->backup);
+}
+
+static const struct kmr_ctl_option options[] = {
+    KMR_CTL_RESTORE_FROM_OPTION,
+    { "--as", "NAME", "Make a copy with this name, and without NICs", false },
+    { "--images", "DIR", "Create the images in DIR on each host", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(recover) = {
+    .name = "recover",
+    .operands = "VM DIRECTORY",
+    .options = options,
+    .group = KMR_CTL_GROUP_BACKUP,
+    .summary = "Make a new VM from a backup",
+    .state_size = sizeof(struct recovery),
+    .parse = parse,
+    .check = check,
+    .run = run,
+    .clear = clear,
+};

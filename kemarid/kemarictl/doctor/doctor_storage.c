@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks that this host has the files of each VM, and room for their growth. */
+#include "kemarictl/doctor/doctor_storage.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/doctor/diagnosis.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/pacemaker.h"
+
+#define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+#define FULL_PERCENT 90u
+#define FILES                                                               \
+    "devices/disk//source/@file | devices/disk//source/@dev | os/kernel | " \
+    "os/initrd"
+
+/* `seen` has the device numbers of the file systems that were checked. */
+static void check_space(json_t *findings, GHashTable *seen, const char *path)
+{
+    struct stat file;
+    struct statvfs fs;
+    unsigned percent;
+
+    if (stat(path, &file) != 0 || S_ISBLK(file.st_mode) ||
+        !g_hash_table_add(seen, GSIZE_TO_POINTER(file.st_dev)) ||
+        statvfs(path, &fs) != 0 || fs.f_blocks == fs.f_bfree) {
+        return;
+    }
+    /* This is the percentage that df(1) shows. */
+    percent = 100 - (unsigned)(100 * fs.f_bavail /
+                               (fs.f_blocks - fs.f_bfree + fs.f_bavail));
+    if (percent >= FULL_PERCENT) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "storage",
+                              "the file system of %s is %u %% full, and a full "
+                              "one stops guests; free some space",
+                              path, percent);
+    }
+}
+
+static void check_file(json_t *findings, GHashTable *seen,
+                       const struct kmr_ctl_definition *definition,
+                       const xmlNode *name)
+{
+    g_autofree char *path = kmr_xml_text(name);
+    const xmlNode *disk = kmr_xml_find(name, "../parent::disk");
+    bool writable = disk && kmr_domxml_is_writable(disk);
+    bool creatable = writable && !definition->file &&
+                     kmr_xml_prop_is(disk, "type", "file") &&
+                     definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    struct stat file;
+
+    if (path && stat(path, &file) != 0 && errno == ENOENT) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "storage",
+                              "%s cannot run here without %s; %s%s",
+                              definition->vm, path,
+                              creatable ? "run: kemarictl provision "
+                                        : "provide it on this node",
+                              creatable ? definition->vm : "");
+    } else if (path && writable) {
+        check_space(findings, seen, path);
+    }
+}
+
+static void check_vm(json_t *findings, GHashTable *seen,
+                     const xmlNode *primitive)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
+        kmr_ctl_definition_of_primitive(primitive);
+    g_autoptr(xmlDoc) doc =
+        definition ? kmr_xml_parse(definition->xml, strlen(definition->xml))
+                   : NULL;
+    const xmlNode *root = xmlDocGetRootElement(doc), *name;
+
+    for (int i = 1; (name = kmr_xml_findf(root, "(" FILES ")[%d]", i)); i++) {
+        check_file(findings, seen, definition, name);
+    }
+}
+
+void kmr_ctl_doctor_storage_check(json_t *findings)
+{
+    g_autoptr(GHashTable) seen = g_hash_table_new(NULL, NULL);
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+
+    check_space(findings, seen, STATE_DIR);
+    /* If crm_mon has timed out, so would this query. */
+    if (kmr_ctl_pacemaker_section("resources")) {
+        kmr_ctl_cib_read(&cib, NULL);
+    }
+    for (const xmlNode *n = kmr_xml_find(cib.config, ".//" KMR_CTL_CIB_VM); n;
+         n = kmr_xml_find(n, "following::" KMR_CTL_CIB_VM "[1]")) {
+        check_vm(findings, seen, n);
+    }
+}

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Gives a new or reinstalled host the empty images that its replicas need. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "kemarictl/define/provision.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/pair_status.h"
+
+/* Only a node with the newest data is sure to have the present sizes. */
+static int measure(const struct kmr_ctl_vm *vm,
+                   struct kmr_ctl_provision *provision, char **ret_error)
+{
+    json_auto_t *request = json_pack("{s:s}", "xml", provision->xml);
+    g_autofree char *sizes = NULL;
+    int err;
+
+    provision->source =
+        vm->generation == 0 ? vm->definition->origin : kmr_ctl_vm_data_node(vm);
+    if (!provision->source) {
+        return kmr_ctl_error_set(ret_error, -ESTALE,
+                                 "no online node has a current replica of %s; "
+                                 "see: kemarictl status %s",
+                                 vm->name, vm->name);
+    }
+    err = kmr_ctl_nodes_run_on(provision->source, "measure", request, &sizes,
+                               ret_error);
+    provision->sizes = err ? NULL : json_loads(sizes, 0, NULL);
+    return err;
+}
+
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_provision *provision = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    *provision = (struct kmr_ctl_provision){
+        .xml = vm->definition->xml,
+        .source = vm->node,
+        .replicated = vm->definition->storage == KMR_CTL_STORAGE_REPLICATED,
+        .disk = "",
+        .only_missing = true,
+    };
+    if ((err = kmr_ctl_definition_validate(vm->definition, ret_error)) ||
+        (provision->replicated && (err = measure(vm, provision, ret_error)))) {
+        return err;
+    }
+    printf("Plan: each host gets the images of %s that it lacks.\n", vm->name);
+    return kmr_ctl_provision(provision, ret_error);
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_provision *provision = op->state;
+    int err;
+
+    provision->apply = true;
+    if ((err = kmr_ctl_provision(provision, ret_error))) {
+        return err;
+    }
+    if (kmr_ctl_pair_status_is(op->vm.pair, "degraded")) {
+        kmr_ctl_vm_ask_primary(&op->vm, "resync", NULL);
+    }
+    printf("%s: each online host has its files\n", op->vm.name);
+    return 0;
+}
+
+static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
+                    const struct kmr_ctl_vm *vm)
+{
+    return !kmr_ctl_pair_status_is_deleted(vm->pair);
+}
+
+static void clear(void *state)
+{
+    struct kmr_ctl_provision *provision = state;
+
+    json_decref(provision->sizes);
+}
+
+static const struct kmr_ctl_option options[] = {
+    { "--all", NULL, "Do so for all VMs", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(provision) = {
+    .name = "provision",
+    .operands = "VM|--all",
+    .options = options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Create the replicas that a new or reinstalled host lacks",
+    .needs = KMR_CTL_NEEDS_DEFINITION,
+    .state_size = sizeof(struct kmr_ctl_provision),
+    .selects = selects,
+    .check = check,
+    .run = run,
+    .clear = clear,
+};

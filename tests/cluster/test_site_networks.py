@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Open vSwitch, precreated TAP devices, NAT, and live changes in libvirt."""
+
+import re
+
+import pytest
+
+from kmrtest.component import unpacked_packages
+from kmrtest.lab import base, ledger, net, pacemaker, pair
+from kmrtest.lab.disks import live_path
+from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.wait import now_us
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+HOSTS = ledger.NODES[:2]
+NIC = ("<interface type='{}'><mac address='52:54:00:00:77:01'/>{}"
+       "<model type='virtio'/><driver name='qemu'/></interface>")
+# The datapath is in user space, which needs no kernel module.
+START_OVS = """
+mkdir -p /run/openvswitch /etc/openvswitch
+ovsdb-tool create
+ovsdb-server --remote=punix:/run/openvswitch/db.sock --detach 2>/dev/null
+/usr/lib/openvswitch-switch/ovs-vswitchd --detach 2>/dev/null
+ip link set guest nomaster
+ovs-vsctl add-br ovs0 -- set bridge ovs0 datapath_type=netdev -- \\
+    add-port ovs0 guest trunks=5,7"""
+
+
+def prepare(guest, kind, source):
+    guest.define()
+    guest.install("node1")
+    guest.create_image("node2")
+    for node in ledger.NODES:
+        xml = live_path(node, guest.xml)
+        xml.write_text(xml.read_text().replace(
+            "</devices>", NIC.format(kind, source) + "</devices>"))
+
+
+def deploy(guest, kind, source):
+    prepare(guest, kind, source)
+    guest.create()
+    guest.write()
+    wait_network(guest, "ok")
+
+
+def wait_network(guest, state):
+    guest.wait(f"to have the network state {state}",
+               lambda: guest.status()["network"]["state"] == state)
+
+
+def test_live_change_survives_a_takeover(guest):
+    deploy(guest, "bridge", "<source bridge='br-guest'/>")
+    for node in HOSTS:
+        net.ip_batch(node, ["link add br-other up type bridge"])
+    nic = NIC.format("bridge", "<source bridge='br-other'/>")
+    for change in (f'update-device {guest.name} /dev/stdin <<<"{nic}"',
+                   f"blkdeviotune {guest.name} vda --total-iops-sec 777"):
+        since_us = now_us()
+        pair.shell("node1", f"virsh {change}")
+        guest.wait("to get a new standby", lambda: pair.transitions(
+            since_us, "PROTECTED", vm=guest.name))
+    guest.kill("node1")
+    pacemaker.wait_promoted("node2", guest.resource)
+    guest.write()
+    xml = pair.on("node2", "virsh", "dumpxml", guest.name)
+    assert "br-other" in xml and ">777<" in xml
+    assert len(pair.transitions(0, "changed", vm=guest.name)) == 2
+
+
+def test_network_that_ends_at_the_host_needs_consent(guest):
+    def run(command, status, text=""):
+        return assert_kemarictl("node1", f"{command} {guest.name}", status,
+                                text)
+
+    for node in ledger.NODES:
+        pair.shell(node, """
+            virsh net-create /dev/stdin <<<"<network><name>lan</name>
+                <forward mode='bridge'/><bridge name='br-guest'/></network>"
+            virsh net-create /dev/stdin <<<"<network><name>own</name>
+                <bridge stp='off'/></network>" """)
+    prepare(guest, "network", "<source network='lan'/>")
+    pair.on("node1", "virsh", "define", guest.xml)
+    assert not re.search("NAT|ends at", run("adopt --dry-run", 0))
+    pair.shell("node1", f"sed s/lan/own/ {guest.xml} | virsh define /dev/stdin")
+    run("adopt", 1, "add --allow-host-network")
+    run("adopt --allow-host-network", 0, "is protected")
+    warning = "a network of the guest ends at node1"
+    assert_kemarictl("node3", f"status {guest.name}", 1, warning)
+    assert_kemarictl("node3", "overview", 0, "WARNING")
+    assert_kemarictl("node3", "drain node1 --dry-run", 1, "its connections")
+    run("drill", 1, warning)
+    run("handover", 0)
+    guest.write()
+
+
+def test_precreated_tap_is_probed(guest):
+    for node in HOSTS:
+        net.ip_batch(node, ["tuntap add port0 mode tap",
+                            "link set port0 master br-guest up"])
+    deploy(guest, "ethernet", "<target dev='port0' managed='no'/>")
+    guest.kemarictl("node1", "drill")
+    guest.write()
+    wait_network(guest, "ok")
+
+
+def test_open_vswitch_trunk_lacks_the_vlan(guest, lab):
+    lab.discard()
+    tree = unpacked_packages("openvswitch-switch", "openvswitch-common",
+                             "libxdp1")
+    for node in HOSTS:
+        base.run(["cp", "-an", tree / "usr", live_path(node, "/")])
+        pair.shell(node, START_OVS)
+    deploy(guest, "bridge", "<source bridge='ovs0'/><vlan><tag id='7'/></vlan>"
+           "<virtualport type='openvswitch'/>")
+    pair.shell("node2", "ovs-vsctl set port guest trunks=5")
+    wait_network(guest, "separate")
+    assert_kemarictl("node3", f"handover {guest.name}", 1,
+                     "ovs0 is not the same network")
+    pair.shell("node2", "ovs-vsctl set port guest trunks=5,7")
+    wait_network(guest, "ok")
+    guest.kemarictl("node1", "drill")
+    guest.write()
+    wait_network(guest, "ok")
