@@ -480,3 +480,13 @@ def test_tls_refuses_a_plaintext_standby(peers, keys):
     keys.use(peers.primary, "client")
     peers.connect(peers.listen())
     peers.assert_primary_gives_up("TLS handshake failed")
+
+
+def test_plain_destination_does_not_start_the_guest(peers):
+    plain = peers.standby
+    plain.command("migrate-incoming", uri="tcp:127.0.0.1:0",
+                  exit_on_error=False)
+    peers.connect(plain.command("query-migrate")["socket-address"][0]["port"])
+    peers.assert_primary_gives_up("synchronization failed")
+    assert plain.command("query-migrate")["status"] == "failed"
+    assert plain.run_state() == "inmigrate"

@@ -27,6 +27,9 @@
 /* The timeout for connect(); the kernel's own is about two minutes. */
 #define KEMARI_CONNECT_MS 5000
 
+/* The handshake begins with this byte, in place of a migration's vmdesc. */
+#define KEMARI_FIRST_BYTE 'K'
+
 /**
  * kemari_primary_start:
  *
