@@ -57,6 +57,7 @@ def test_two_qemus(enter, workdir):
     assert len(re.findall(r"(?m)^\S", "".join(blocks))) <= 10
     start, protect, fail_over, end = blocks
 
+    (workdir / "a.log").touch()  # QEMU starts in the background.
     enter(start)
     wait_for("the guest to run", lambda: len(set(seconds("a"))) > 2, TIMEOUT_S)
     before = max(seconds("a"))

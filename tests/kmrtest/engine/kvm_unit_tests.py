@@ -89,11 +89,12 @@ def compare(test, options):
                 print(f"  ERROR: {error}", qemu.summary(),
                       _output(qemu.machines), sep="\n")
                 return False
-        summary = re.findall(r"SUMMARY: .*\S", output)[-1:]
-        print(f"  {done} takeovers: exit status {status}", *summary)
-        if status < 0 or status % 2 == 0:
-            print("  ERROR: it did not end by isa-debug-exit", output, sep="\n")
-            return False
+            summary = re.findall(r"SUMMARY: .*\S", output)[-1:]
+            print(f"  {done} takeovers: exit status {status}", *summary)
+            if status < 0 or status % 2 == 0:
+                print("  ERROR: it did not end by isa-debug-exit",
+                      qemu.summary(), output, sep="\n")
+                return False
         results.append((status, summary))
         outputs.append(output.splitlines())
     if results[0] != results[1]:
