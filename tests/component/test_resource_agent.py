@@ -144,7 +144,7 @@ def test_unknown_action(agent):
        relative=("vm0.xml", ERR_CONFIGURED, "not an absolute path: vm0.xml"),
        long=("/" + "0" * 255, ERR_CONFIGURED, "more than 255 bytes"),
        missing=(MISSING, ERR_INSTALLED, f"no such file: {MISSING}"),
-       nbd=(EXAMPLE, ERR_CONFIGURED, "NBD disk: set disks=reserved"))
+       nbd=(EXAMPLE, ERR_CONFIGURED, "NBD disk without disks=reserved"))
 def test_start_refuses_config(agent, cib, config, status, reason):
     assert reason in agent("start", status, config=config)
     assert not Path("/run/kemari").exists()
