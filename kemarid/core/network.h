@@ -53,10 +53,9 @@ enum kmr_probe {
 struct kmr_nic {
     uint8_t id[KMR_MAC_BYTES];   /* from the guest's; equal on both nodes */
     char bridge[KMR_IFNAME_MAX]; /* the bridge's name, or "" */
-    uint8_t
-        bridge_mac[KMR_MAC_BYTES]; /* for probes; all zero if it takes none */
-    uint8_t link;                  /* enum kmr_link */
-    uint8_t probe;                 /* enum kmr_probe */
+    uint8_t bridge_mac[KMR_MAC_BYTES]; /* all zero if it takes no probes */
+    uint8_t link;                      /* enum kmr_link */
+    uint8_t probe;                     /* enum kmr_probe */
 };
 
 /*

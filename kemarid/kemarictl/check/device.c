@@ -14,8 +14,8 @@
 
 #include "hypervisor/domxml_backends.h"
 #include "kemarictl/check/device_map.h"
-#include "kemarictl/check/libvirt.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/check/libvirt.h"
 
 #define XHCI_XML \
     "<controller type='usb' index='%s' model='qemu-xhci' ports='15'/>"

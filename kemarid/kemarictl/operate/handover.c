@@ -11,8 +11,8 @@
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/operation.h"
-#include "kemarictl/vm/protection.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/protection.h"
 
 #define MOVE_WAIT_MS 25000 /* kemarid gives up first. */
 /* A longer downtime indicates that the clocks of the nodes differ. */
