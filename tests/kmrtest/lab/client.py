@@ -37,6 +37,7 @@ class Client:
         self.last_s = last_s
         self.stderr = stderr
         self.log = f"{base.RECORDS}/client-{vm}.log"
+        self.ledger = f"{base.RECORDS}/client-{vm}.ledger"
         self.json = f"{base.RECORDS}/client-{vm}.json"
         self.arguments = ["--host", self.host, "--port", str(PORT),
                           "--connections", str(connections),
@@ -51,7 +52,7 @@ class Client:
         self.child = subprocess.Popen(
             [*self.exec_prefix, build.directory() / "qualify/workload-client",
              *self.arguments, "--log", self.log, "--json", self.json,
-             "--ledger", f"{base.RECORDS}/client-{self.vm}.ledger",
+             "--ledger", self.ledger,
              "--connect-ms", str(self.first_s * 1000),
              "--drain-ms", str(self.last_s * 1000)],
             stdin=subprocess.DEVNULL, stderr=self.stderr)

@@ -105,7 +105,7 @@ def wait_primary(node, timeout=120):
              lambda: pair.primary([QUORUM_NODE]) == node, timeout, 0.5)
 
 
-def _settled():
+def settled():
     """Returns the status if vm0 is protected, and Pacemaker has caught up."""
     now = pair.wait_protected(TIMEOUT_S, nodes=[QUORUM_NODE])
     located = cluster.in_node(
@@ -135,7 +135,7 @@ class Guest:
 
     def wait_protected(self, on=None):
         """Also asserts that the guest runs on the node `on`, if given."""
-        now = wait("Pacemaker to settle", _settled)
+        now = wait("Pacemaker to settle", settled)
         self.primary = now["primary"]["node"]
         self.standby = now["standby"]["node"]
         assert on in (None, self.primary), \

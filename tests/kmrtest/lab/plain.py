@@ -6,8 +6,8 @@ import re
 from kmrtest.lab import disks, pair
 
 
-def start(node="node1", vm="vm0", kind="replicated", devices=""):
-    """Defines and starts the domain, with libvirt's default drivers.
+def write_xml(node, path, vm="vm0", kind="replicated", devices=""):
+    """Writes the domain's XML to `path`, with libvirt's default drivers.
 
     For the kind "replicated", its disk is an image that only this node has.
     """
@@ -18,7 +18,12 @@ def start(node="node1", vm="vm0", kind="replicated", devices=""):
         xml = re.sub("<.* model='none'/>", "", xml)
     xml = re.sub("<emulator>.*</emulator>|<driver name='qemu'/>| cache='none'",
                  "", xml).replace("</devices>", devices + "</devices>")
-    disks.live_path(node, "/run/plain.xml").write_text(xml)
+    pair.on(node, "sh", "-ec", 'printf %s "$1" >$0; sync $0', path, xml)
+
+
+def start(node="node1", vm="vm0", kind="replicated", devices=""):
+    """Defines and starts the domain of write_xml()."""
+    write_xml(node, "/run/plain.xml", vm, kind, devices)
     pair.shell(node, f"virsh define /run/plain.xml; virsh start {vm}")
 
 
