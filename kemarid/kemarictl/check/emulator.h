@@ -10,7 +10,7 @@
 
 #include <stdbool.h>
 
-#define KMR_EMULATOR_TIMEOUT_MS 10000u
+#define KMR_EMULATOR_TIMEOUT_MS 30000u
 
 enum kmr_emulator_kind {
     KMR_EMULATOR_PATCHED,   /* QEMU with Kemari's patches */

@@ -15,8 +15,8 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 
-#define QUERY_TIMEOUT_MS 10000u
-#define CHANGE_TIMEOUT_MS 20000u
+#define QUERY_TIMEOUT_MS 30000u
+#define CHANGE_TIMEOUT_MS 60000u
 #define WAIT_TIMEOUT_MS 180000u
 #define NOT_CONNECTED 102 /* exit codes of cibadmin */
 #define NO_SUCH_OBJECT 105
