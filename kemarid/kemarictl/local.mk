@@ -18,6 +18,7 @@ kemarictl_SOURCES = \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
 	%D%/disk/image_tool.c %D%/disk/image_tool.h \
+	%D%/disk/lvm.c %D%/disk/lvm.h \
 	%D%/disk/rbd_source.c %D%/disk/rbd_source.h \
 	%D%/disk/replica_images.c %D%/disk/replica_images.h \
 	%D%/disk/restore_image.c %D%/disk/restore_image.h \
@@ -53,6 +54,7 @@ kemarictl_SOURCES = \
 	%D%/define/guard.c %D%/define/guard.h \
 	%D%/define/import.c \
 	%D%/define/provision.c %D%/define/provision.h \
+	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
 	%D%/monitor/domains.c \
 	%D%/monitor/events.c \

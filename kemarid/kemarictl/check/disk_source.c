@@ -16,7 +16,9 @@
 #include <limits.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 
+#include "common/file.h"
 #include "kemarictl/check/libvirt.h"
 #include "storage/image.h"
 #include "storage/shareddisk.h"
@@ -152,6 +154,29 @@ static void check_file(struct kmr_check *check, const struct layer *layer,
     }
 }
 
+/* A pair replicates a discard as a write of zeroes, if that is cheap. */
+static void check_discard(struct kmr_check *check, const struct layer *layer,
+                          const char *path)
+{
+    struct stat device;
+    char limit[24];
+
+    if (kmr_xml_prop_is(layer->driver, "discard", "unmap") &&
+        !kmr_xml_prop_is(layer->driver, "type", "qcow2") &&
+        stat(path, &device) == 0 &&
+        kmr_file_line(limit, sizeof(limit),
+                      "/sys/dev/block/%u:%u/queue/write_zeroes_max_bytes",
+                      major(device.st_rdev), minor(device.st_rdev)) &&
+        strcmp(limit, "0") == 0) {
+        kmr_edit_manual(
+            kmr_check_warning(check, layer->driver, layer->label,
+                              "the guest's discards are ignored, because %s "
+                              "cannot zero blocks without writing them",
+                              path),
+            "if it is a thin volume, leave room for its full size in the pool");
+    }
+}
+
 static void check_block_device(struct kmr_check *check,
                                const struct layer *layer, const char *path)
 {
@@ -159,6 +184,9 @@ static void check_block_device(struct kmr_check *check,
 
     kmr_shareddisk_find(path, NULL, &device);
     check_sharing(check, layer, path, device.shared, device.what);
+    if (layer->writable && check->replicated_disks) {
+        check_discard(check, layer, path);
+    }
 }
 
 void kmr_check_disk_source_encrypted(struct kmr_check *check,

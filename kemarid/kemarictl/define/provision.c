@@ -12,6 +12,7 @@
 #include <glib.h>
 
 #include "hypervisor/domxml_tpm.h"
+#include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
@@ -38,6 +39,7 @@ static bool measure(const char *only, const struct kmr_domxml *dom,
     }
     json_object_foreach(images, name, image) {
         const char *path = kmr_ctl_json_str(image, "path");
+        g_autofree char *error = NULL;
         struct kmr_image now;
 
         if (!kmr_ctl_json_is(image, "kind", "disk") ||
@@ -54,6 +56,11 @@ static bool measure(const char *only, const struct kmr_domxml *dom,
         }
         kmr_ctl_provision_add_size(sizes, name, now.virtual_bytes,
                                    now.allocated_bytes);
+        if (kmr_ctl_provision_lvm_measure(path, json_object_get(sizes, name),
+                                          &error) != 0) {
+            g_strlcpy(ret_error, error, KMR_IMAGE_WHY_MAX);
+            return false;
+        }
     }
     return true;
 }

@@ -23,6 +23,7 @@
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/checksum.h"
+#include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/doctor/doctor_quorum.h"
@@ -349,6 +350,32 @@ static void check_image(struct task *task, const struct image *image,
     }
 }
 
+static void provide_device(struct task *task, const struct image *image,
+                           const json_t *size)
+{
+    const struct kmr_ctl_provision_lvm volume = {
+        .path = image->path,
+        .size = size,
+        .claimed = task->claimed,
+        .is_source = task->is_source,
+        .grow = has_flag(task, "grow"),
+        .apply = has_flag(task, "apply") && json_array_size(task->errors) == 0,
+    };
+    g_autofree char *text = NULL;
+    int result =
+        has_flag(task, "replicated") && strcmp(image->format, "raw") == 0
+            ? kmr_ctl_provision_lvm(&volume, &text)
+            : 0;
+
+    if (result == 0) {
+        check_image(task, image, true);
+    } else if (result < 0) {
+        add(task->errors, "disk %s: %s", image->target, text);
+    } else if (text) {
+        add(task->actions, "%s", text);
+    }
+}
+
 static void provide_disk(struct task *task, const xmlNode *disk)
 {
     struct image image = { .base = kmr_xml_child(disk, "backingStore") };
@@ -375,8 +402,10 @@ static void provide_disk(struct task *task, const xmlNode *disk)
     if (has_flag(task, "only_missing") && access(image.path, F_OK) == 0) {
         return;
     }
-    if (is_device || grow || access(image.path, F_OK) == 0) {
-        check_image(task, &image, is_device);
+    if (is_device) {
+        provide_device(task, &image, sizes);
+    } else if (grow || access(image.path, F_OK) == 0) {
+        check_image(task, &image, false);
     } else {
         provide_file(task, &image);
     }

@@ -10,6 +10,7 @@
  *   hosts       an object whose keys are the nodes that take part
  *   sizes       for a disk that grows, or is new and replicated, by its target:
  *               its size in `bytes`, and the free bytes that it needs in `room`
+ *               (provision_lvm.h adds a logical volume's names)
  *   replicated  whether each node has its own images
  *   new         whether the cluster does not manage the VM yet
  *   grow        whether the disks in `sizes` exist, and will grow

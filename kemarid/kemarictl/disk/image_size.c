@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Measures and grows the image files of a replica. See image_size.h. */
+/* Measures and grows the images of a replica. See image_size.h. */
 #include "kemarictl/disk/image_size.h"
 
 #include <fcntl.h>
@@ -10,6 +10,7 @@
 
 #include "common/safepath.h"
 #include "kemarictl/disk/image_tool.h"
+#include "kemarictl/disk/lvm.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/json.h"
 #include "state/replicajson.h"
@@ -25,7 +26,17 @@ static bool is_recorded_file(const json_t *image, const char *path)
     return !status.device && status.id == kmr_json_u64(image, "id");
 }
 
-/* Returns the virtual size of a disk's image file, and 0 for anything else. */
+/* Returns true if `image` is raw, and still the recorded logical volume. */
+static bool is_recorded_volume(const json_t *image)
+{
+    const char *path = kmr_ctl_json_str(image, "path");
+
+    return kmr_ctl_json_is(image, "format", "raw") &&
+           kmr_ctl_lvm_is_volume(path) &&
+           kmr_imagewatch_stat(path).id == kmr_json_u64(image, "id");
+}
+
+/* Returns the virtual size of a disk that can grow, and 0 for anything else. */
 static uint64_t virtual_bytes(const json_t *image)
 {
     const char *path = kmr_ctl_json_str(image, "path");
@@ -33,7 +44,7 @@ static uint64_t virtual_bytes(const json_t *image)
     char error[KMR_IMAGE_WHY_MAX];
 
     if (kmr_ctl_json_is(image, "kind", "disk") &&
-        is_recorded_file(image, path)) {
+        (is_recorded_file(image, path) || is_recorded_volume(image))) {
         kmr_image_inspect(path, kmr_ctl_json_str(image, "format"), 0, &content,
                           error);
     }
@@ -89,7 +100,11 @@ int kmr_ctl_image_size_grow(json_t *images, const char *sizes,
         if (bytes == 0 || bytes >= wanted) {
             continue;
         }
-        error = resize(image, wanted);
+        if (is_recorded_volume(image)) {
+            kmr_ctl_lvm_extend(kmr_ctl_json_str(image, "path"), wanted, &error);
+        } else {
+            error = resize(image, wanted);
+        }
         if (error) {
             snprintf(ret_error, KMR_IMAGE_WHY_MAX,
                      "disk %s: cannot grow %s: %s", name,

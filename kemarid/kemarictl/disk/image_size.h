@@ -7,19 +7,19 @@
  * follows a grown disk whenever its node next gets the standby.
  *
  * `images` is a list as in replica_images.h. The sizes travel as a text that
- * has ",TARGET:size=BYTES" for each disk. Block devices are left to the
- * administrator. Both functions block.
+ * has ",TARGET:size=BYTES" for each disk. Files and raw logical volumes can
+ * grow. Both functions block.
  */
 
 #include <jansson.h>
 
 #include "storage/image.h"
 
-/* Returns the sizes of the readable image files, as a text to g_free(). */
+/* Returns the sizes of the readable images, as a text to g_free(). */
 char *kmr_ctl_image_size_measure(json_t *images);
 
 /*
- * Grows each image file that is smaller than in `sizes`. R9 must allow that the
+ * Grows each image that is smaller than in `sizes`. R9 must allow that the
  * images are overwritten. Returns the number of grown images, or -1 and a
  * message in `ret_error`.
  */

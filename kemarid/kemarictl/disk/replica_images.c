@@ -24,6 +24,7 @@
 #include "core/text.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/lvm.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
@@ -209,6 +210,14 @@ static void take_stamp(json_t *image, struct kmr_imagestat status, bool flush)
     json_object_del(image, "moved");
 }
 
+uint64_t kmr_ctl_replica_images_stamp(const char *path)
+{
+    json_auto_t *image = json_pack("{s:s}", "path", path);
+
+    take_stamp(image, kmr_imagewatch_stat(path), true);
+    return kmr_json_u64(image, "stamp");
+}
+
 /*
  * Returns true if the path still refers to the recorded file. An id of 0
  * matches any file, because libvirt creates the NVRAM file after the replica is
@@ -386,16 +395,17 @@ static bool scan(const json_t *image, const json_t *before, bool exclusive,
                  bool *ret_empty, char *ret_error)
 {
     const char *path = kmr_json_string(image, "path");
+    bool blank = kmr_ctl_lvm_is_blank(kmr_json_u64(image, "stamp"));
     struct kmr_image content;
 
     if (kmr_image_inspect(path, kmr_json_string(image, "format"),
-                          is_unchanged(image, before)
+                          blank || is_unchanged(image, before)
                               ? SCAN_UNCHANGED_TIMEOUT_MS
                               : SCAN_TIMEOUT_MS,
                           &content, ret_error) != 0) {
         return false;
     }
-    *ret_empty = content.data == KMR_IMAGE_EMPTY;
+    *ret_empty = blank || content.data == KMR_IMAGE_EMPTY;
     return !(exclusive && content.in_use) ||
            fail(ret_error, "%s is in use by another process", path);
 }

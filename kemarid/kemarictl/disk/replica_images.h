@@ -105,4 +105,7 @@ void kmr_ctl_replica_images_keep_dropped(json_t *found, json_t *recorded);
 bool kmr_ctl_replica_images_fit(json_t *found, const char *sizes,
                                 char ret_error[KMR_IMAGE_WHY_MAX]);
 
+/* Returns the stamp that the image `path` has now. */
+uint64_t kmr_ctl_replica_images_stamp(const char *path);
+
 #endif

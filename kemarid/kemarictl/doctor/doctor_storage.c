@@ -3,11 +3,13 @@
 #include "kemarictl/doctor/doctor_storage.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/lvm.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
@@ -19,7 +21,49 @@
     "devices/disk//source/@file | devices/disk//source/@dev | os/kernel | " \
     "os/initrd"
 
-/* `seen` has the device numbers of the file systems that were checked. */
+static void check_pool(json_t *findings, GHashTable *seen, const char *path)
+{
+    struct kmr_ctl_lvm_volume volume;
+    struct kmr_ctl_lvm_space pool;
+    g_autofree char *error = NULL, *name = NULL;
+    int err = kmr_ctl_lvm_find(path, &volume, &error);
+    bool full;
+
+    if (err == -ENODEV || (!err && !volume.pool[0])) {
+        return;
+    }
+    name =
+        err ? g_strdup(path) : g_strjoin("/", volume.group, volume.pool, NULL);
+    if (!g_hash_table_add(seen, GSIZE_TO_POINTER(g_intern_string(name)))) {
+        return;
+    }
+    if (err || (err = kmr_ctl_lvm_space(&volume, &pool, &error))) {
+        kmr_ctl_diagnosis_add(findings,
+                              err == -ENOTSUP ? KMR_DIAG_ERROR
+                                              : KMR_DIAG_WARNING,
+                              "storage", "%s: %s", path, error);
+        return;
+    }
+    full = MAX(pool.data_percent, pool.metadata_percent) >= FULL_PERCENT;
+    kmr_ctl_diagnosis_add(
+        findings, full ? KMR_DIAG_WARNING : KMR_DIAG_OK, "storage",
+        "the thin pool %s has %" PRIu64
+        " MiB free (data %.0f %% full, metadata %.0f %%)%s",
+        name, pool.free_bytes >> 20, pool.data_percent, pool.metadata_percent,
+        full ? ", and a full one stops guests; extend it with lvextend" : "");
+    if (pool.queues_when_full) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "storage",
+            "when the thin pool %s is full, guests stall for a minute before "
+            "they move; run: lvchange --errorwhenfull y %s",
+            name, name);
+    }
+}
+
+/*
+ * `seen` has what was checked: the device numbers of file systems, and the
+ * interned names of thin pools.
+ */
 static void check_space(json_t *findings, GHashTable *seen, const char *path)
 {
     struct stat file;
@@ -50,7 +94,6 @@ static void check_file(json_t *findings, GHashTable *seen,
     const xmlNode *disk = kmr_xml_find(name, "../parent::disk");
     bool writable = disk && kmr_domxml_is_writable(disk);
     bool creatable = writable && !definition->file &&
-                     kmr_xml_prop_is(disk, "type", "file") &&
                      definition->storage == KMR_CTL_STORAGE_REPLICATED;
     struct stat file;
 
@@ -61,6 +104,8 @@ static void check_file(json_t *findings, GHashTable *seen,
                               creatable ? "run: kemarictl provision "
                                         : "provide it on this node",
                               creatable ? definition->vm : "");
+    } else if (path && writable && kmr_ctl_lvm_is_volume(path)) {
+        check_pool(findings, seen, path);
     } else if (path && writable) {
         check_space(findings, seen, path);
     }

@@ -38,6 +38,7 @@
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/image_size.h"
+#include "kemarictl/disk/lvm.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/helper/definition_cache.h"
 #include "kemarictl/util/json.h"
@@ -251,6 +252,20 @@ static void create_bitmap_file(const struct store *store)
     }
 }
 
+/* QEMU's writes to a new volume need not change its stamp. */
+static bool clear_blank_marks(struct store *store, json_t *images)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(images, name, image) {
+        if (kmr_ctl_lvm_clear_blank(kmr_json_u64(image, "stamp")) != 0) {
+            return fail(store, "cannot delete a file in " STATE_DIR);
+        }
+    }
+    return true;
+}
+
 /*
  * Records the current images as the replica that `meta` describes. Fails if
  * they have changed since the inspection on which kemarid has based its
@@ -280,7 +295,7 @@ static bool accept_images(struct store *store, const struct kmr_metadata *meta)
      */
     kmr_ctl_replica_images_keep_dropped(found, store->recorded);
     create_bitmap_file(store); /* Saving syncs the directory. */
-    if (!save(store, meta, found)) {
+    if (!save(store, meta, found) || !clear_blank_marks(store, found)) {
         return false;
     }
     store->replica.images = KMR_IMAGES_INTACT;

@@ -138,6 +138,19 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                : kmr_ctl_device_change_provision(change, false, ret_error);
 }
 
+/* QEMU cannot resize a logical volume. It only takes over the new size. */
+static int extend_volume(struct kmr_ctl_device_change *change, char **ret_error)
+{
+    if (!change->provision.replicated ||
+        !kmr_xml_prop_is(kmr_ctl_device_change_find(change->live, change->name),
+                         "type", "block")) {
+        return 0;
+    }
+    /* No standby can start while the volume is larger than the disk. */
+    change->op->unfinished = true;
+    return kmr_ctl_device_change_provision(change, true, ret_error);
+}
+
 static int grow(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct kmr_ctl_device_change *change = op->state;
@@ -146,7 +159,8 @@ static int grow(struct kmr_ctl_operation *op, char **ret_error)
     int err = 0;
 
     if (!change->done &&
-        !(err = kmr_ctl_device_change_suspend(change, ret_error))) {
+        !(err = kmr_ctl_device_change_suspend(change, ret_error)) &&
+        !(err = extend_volume(change, ret_error))) {
         printf("Growing disk %s\n", change->name);
         err = kmr_ctl_device_change_virsh(change,
                                           KMR_ARGV("blockresize", change->vm,

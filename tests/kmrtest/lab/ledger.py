@@ -38,6 +38,7 @@ DOMAIN = """<domain type='qemu'><name>{name}</name><uuid>{uuid}</uuid>
 DISK = """
 <disk type='file' device='disk'><driver name='qemu' type='{form}' cache='none'/>
 <source file='{path}'/><target dev='{target}' bus='virtio'/></disk>"""
+DEVICE = DISK.replace("'file'", "'block'").replace("file=", "dev=")
 
 
 def assemble():

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Inspects, creates and extends logical volumes. See lvm.h. */
+#include "kemarictl/disk/lvm.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/file.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "storage/shareddisk.h"
+
+#define TIMEOUT_MS 30000u
+#define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+#define BLANK_MARK "%016" PRIx64 ".blank"
+#define DRAFT_SUFFIX ".kemari-new"
+
+/*
+ * kemarid's unit forbids its children to write to devices and to /etc/lvm.
+ * Below a unit, LVM therefore runs as a transient service.
+ */
+#define OUTSIDE_OF_UNIT \
+    KMR_ARGV("systemd-run", "--quiet", "--pipe", "--wait", "--collect", "--")
+
+static void append(GStrvBuilder *builder, const char *const *words)
+{
+    for (; *words; words++) {
+        g_strv_builder_add(builder, *words);
+    }
+}
+
+static int lvm(const char *const *args, char **ret_out, char **ret_error)
+{
+    g_autoptr(GStrvBuilder) builder = g_strv_builder_new();
+    g_autofree char *error = NULL;
+    g_auto(GStrv) argv = NULL;
+    const char *rest;
+    int status;
+
+    if (g_getenv("INVOCATION_ID") && access("/run/systemd/system", F_OK) == 0) {
+        append(builder, OUTSIDE_OF_UNIT);
+    }
+    /* The locale would change the decimal point. */
+    append(builder,
+           KMR_ARGV("env", "LC_ALL=C", "LVM_SUPPRESS_FD_WARNINGS=1", "lvm"));
+    append(builder, args);
+    argv = g_strv_builder_end(builder);
+    status = kmr_ctl_program_run((const char *const *)argv, NULL, TIMEOUT_MS,
+                                 ret_out, &error);
+    if (status == 0) {
+        return 0;
+    }
+    /* The message begins with the wrapper's name. */
+    rest = g_str_has_prefix(error, argv[0]) ? error + strlen(argv[0]) : NULL;
+    return kmr_ctl_error_set(ret_error, -EIO, "%s%s", rest ? args[0] : "",
+                             rest ? rest : error);
+}
+
+/* Gets the first row that "lvs" or "vgs" selects, or NULL if there is none. */
+static int report(const char *command, const char *fields, const char *select,
+                  json_t **ret_row, char **ret_error)
+{
+    g_autofree char *out = NULL, *kind = g_strndup(command, strlen("lv"));
+    json_auto_t *all = NULL;
+    json_t *rows;
+    int err =
+        lvm(KMR_ARGV(command, "--reportformat=json", "--units=b", "--nosuffix",
+                     "--binary", "--options", fields, "--select", select),
+            &out, ret_error);
+
+    if (err) {
+        return err;
+    }
+    all = json_loads(out, 0, NULL);
+    if (json_unpack(all, "{s:[{s:o}]}", "report", kind, &rows) != 0) {
+        return kmr_ctl_error_set(ret_error, -EBADMSG,
+                                 "%s has printed no valid report", command);
+    }
+    *ret_row = json_incref(json_array_get(rows, 0));
+    return 0;
+}
+
+static uint64_t bytes_of(const json_t *row, const char *field)
+{
+    return g_ascii_strtoull(kmr_ctl_json_str(row, field), NULL, 10);
+}
+
+static double percent_of(const json_t *row, const char *field)
+{
+    return g_ascii_strtod(kmr_ctl_json_str(row, field), NULL);
+}
+
+/* Returns the allocated bytes of a thin volume or a thin pool. */
+static uint64_t data_bytes(const json_t *row)
+{
+    uint64_t bytes = bytes_of(row, "lv_size");
+
+    return (uint64_t)((double)bytes * (percent_of(row, "data_percent") / 100));
+}
+
+bool kmr_ctl_lvm_is_volume(const char *path)
+{
+    struct kmr_shareddisk device;
+
+    return kmr_shareddisk_find(path, NULL, &device) == 0 &&
+           g_str_has_prefix(device.id, "LVM-");
+}
+
+int kmr_ctl_lvm_find(const char *path, struct kmr_ctl_lvm_volume *ret_volume,
+                     char **ret_error)
+{
+    g_autofree char *select =
+        g_strdup_printf("lv_path=\"%s\" || lv_dm_path=\"%s\"", path, path);
+    struct kmr_ctl_lvm_volume volume;
+    json_auto_t *row = NULL;
+    int err =
+        report("lvs", "vg_name,lv_name,pool_lv,lv_size,data_percent,segtype",
+               select, &row, ret_error);
+    bool thin = kmr_ctl_json_is(row, "segtype", "thin");
+
+    if (err || !row) {
+        return err ? err : -ENODEV;
+    }
+    g_strlcpy(volume.group, kmr_ctl_json_str(row, "vg_name"),
+              sizeof(volume.group));
+    g_strlcpy(volume.name, kmr_ctl_json_str(row, "lv_name"),
+              sizeof(volume.name));
+    /* A cached volume has a pool, too. */
+    g_strlcpy(volume.pool, thin ? kmr_ctl_json_str(row, "pool_lv") : "",
+              sizeof(volume.pool));
+    volume.bytes = bytes_of(row, "lv_size");
+    volume.allocated_bytes = thin ? data_bytes(row) : volume.bytes;
+    *ret_volume = volume;
+    return 0;
+}
+
+int kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
+                      struct kmr_ctl_lvm_space *ret_space, char **ret_error)
+{
+    struct kmr_ctl_lvm_space space;
+    bool thin = volume->pool[0];
+    g_autofree char *select = NULL;
+    json_auto_t *row = NULL;
+    int err;
+
+    snprintf(space.name, sizeof(space.name), "%s%s%s", volume->group,
+             thin ? "/" : "", volume->pool);
+    select =
+        g_strdup_printf("%s=\"%s\"",
+                        thin ? "segtype=thin-pool && lv_full_name" : "vg_name",
+                        space.name);
+    err =
+        thin ? report("lvs",
+                      "vg_extent_size,lv_size,data_percent,metadata_percent,"
+                      "zero,lv_when_full",
+                      select, &row, ret_error)
+             : report("vgs", "vg_extent_size,vg_free", select, &row, ret_error);
+    if (err) {
+        return err;
+    }
+    space.extent_bytes = bytes_of(row, "vg_extent_size");
+    if (space.extent_bytes == 0) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "there is no %s %s; create it",
+                                 thin ? "thin pool" : "volume group",
+                                 space.name);
+    }
+    /*
+     * A resync skips zeroes where the target has no chunk yet. In such a pool,
+     * a later write to that chunk would turn them into old data.
+     */
+    if (kmr_ctl_json_is(row, "zero", "0")) {
+        return kmr_ctl_error_set(
+            ret_error, -ENOTSUP,
+            "the thin pool %s does not zero new chunks, which corrupts "
+            "replicas; run: lvchange --zero y %s",
+            space.name, space.name);
+    }
+    space.free_bytes = thin ? bytes_of(row, "lv_size") - data_bytes(row)
+                            : bytes_of(row, "vg_free");
+    space.data_percent = percent_of(row, "data_percent");
+    space.metadata_percent = percent_of(row, "metadata_percent");
+    space.queues_when_full = kmr_ctl_json_is(row, "lv_when_full", "queue");
+    *ret_space = space;
+    return 0;
+}
+
+static int mark_blank(uint64_t stamp, char **ret_error)
+{
+    g_autofree char *name = g_strdup_printf(BLANK_MARK, stamp);
+    int err = kmr_file_replace(STATE_DIR, name, "");
+
+    return err ? kmr_ctl_error_set(ret_error, err,
+                                   "cannot write " STATE_DIR "/%s: %s", name,
+                                   strerror(-err))
+               : 0;
+}
+
+bool kmr_ctl_lvm_is_blank(uint64_t stamp)
+{
+    g_autofree char *path = g_strdup_printf(STATE_DIR "/" BLANK_MARK, stamp);
+
+    return access(path, F_OK) == 0;
+}
+
+int kmr_ctl_lvm_clear_blank(uint64_t stamp)
+{
+    g_autofree char *path = g_strdup_printf(STATE_DIR "/" BLANK_MARK, stamp);
+
+    if (unlink(path) != 0) {
+        return errno == ENOENT ? 0 : -errno;
+    }
+    return kmr_file_sync(STATE_DIR);
+}
+
+/* kemarid inspects a device when it appears, so it gets its name last. */
+int kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
+                       uint64_t (*stamp)(const char *path), char **ret_error)
+{
+    const char *group = volume->group;
+    g_autofree char *draft = g_strconcat(volume->name, DRAFT_SUFFIX, NULL);
+    g_autofree char *path = g_strdup_printf("/dev/%s/%s", group, draft);
+    g_autofree char *size = g_strdup_printf("%" PRIu64 "b", volume->bytes);
+    int err;
+
+    if ((access(path, F_OK) == 0 &&
+         (err = lvm(KMR_ARGV("lvremove", "--yes", path), NULL, ret_error))) ||
+        (err = lvm(volume->pool[0]
+                       ? KMR_ARGV("lvcreate", "--yes", "--name", draft,
+                                  "--virtualsize", size, "--thinpool",
+                                  volume->pool, group)
+                       : KMR_ARGV("lvcreate", "--yes", "--name", draft,
+                                  "--size", size, "--wipesignatures=y", group),
+                   NULL, ret_error)) ||
+        (err = mark_blank(stamp(path), ret_error))) {
+        return err;
+    }
+    return lvm(KMR_ARGV("lvrename", group, draft, volume->name), NULL,
+               ret_error);
+}
+
+int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error)
+{
+    g_autofree char *size = g_strdup_printf("%" PRIu64 "b", bytes);
+
+    return lvm(KMR_ARGV("lvextend", "--size", size, path), NULL, ret_error);
+}

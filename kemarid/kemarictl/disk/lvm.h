@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DISK_LVM_H
+#define KMR_KEMARICTL_DISK_LVM_H
+
+/*
+ * Runs LVM's commands on this node. The functions block. Those with `ret_error`
+ * return 0, or else -errno and a message to g_free().
+ */
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define KMR_CTL_LVM_NAME_MAX 128
+
+/* This is a volume group, or a thin pool in one. */
+struct kmr_ctl_lvm_space {
+    char name[2 * KMR_CTL_LVM_NAME_MAX]; /* GROUP or GROUP/POOL */
+    uint64_t free_bytes, extent_bytes;
+    /* Only a thin pool has the rest. */
+    double data_percent, metadata_percent;
+    bool queues_when_full;
+};
+
+struct kmr_ctl_lvm_volume {
+    char group[KMR_CTL_LVM_NAME_MAX], name[KMR_CTL_LVM_NAME_MAX];
+    char pool[KMR_CTL_LVM_NAME_MAX]; /* "" unless the volume is thin */
+    uint64_t bytes, allocated_bytes;
+};
+
+/* Returns true if `path` is an active logical volume. It runs no command. */
+bool kmr_ctl_lvm_is_volume(const char *path);
+
+/*
+ * Describes the volume /dev/GROUP/NAME or /dev/mapper/GROUP-NAME, which need
+ * not be active. Returns -ENODEV, without a message, if there is none.
+ */
+int kmr_ctl_lvm_find(const char *path, struct kmr_ctl_lvm_volume *ret_volume,
+                     char **ret_error);
+
+/*
+ * Describes where `volume` takes its blocks from. Returns -ENOTSUP for a pool
+ * that would corrupt a replica.
+ */
+int kmr_ctl_lvm_space(const struct kmr_ctl_lvm_volume *volume,
+                      struct kmr_ctl_lvm_space *ret_space, char **ret_error);
+
+/*
+ * Creates `volume`, and marks it as blank. `stamp` returns the stamp of a
+ * device (replica_images.h).
+ *
+ * A new volume cannot be recognized by its content: a thick one has the data of
+ * deleted volumes, and reading or zeroing a large one takes hours. So it counts
+ * as empty for as long as it has its first stamp, and its first resync
+ * overwrites each block that differs.
+ */
+int kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
+                       uint64_t (*stamp)(const char *path), char **ret_error);
+
+/* Returns true if the device with this stamp is marked as blank. */
+bool kmr_ctl_lvm_is_blank(uint64_t stamp);
+
+/* Removes the mark, if any, before QEMU writes. Returns 0 or -errno. */
+int kmr_ctl_lvm_clear_blank(uint64_t stamp);
+
+/* Extends the volume `path` to `bytes`. */
+int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error);
+
+#endif
