@@ -16,6 +16,9 @@
  * the last peer (ram-log.c).  It is valid at every instant at which QEMU could
  * be killed, or else absent.  Without a stamp, every page is compared.
  *
+ * A saved state can refer to such a memfd in place of its pages; see
+ * load_reference().
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
@@ -24,8 +27,11 @@
 #include "exec/target_page.h"
 #include "hw/boards.h"
 #include "hw/qdev-properties.h"
+#include "io/channel-socket.h"
 #include "migration/kemari.h"
 #include "migration/migration.h"
+#include "migration/options.h"
+#include "migration/qemu-file.h"
 #include "migration/register.h"
 #include "monitor/monitor.h"
 #include "qapi/error.h"
@@ -61,6 +67,7 @@ struct KemariMemory {
 #define STAMP_MAGIC 0x4b4d5301
 
 #define LOCK_POLL_MS 10
+#define SEALS (F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL)
 
 typedef struct KemariStamp {
     uint32_t magic;             /* STAMP_MAGIC if the last two fields count */
@@ -233,8 +240,7 @@ static bool memfd_gets_huge_pages(void)
 static bool create_memfd(RAMBlock *rb, Error **errp)
 {
     int fd = qemu_memfd_create("kemari-ram", rb->max_length + stamp_size(rb),
-                               false, 0,
-                               F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL, errp);
+                               false, 0, SEALS, errp);
 
     if (fd < 0) {
         return false;
@@ -388,6 +394,76 @@ void coroutine_fn qmp_x_kemari_reuse_memory(const char *fdname,
     }
 }
 
+/* Sends @secret to the Unix socket @path, and returns the memfd, or -1. */
+static int fetch_memory(char *path, const char *secret, Error **errp)
+{
+    SocketAddress address = { .type = SOCKET_ADDRESS_TYPE_UNIX,
+                              .u.q_unix.path = path };
+    g_autoptr(QIOChannelSocket) sioc = qio_channel_socket_new();
+    QIOChannel *ioc = QIO_CHANNEL(sioc);
+    char byte;
+    struct iovec iov = { &byte, 1 };
+    g_autofree int *fds = NULL;
+    size_t nfds = 0;
+
+    if (qio_channel_socket_connect_sync(sioc, &address, errp) < 0 ||
+        qio_channel_write_all(ioc, secret, strlen(secret), errp) < 0 ||
+        qio_channel_readv_full(ioc, &iov, 1, &fds, &nfds, 0, errp) < 0) {
+        return -1;
+    }
+    if (nfds == 0) {
+        error_setg(errp, "'%s' has sent no file descriptor", path);
+        return -1;
+    }
+    return fds[0];
+}
+
+static bool map_fetched_memory(char *path, const char *secret, Error **errp)
+{
+    HostMemoryBackend *backend = current_machine->memdev;
+    RAMBlock *rb = backend->mr.ram_block;
+    int fd = check_backend(backend, errp) ? fetch_memory(path, secret, errp)
+                                          : -1;
+
+    if (fd < 0) {
+        return false;
+    }
+    /* After a failed attempt, the file has this size and the seals already. */
+    if (ftruncate(fd, rb->max_length + stamp_size(rb)) < 0 ||
+        (!is_sealed_memfd(fd) && fcntl(fd, F_ADD_SEALS, SEALS) < 0) ||
+        !lock_file(fd)) {
+        error_setg_errno(errp, errno, "cannot resize, seal or lock the memfd");
+    } else if (replace_ram(rb, fd, errp)) {
+        has_small_pages = !memfd_gets_huge_pages();
+        kemari_kept_memory_check_disks();
+        return true;
+    }
+    close(fd);
+    return false;
+}
+
+/*
+ * Management can receive a live migration from a QEMU without Kemari, and put
+ * its pages into a memfd.  It replaces them in the stream by this section, so
+ * the time to load that stream does not depend on the size of the RAM.
+ */
+static int load_reference(QEMUFile *f, void *opaque, int version_id)
+{
+    char path[256], secret[256];
+    Error *err = NULL;
+
+    if (!runstate_check(RUN_STATE_INMIGRATE) || migrate_kemari() ||
+        !qemu_get_counted_string(f, path) ||
+        !qemu_get_counted_string(f, secret)) {
+        return -EINVAL;
+    }
+    if (!map_fetched_memory(path, secret, &err)) {
+        error_reportf_err(err, "kemari: cannot map the saved memory: ");
+        return -EIO;
+    }
+    return 0;
+}
+
 /* A read that has stopped the guest may have filled a part of its buffer. */
 static bool has_failed_request(void)
 {
@@ -422,13 +498,19 @@ void qmp_x_kemari_retire(Error **errp)
 /* Nothing has written to RAM yet: the ROMs are copied at the first reset. */
 static void machine_done(Notifier *notifier, void *opaque)
 {
-    static const SaveVMHandlers handlers = { .load_setup = load_setup };
+    static const SaveVMHandlers handlers = {
+        .load_setup = load_setup,
+        .load_state = load_reference,
+    };
     Object *options = object_new(TYPE_KEMARI_MEMORY);
     uint32_t keep_ms = KEMARI_MEMORY(options)->keep_ms;
     HostMemoryBackend *backend = current_machine->memdev;
     Error *err = NULL;
 
     object_unref(options);
+    if (backend) {
+        register_savevm_live(TYPE_KEMARI_MEMORY, 0, 1, &handlers, NULL);
+    }
     if (!keep_ms) {
         return;
     }
@@ -437,7 +519,6 @@ static void machine_done(Notifier *notifier, void *opaque)
         return;
     }
     kemari_ram_log_init(backend->mr.ram_block, keep_ms);
-    register_savevm_live(TYPE_KEMARI_MEMORY, 0, 1, &handlers, NULL);
     if (!check_backend(backend, &err) || !check_disks(&err) ||
         !create_memfd(backend->mr.ram_block, &err)) {
         warn_reportf_err(err, "kemari: memory is not kept: ");
