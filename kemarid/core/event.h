@@ -176,6 +176,7 @@ struct kmr_event_start {
 struct kmr_event_promote {
     uint32_t timeout_ms; /* Pacemaker's timeout, or 0 for none */
     bool disks_unusable; /* The local disks cannot boot; see `reason`. */
+    bool early; /* Pacemaker has yet to send its promote; see promote.c. */
 };
 
 struct kmr_event_demote {

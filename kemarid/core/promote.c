@@ -20,7 +20,17 @@ void kmr_promote_begin(struct kmr_step *step)
     bool takes_over = pair->phase == KMR_PHASE_CLAIMED ||
                       pair->phase == KMR_PHASE_TAKING_OVER;
 
-    pair->want = KMR_WANT_PROMOTED;
+    /*
+     * A saved guest must not wait for Pacemaker, which may be busy for minutes.
+     * An early promote boots it, but keeps the role that the monitor reports,
+     * as after a takeover.
+     */
+    if (!event->promote.early) {
+        pair->want = KMR_WANT_PROMOTED;
+    } else if (pair->want != KMR_WANT_UNPROMOTED ||
+               pair->phase != KMR_PHASE_IDLE) {
+        return;
+    }
     pair->disks.inspect = true; /* Check the images for outside changes. */
     if (event->promote.disks_unusable) {
         kmr_step_set_failure(pair, KMR_REASON_OTHER, event->reason);

@@ -31,6 +31,7 @@
 #include "daemon/status_json.h"
 #include "daemon/vm.h"
 #include "state/recorder.h"
+#include "daemon/qemu_process.h"
 
 #define MOVE_TIMEOUT_MS 20000u
 #define RESET_TIMEOUT_MS 10000u
@@ -290,6 +291,16 @@ static void move_standby(const struct request *req)
     kmr_rebalance_request_move(req->vm, req->client, req->argv[1]);
 }
 
+static void promote_early(const struct request *req)
+{
+    struct kmr_event event = { .type = KMR_EVENT_PROMOTE,
+                               .promote.early = true };
+
+    kmr_qemu_check_unmanaged(req->vm);
+    kmr_vm_step(req->vm, &event);
+    reply(req, 0, "");
+}
+
 static void rebalance(const struct request *req)
 {
     kmr_rebalance_request_plan(req->daemon, req->client);
@@ -376,6 +387,7 @@ static const struct route {
     { "hardware", hardware, .args = 0 },
     { "health", health, .args = 0, .haclient = always },
     { "move-standby", move_standby, .args = 2, .vm = true },
+    { "promote-early", promote_early, .args = 1, .vm = true },
     { "rebalance", rebalance, .args = 0, .haclient = always },
     { "recording", save_recording, .args = 0 },
     { "reset", reset, .args = 1, .vm = true },

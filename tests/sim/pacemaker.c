@@ -381,6 +381,12 @@ static void schedule(struct sim *sim, uint16_t partition)
         (best >= 0 ? best_score > score(sim, partition, (unsigned)current)
                    : sim->now_ms < pcmk->ban_ms[current])) {
         sim_agent_begin(sim, SIM_DEMOTE, (unsigned)current, best >= 0);
+    } else if (current < 0 && best >= 0 && sim->seed % 16 == 0 &&
+               sim->node[best].kemarid && sim_rng_chance(sim, 50)) {
+        struct kmr_event early = { .type = KMR_EVENT_PROMOTE,
+                                   .promote.early = true };
+
+        sim_daemon_step(sim, (unsigned)best, &early);
     } else if (current < 0 && best >= 0) {
         sim_agent_begin(sim, SIM_PROMOTE, (unsigned)best, false);
     }

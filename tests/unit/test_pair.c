@@ -5,7 +5,30 @@
  * sequence of transitions is a change of behavior.
  */
 
+#include "core/ocf.h"
 #include "tests/sim/scenario.h"
+
+/* An early promote needs a started resource, and leaves its role as it is. */
+static void test_early_promote(void **state)
+{
+    struct kmr_event early = { .type = KMR_EVENT_PROMOTE,
+                               .promote.early = true };
+    char reason[KMR_REASON_MAX];
+
+    (void)state;
+    scenario_init(3);
+    scenario_step(0, &early);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(1000);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_IDLE);
+    scenario_step(0, &early);
+    scenario_run(1000);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_DEGRADED);
+    assert_int_equal(kmr_ocf_monitor(scenario_pair(0), false, reason),
+                     KMR_OCF_SUCCESS);
+    assert_int_equal(kmr_ocf_promotion_score(scenario_pair(0)),
+                     KMR_SCORE_OWNER);
+}
 
 /* A promote boots the guest, and the other started node gets its standby. */
 static void test_boot_and_protect(void **state)
@@ -588,6 +611,7 @@ int main(void)
         cmocka_unit_test(test_load_times_out),
         cmocka_unit_test(test_degraded_owner_dies),
         cmocka_unit_test(test_failed_boot),
+        cmocka_unit_test(test_early_promote),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
