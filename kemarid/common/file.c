@@ -77,7 +77,8 @@ GStrv kmr_file_list(const char *format, ...)
 }
 
 /* g_file_set_contents_full() would ignore a failed fsync of the directory. */
-int kmr_file_replace(const char *directory, const char *name, const char *text)
+static int replace(const char *directory, const char *name, const char *text,
+                   mode_t mode)
 {
     g_autofree char *temp_name = g_strdup_printf(".%s.new", name);
     int dir = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC), fd, err = 0;
@@ -85,7 +86,7 @@ int kmr_file_replace(const char *directory, const char *name, const char *text)
     if (dir < 0) {
         return -errno;
     }
-    fd = openat(dir, temp_name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    fd = openat(dir, temp_name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
     if (fd < 0 || dprintf(fd, "%s", text) < 0 || fsync(fd) != 0 ||
         renameat(dir, temp_name, dir, name) != 0 || fsync(dir) != 0) {
         err = -errno;
@@ -95,6 +96,17 @@ int kmr_file_replace(const char *directory, const char *name, const char *text)
     }
     close(dir);
     return err;
+}
+
+int kmr_file_replace(const char *directory, const char *name, const char *text)
+{
+    return replace(directory, name, text, 0644);
+}
+
+int kmr_file_replace_secret(const char *directory, const char *name,
+                            const char *text)
+{
+    return replace(directory, name, text, 0600);
 }
 
 int kmr_file_sync(const char *path)

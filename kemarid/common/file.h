@@ -27,6 +27,10 @@ GStrv kmr_file_list(const char *format, ...) G_GNUC_PRINTF(1, 2);
 /* Replaces a file atomically and syncs it to disk. Returns 0 or -errno. */
 int kmr_file_replace(const char *directory, const char *name, const char *text);
 
+/* Likewise, but only the owner may read the file. */
+int kmr_file_replace_secret(const char *directory, const char *name,
+                            const char *text);
+
 /* Syncs a file or a directory to disk. Returns 0 or -errno. */
 int kmr_file_sync(const char *path);
 

@@ -14,7 +14,7 @@ char *kmr_saved_state_path(const char *vm)
     return g_strdup_printf(KMR_SAVED_STATE_DIR "/%s.save", vm);
 }
 
-static char *retired_path(const char *vm)
+char *kmr_saved_state_retired_path(const char *vm)
 {
     return g_strdup_printf(KMR_SAVED_STATE_DIR "/.%s.retired", vm);
 }
@@ -29,7 +29,7 @@ bool kmr_saved_state_exists(const char *vm)
 int kmr_saved_state_retire(const char *vm)
 {
     g_autofree char *path = kmr_saved_state_path(vm);
-    g_autofree char *retired = retired_path(vm);
+    g_autofree char *retired = kmr_saved_state_retired_path(vm);
     int dir = open(KMR_SAVED_STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     int err = 0;
 
@@ -46,7 +46,7 @@ int kmr_saved_state_retire(const char *vm)
 
 int kmr_saved_state_delete(const char *vm)
 {
-    g_autofree char *retired = retired_path(vm);
+    g_autofree char *retired = kmr_saved_state_retired_path(vm);
     int err = kmr_saved_state_retire(vm);
 
     return err || unlink(retired) == 0 || errno == ENOENT ? err : -errno;

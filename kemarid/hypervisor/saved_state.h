@@ -3,7 +3,7 @@
 #define KMR_HYPERVISOR_SAVED_STATE_H
 
 /*
- * A saved state is the file into which libvirt writes a guest's memory, while
+ * A saved state is the file that has a guest's memory, while
  * `kemarictl adopt` or `release` replaces its QEMU. It matches the disks only
  * until the guest runs again: a second restore would corrupt them. So a state
  * is restored paused, and is retired before the guest resumes.
@@ -17,6 +17,9 @@
 
 /* Returns the path of the VM's saved state, to g_free(). */
 char *kmr_saved_state_path(const char *vm);
+
+/* Likewise for a state that is retired, or is still being written. */
+char *kmr_saved_state_retired_path(const char *vm);
 
 /* Returns true unless the VM certainly has no saved state. */
 bool kmr_saved_state_exists(const char *vm);

@@ -95,7 +95,10 @@ kemarictl_SOURCES = \
 	%D%/adopt/adopt.c \
 	%D%/adopt/adopt_plan.c %D%/adopt/adopt_plan.h \
 	%D%/adopt/pending_changes.c %D%/adopt/pending_changes.h \
+	%D%/adopt/ram_holder.c %D%/adopt/ram_holder.h \
+	%D%/adopt/ram_stream.c %D%/adopt/ram_stream.h \
 	%D%/adopt/release.c %D%/adopt/release.h \
+	%D%/adopt/transfer_live.c %D%/adopt/transfer_live.h \
 	%D%/adopt/transfer_roms.c %D%/adopt/transfer_roms.h \
 	%D%/adopt/transfer_save.c %D%/adopt/transfer_save.h \
 	%D%/adopt/transfer_tpm.c %D%/adopt/transfer_tpm.h \

@@ -2,7 +2,7 @@
 /*
  * Moves a domain of this node's libvirt into the cluster, as adopt_plan.c has
  * planned; see docs/design/adoption.md. All that can fail harmlessly comes
- * first. Then the guest leaves its QEMU, by a save or a shutdown, and Pacemaker
+ * first. Then the guest leaves its QEMU, by a live migration, a save or a shutdown, and Pacemaker
  * promotes the resource. After a failure, release.c gives the guest back.
  */
 #include <errno.h>
@@ -116,6 +116,11 @@ static int promote(const struct adoption *adoption, char **ret_error)
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
     int err = kmr_ctl_vm_resource_enable(adoption->vm->name, true, ret_error);
 
+    /* If this fails, Pacemaker's promote restores the guest. */
+    if (!err && kmr_saved_state_exists(adoption->vm->name)) {
+        kmr_ctl_client_call(KMR_ARGV("promote-early", adoption->vm->name),
+                            REQUEST_TIMEOUT_MS, NULL, NULL);
+    }
     while (!err && kmr_ctl_wait_next(&wait)) {
         struct history history = read_history(adoption);
 
@@ -169,8 +174,8 @@ static int create_resource(struct adoption *adoption, char **ret_error)
 static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
 {
     g_autofree char *name = g_strconcat(transfer->vm, ".libvirt.xml", NULL);
-    int err =
-        kmr_file_replace(KMR_SAVED_STATE_DIR, name, transfer->libvirt_xml);
+    int err = kmr_file_replace_secret(KMR_SAVED_STATE_DIR, name,
+                                      transfer->libvirt_xml);
 
     if (err) {
         return kmr_ctl_error_set(ret_error, err,
@@ -203,20 +208,35 @@ static int check_unchanged(const struct kmr_ctl_transfer *transfer,
     return err;
 }
 
+/* libvirt does not know of the migration, and allows changes meanwhile. */
+static int on_migrated(const struct kmr_ctl_transfer *transfer,
+                       char **ret_error)
+{
+    int err = check_unchanged(transfer, ret_error);
+
+    return err ? err : undefine(transfer, ret_error);
+}
+
 static int take_from_libvirt(struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
+    enum kmr_ctl_adopt_method method = adoption->plan.method;
     int err = kmr_ctl_transfer_tpm_keep(transfer, ret_error);
 
     /*
      * libvirt deletes the TPM's state if a domain stops after it is undefined.
      */
-    if (!err && !adoption->plan.live && transfer->running) {
+    if (!err && method == KMR_CTL_ADOPT_BOOT && transfer->running) {
         puts("Shutting the guest down");
         err = kmr_ctl_local_domain_shut_down(adoption->vm->name, ret_error);
     }
     kmr_ctl_operation_hold_signals(true);
-    if (err || (err = undefine(transfer, ret_error)) || !adoption->plan.live) {
+    if (!err && method == KMR_CTL_ADOPT_MIGRATE) {
+        puts("Copying the memory of the running guest");
+        return kmr_ctl_transfer_save_live(transfer, on_migrated, ret_error);
+    }
+    if (err || (err = undefine(transfer, ret_error)) ||
+        method == KMR_CTL_ADOPT_BOOT) {
         return err;
     }
     puts("Saving the guest's memory");
@@ -324,7 +344,7 @@ static int undo(struct kmr_ctl_operation *op, char **error)
                      "%s was not adopted, and is back in libvirt%s",
                      op->vm.name,
                      saved ? "; if its memory cannot be restored in Kemari's "
-                             "QEMU, add --reboot"
+                             "QEMU, add --save or --reboot"
                            : "");
 }
 
@@ -422,6 +442,8 @@ static void clear(void *state)
 
 static const struct kmr_ctl_option adopt_options[] = {
     { "--reboot", NULL, "Shut the guest down, and boot it again", false },
+    { "--save", NULL, "Pause the guest while its memory is saved and restored",
+      false },
     { "--disks=replicated", NULL,
       "Replicate the disks (default if one is local)", false },
     { "--disks=shared", NULL, "Use the same disks on all nodes", false },

@@ -153,8 +153,8 @@ static bool has_local_disk(xmlDoc *doc)
     return false;
 }
 
-/* Returns why the guest cannot be saved and restored, to g_free(), or NULL. */
-static char *reason_to_reboot(xmlDoc *live,
+/* Returns why the guest has to boot, to g_free(), or NULL. */
+static char *reason_to_reboot(xmlDoc *live, enum kmr_ctl_adopt_method method,
                               const struct kmr_ctl_conversion *conversion)
 {
     g_autofree char *vm =
@@ -167,23 +167,44 @@ static char *reason_to_reboot(xmlDoc *live,
         return g_strdup_printf("its hardware changes (%s)",
                                conversion->hardware->str);
     }
-    if (restore_ms > kmr_ctl_settings_start_ms(vm)) {
+    if (method == KMR_CTL_ADOPT_SAVE &&
+        restore_ms > kmr_ctl_settings_start_ms(vm)) {
         return g_strdup_printf(
             "restoring its memory may take %" PRIu64
             " ms; to allow that, raise qemu_start_ms in kemari.conf, and "
             "reload kemarid",
             restore_ms);
     }
+    /* Undoing a live migration needs the space of a save, too. */
     kmr_ctl_transfer_save_check_domain(live, &reason);
     return reason;
 }
 
+/* Sets `ret_reason` if the method is worse than the one that was asked for. */
+static enum kmr_ctl_adopt_method choose_method(
+    xmlDoc *live, const struct kmr_ctl_args *args,
+    const struct kmr_ctl_conversion *conversion, char **ret_reason)
+{
+    bool save = kmr_ctl_command_flag(args, "--save");
+    g_autofree char *obstacle =
+        save ? NULL : kmr_ctl_transfer_live_obstacle(live);
+    enum kmr_ctl_adopt_method method =
+        save || obstacle ? KMR_CTL_ADOPT_SAVE : KMR_CTL_ADOPT_MIGRATE;
+
+    if ((*ret_reason = reason_to_reboot(live, method, conversion))) {
+        return KMR_CTL_ADOPT_BOOT;
+    }
+    *ret_reason = g_steal_pointer(&obstacle);
+    return method;
+}
+
 /*
  * Converts the domain, and prints the changes. `live` is NULL if the guest
- * boots anyway. Returns the XML, or NULL, and any reason why it has to boot.
+ * boots anyway. Returns the XML, or NULL, and the results of choose_method().
  */
 static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
-                     const struct kmr_ctl_args *args, char **ret_reason)
+                     const struct kmr_ctl_args *args,
+                     enum kmr_ctl_adopt_method *ret_method, char **ret_reason)
 {
     bool allow_guest_changes =
         kmr_ctl_command_flag(args, "--allow-guest-changes");
@@ -191,8 +212,9 @@ static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
         kmr_ctl_convert(live ? live : next, replicated, allow_guest_changes);
     char *xml;
 
-    *ret_reason = live ? reason_to_reboot(live, &conversion) : NULL;
-    if (*ret_reason) {
+    *ret_method = live ? choose_method(live, args, &conversion, ret_reason)
+                       : KMR_CTL_ADOPT_BOOT;
+    if (live && *ret_method == KMR_CTL_ADOPT_BOOT) {
         kmr_ctl_convert_clear(&conversion);
         conversion = kmr_ctl_convert(next, replicated, allow_guest_changes);
     }
@@ -233,9 +255,8 @@ static int build_definition(const struct kmr_ctl_args *args,
              has_local_disk(live ? live : next));
         plan->definition = g_new0(struct kmr_ctl_definition, 1);
         plan->definition->vm = g_strdup(vm);
-        plan->definition->xml =
-            convert(live, next, transfer->replicated, args, ret_reason);
-        plan->live = live && !*ret_reason;
+        plan->definition->xml = convert(live, next, transfer->replicated, args,
+                                        &plan->method, ret_reason);
         plan->pause_s =
             PROMOTE_S +
             (unsigned)(2 * kmr_ctl_transfer_save_mib(live) / RESTORE_MIB_S);
@@ -247,14 +268,36 @@ static int build_definition(const struct kmr_ctl_args *args,
 
 /* ---- The plan ---- */
 
-static int ask_to_reboot(const char *vm, char **ret_error)
+/* Says what happens to the guest. A `reason` means that this needs consent. */
+static int announce_method(const struct kmr_ctl_operation *op,
+                           const struct kmr_ctl_adopt_plan *plan, bool running,
+                           const char *reason, char **ret_error)
 {
-    if (kmr_ctl_command_confirm("Reboot", vm)) {
+    bool saves = plan->method == KMR_CTL_ADOPT_SAVE;
+
+    if (reason) {
+        printf("The guest %s, because %s.\n",
+               saves ? "cannot be migrated live" : "has to reboot", reason);
+    }
+    if (plan->method == KMR_CTL_ADOPT_MIGRATE) {
+        puts(
+            "The guest pauses for a few seconds, after a live migration of its memory.");
+    } else if (saves) {
+        printf("The guest pauses while its memory is saved and restored, for "
+               "about %u s if all of it is in use.\n",
+               plan->pause_s);
+    } else if (!reason) {
+        puts(running ? "The guest is shut down, and boots again."
+                     : "The guest boots.");
+    }
+    if (!reason || op->dry_run ||
+        kmr_ctl_command_confirm(saves ? "Pause" : "Reboot", op->vm.name)) {
         return 0;
     }
-    return kmr_ctl_error_set(
-        ret_error, -ECANCELED,
-        "%s was not adopted; to allow the reboot, add --reboot", vm);
+    return kmr_ctl_error_set(ret_error, -ECANCELED,
+                             "%s was not adopted; to allow %s", op->vm.name,
+                             saves ? "the pause, add --save"
+                                   : "the reboot, add --reboot");
 }
 
 int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
@@ -300,7 +343,7 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     };
     if ((err = kmr_ctl_provision(&plan->provision, ret_error)) ||
         (err = kmr_ctl_checksum_compare(plan->definition, NULL, ret_error)) ||
-        (plan->live && !transfer->transient &&
+        (plan->method != KMR_CTL_ADOPT_BOOT && !transfer->transient &&
          (err = kmr_ctl_pending_changes_print(vm, ret_error)))) {
         return err;
     }
@@ -313,17 +356,5 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                "constraints.\n",
                replaced);
     }
-    if (reason) {
-        printf("The guest has to reboot, because %s.\n", reason);
-        return op->dry_run ? 0 : ask_to_reboot(vm, ret_error);
-    }
-    if (plan->live) {
-        printf("The guest pauses while its memory is saved and restored, for "
-               "about %u s if all of it is in use.\n",
-               plan->pause_s);
-    } else {
-        puts(transfer->running ? "The guest is shut down, and boots again."
-                               : "The guest boots.");
-    }
-    return 0;
+    return announce_method(op, plan, transfer->running, reason, ret_error);
 }

@@ -8,16 +8,23 @@
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/transfer.h"
 
+/* These are the ways into Kemari's QEMU. */
+enum kmr_ctl_adopt_method {
+    KMR_CTL_ADOPT_BOOT,
+    KMR_CTL_ADOPT_SAVE, /* The guest pauses for a save and a restore. */
+    KMR_CTL_ADOPT_MIGRATE,
+};
+
 struct kmr_ctl_adopt_plan {
     struct kmr_ctl_definition *definition; /* The caller frees it. */
     struct kmr_ctl_provision provision;
-    bool live;        /* The guest is saved and restored, and does not boot. */
-    unsigned pause_s; /* an estimate for that */
+    enum kmr_ctl_adopt_method method;
+    unsigned pause_s; /* an estimate for a save and a restore */
 };
 
 /*
  * Checks the domain on this node and all hosts, prints the plan, and asks for
- * consent if the guest has to reboot. Fills in `transfer` and `plan`, and
+ * consent if the guest has to be saved or to reboot. Fills in `transfer` and `plan`, and
  * changes nothing else. Returns 0, or -errno and a message to g_free().
  */
 int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,

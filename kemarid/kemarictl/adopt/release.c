@@ -23,6 +23,7 @@
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/virtual_domain.h"
+#include "kemarictl/adopt/transfer_live.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
@@ -54,8 +55,9 @@ static int restore(struct kmr_ctl_transfer *transfer, char **ret_error)
     g_autofree char *file = kmr_saved_state_path(transfer->vm), *error = NULL;
     int err = kmr_ctl_transfer_save_check(transfer, ret_error);
 
-    if (err || (err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
-                                                         ret_error))) {
+    if (err || (err = kmr_ctl_transfer_live_join(transfer, ret_error)) ||
+        (err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
+                                                  ret_error))) {
         return err;
     }
     puts("Restoring the guest in libvirt");
@@ -141,6 +143,10 @@ int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
                            resource.enabled)) {
         return kmr_ctl_error_set(ret_error, -EBUSY,
                                  "kemarid has started %s meanwhile", vm);
+    }
+    if (!domain.managed && domain.state == KMR_CTL_RUN_HALTED &&
+        (err = kmr_ctl_transfer_live_abandon(vm, ret_error))) {
+        return err;
     }
     puts("Stopping the resource");
     if ((err = stop_resource(vm, ret_error)) ||
@@ -434,10 +440,7 @@ static int reset_migration(const char *vm, char **ret_error)
     int err = 0;
 
     for (size_t i = 0; !err && i < G_N_ELEMENTS(commands); i++) {
-        err = kmr_ctl_local_domain_run(KMR_ARGV("qemu-monitor-command",
-                                                "--return-value", vm,
-                                                commands[i]),
-                                       NULL, ret_error);
+        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL, ret_error);
     }
     return err;
 }

@@ -3,7 +3,6 @@
 #include "kemarictl/adopt/transfer_roms.h"
 
 #include <errno.h>
-#include <string.h>
 #include <sys/stat.h>
 
 #include <glib.h>
@@ -12,22 +11,21 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/local_domain.h"
 
 #define TIMEOUT_MS 60000u
 
 /* Returns a new reference to a device's property, or NULL if it has none. */
 static json_t *get_property(const char *vm, const char *alias, const char *name)
 {
-    g_autofree char *out = NULL;
+    json_t *value = NULL;
     g_autofree char *command =
         g_strdup_printf("{\"execute\": \"qom-get\", \"arguments\": {\"path\": "
                         "\"/machine/peripheral/%s\", \"property\": \"%s\"}}",
                         alias, name);
 
-    kmr_ctl_program_virsh(KMR_ARGV("qemu-monitor-command", "--return-value", vm,
-                                   command),
-                          NULL, TIMEOUT_MS, &out, NULL);
-    return out ? json_loads(out, JSON_DECODE_ANY, NULL) : NULL;
+    kmr_ctl_local_domain_qmp(vm, command, &value, NULL);
+    return value;
 }
 
 /* Returns a ROM file's size, or 0. `search` has a directory per line. */
@@ -71,17 +69,14 @@ static int check_device(const char *vm, const char *alias, const char *search,
 
 int kmr_ctl_transfer_roms_check(const char *vm, char **ret_error)
 {
-    g_autofree char *xml = NULL, *emulator = NULL, *search = NULL;
+    g_autofree char *emulator = NULL, *search = NULL;
     xmlNode *devices;
     xmlDoc *doc;
-    int err = 0;
+    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
 
-    /* A migratable XML would lack the aliases. */
-    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", vm), NULL, TIMEOUT_MS, &xml,
-                              ret_error) != 0) {
-        return -EIO;
+    if (err) {
+        return err;
     }
-    doc = kmr_xml_parse(xml, strlen(xml));
     devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
     emulator = kmr_xml_text(kmr_xml_child(devices, "emulator"));
     if (kmr_ctl_program_run(KMR_ARGV(emulator ? emulator : "", "-L", "help"),

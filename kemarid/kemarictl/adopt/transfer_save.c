@@ -177,6 +177,9 @@ static char *find_objection(const struct kmr_ctl_transfer *transfer,
     if (!transfer->evidence || strcmp(magic, COMPLETE_MAGIC) != 0) {
         return g_strdup("it is incomplete");
     }
+    if (kmr_ctl_transfer_live_is_lost(transfer)) {
+        return g_strdup("the process that held its RAM has ended");
+    }
     if (changed) {
         return g_strdup_printf("%s has changed since", changed);
     }
@@ -215,31 +218,53 @@ int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
 
 /* ---- Saving and resuming ---- */
 
-int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
-                          char **ret_error)
+static int save_paused(const struct kmr_ctl_transfer *transfer, const char *xml,
+                       char **ret_error)
 {
-    const char *vm = transfer->vm;
-    g_autofree char *file = kmr_saved_state_path(vm);
+    g_autofree char *file = kmr_saved_state_path(transfer->vm);
+    int err = kmr_ctl_transfer_store(transfer, ret_error);
+
+    return err ? err
+               : kmr_ctl_local_domain_run(KMR_ARGV("save", transfer->vm, file,
+                                                   xml ? "--xml=/dev/stdin"
+                                                       : NULL),
+                                          xml, ret_error);
+}
+
+/* With `cb`, the save is a live migration. */
+static int save(struct kmr_ctl_transfer *transfer, const char *xml,
+                kmr_ctl_transfer_live_cb cb, char **ret_error)
+{
     xmlDoc *live;
-    int err = kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
+    int err = kmr_ctl_local_domain_xml(transfer->vm, true, &live, ret_error);
 
     if (err) {
         return err;
     }
     json_decref(transfer->evidence);
-    transfer->evidence = collect_evidence(vm, live);
+    transfer->evidence = collect_evidence(transfer->vm, live);
+    err = cb ? kmr_ctl_transfer_live_save(transfer, live, cb, ret_error)
+             : save_paused(transfer, xml, ret_error);
     xmlFreeDoc(live);
-    if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
-        (err =
-             kmr_ctl_local_domain_run(KMR_ARGV("save", vm, file,
-                                               xml ? "--xml=/dev/stdin" : NULL),
-                                      xml, ret_error))) {
+    if (err) {
         return err;
     }
     json_object_set_new(transfer->evidence, "after",
                         take_stamps(
                             json_object_get(transfer->evidence, "before")));
     return kmr_ctl_transfer_store(transfer, ret_error);
+}
+
+int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
+                          char **ret_error)
+{
+    return save(transfer, xml, NULL, ret_error);
+}
+
+int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
+                               kmr_ctl_transfer_live_cb cb, char **ret_error)
+{
+    return save(transfer, NULL, cb, ret_error);
 }
 
 int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,

@@ -17,6 +17,7 @@
 
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/transfer.h"
+#include "kemarictl/adopt/transfer_live.h"
 
 /* Returns the memory size in `live`, an XML that libvirt has printed. */
 uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live);
@@ -30,6 +31,10 @@ int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error);
  */
 int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
                           char **ret_error);
+
+/* Likewise, but the guest runs while its RAM is copied (transfer_live.h). */
+int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
+                               kmr_ctl_transfer_live_cb cb, char **ret_error);
 
 /* Succeeds if there is no saved state, or if it may be restored. */
 int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,

@@ -18,6 +18,7 @@
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/local_domain.h"
 
 #define MAGIC "LibvirtQemudSave"
 #define HEAD_VERSION 2
@@ -60,6 +61,61 @@ static int write_xml(int fd, struct head *head, xmlDoc *doc)
     /* transfer_save.c takes the mtime for the time of the save. */
     futimens(fd, (struct timespec[]){ status.st_atim, status.st_mtim });
     return fsync(fd) == 0 ? 0 : -errno;
+}
+
+/* The cookie makes libvirt restore exactly the CPU features of the guest. */
+static int write_cookie(const char *vm, struct head *head, char **ret_error)
+{
+    g_autofree char *cookie = NULL;
+    xmlNode *root;
+    xmlDoc *doc;
+    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
+
+    if (err) {
+        return err;
+    }
+    root = xmlDocGetRootElement(doc);
+    xmlNodeSetName(root, BAD_CAST "cookie");
+    kmr_xml_drop_all(root, "@* | *[not(self::cpu[@check='full'])]");
+    cookie = kmr_xml_dump(doc, "UTF-8");
+    xmlFreeDoc(doc);
+    head->cookie_offset = 1;
+    g_strlcpy(head->data + 1, cookie, sizeof(head->data) - 1);
+    return 0;
+}
+
+int kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live, FILE *out,
+                                    char **ret_error)
+{
+    g_autofree struct head *head = g_new0(struct head, 1);
+    int err = write_cookie(vm, head, ret_error);
+
+    if (err) {
+        return err;
+    }
+    memcpy(head->magic, MAGIC, sizeof(head->magic));
+    head->version = HEAD_VERSION;
+    head->data_bytes = sizeof(*head) - offsetof(struct head, data);
+    head->was_running = 1;
+    err = fseek(out, sizeof(*head), SEEK_SET) == 0
+              ? write_xml(fileno(out), head, live)
+              : -errno;
+    return err ? kmr_ctl_error_set(ret_error, err,
+                                   "cannot save %s in " KMR_SAVED_STATE_DIR
+                                   ": %s",
+                                   vm, strerror(-err))
+               : 0;
+}
+
+int kmr_ctl_transfer_xml_copy_head(FILE *in, FILE *out)
+{
+    g_autofree struct head *head = g_new(struct head, 1);
+
+    errno = ENODATA;
+    return fread(head, sizeof(*head), 1, in) == 1 &&
+                   fwrite(head, sizeof(*head), 1, out) == 1
+               ? 0
+               : -errno;
 }
 
 /*

@@ -10,7 +10,16 @@
  * The functions return 0, or -errno and a message to g_free().
  */
 
+#include <stdio.h>
+
 #include <libxml/tree.h>
+
+/* Begins a saved state of the running domain `live`, as libvirt would. */
+int kmr_ctl_transfer_xml_write_head(const char *vm, xmlDoc *live, FILE *out,
+                                    char **ret_error);
+
+/* Copies what that function has written. There is no message. */
+int kmr_ctl_transfer_xml_copy_head(FILE *in, FILE *out);
 
 /* Lets a restore turn vhost off with <driver name='qemu'/>. */
 int kmr_ctl_transfer_xml_allow_vhost_off(const char *vm, char **ret_error);

@@ -16,6 +16,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/util/json.h"
 
 #define QUERY_TIMEOUT_MS 60000u
 #define JOB_TIMEOUT_MS 600000u
@@ -166,6 +167,34 @@ int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
     }
     xmlFreeDoc(full);
     return err;
+}
+
+int kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc,
+                                  char **ret_error)
+{
+    return dump_xml(vm, NULL, ret_doc, ret_error);
+}
+
+int kmr_ctl_local_domain_qmp(const char *vm, const char *command,
+                             json_t **ret_result, char **ret_error)
+{
+    g_autofree char *out = NULL;
+    json_auto_t *reply = NULL;
+
+    if (kmr_ctl_program_virsh(KMR_ARGV("qemu-monitor-command", vm, command),
+                              NULL, QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
+        return -EIO;
+    }
+    reply = json_loads(out, 0, NULL);
+    if (!json_object_get(reply, "return")) {
+        return kmr_ctl_error_set(
+            ret_error, -EIO, "QEMU: %s",
+            kmr_ctl_json_str(json_object_get(reply, "error"), "desc"));
+    }
+    if (ret_result) {
+        *ret_result = json_incref(json_object_get(reply, "return"));
+    }
+    return 0;
 }
 
 int kmr_ctl_local_domain_run(const char *const *args, const char *input,

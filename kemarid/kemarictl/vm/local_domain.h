@@ -10,6 +10,7 @@
 
 #include <stdbool.h>
 
+#include <jansson.h>
 #include <libxml/tree.h>
 
 enum kmr_ctl_run_state {
@@ -43,6 +44,14 @@ int kmr_ctl_local_domain_is(const char *vm, const char *filter,
  */
 int kmr_ctl_local_domain_xml(const char *vm, bool live, xmlDoc **ret_doc,
                              char **ret_error);
+
+/* Gets the live XML with all that libvirt has found, such as the aliases. */
+int kmr_ctl_local_domain_full_xml(const char *vm, xmlDoc **ret_doc,
+                                  char **ret_error);
+
+/* Runs a QMP command. The optional `ret_result` receives a new reference. */
+int kmr_ctl_local_domain_qmp(const char *vm, const char *command,
+                             json_t **ret_result, char **ret_error);
 
 /* Runs a virsh command that may take minutes. `input` may be NULL. */
 int kmr_ctl_local_domain_run(const char *const *args, const char *input,

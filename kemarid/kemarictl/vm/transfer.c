@@ -63,7 +63,8 @@ int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
     FLAGS(X)
 #undef X
     text = json_dumps(json, JSON_INDENT(1));
-    err = text ? kmr_file_replace(KMR_SAVED_STATE_DIR, name, text) : -EINVAL;
+    err = text ? kmr_file_replace_secret(KMR_SAVED_STATE_DIR, name, text)
+               : -EINVAL;
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "cannot write " FILE_PATH ": %s",
                                    transfer->vm, strerror(-err))

@@ -21,7 +21,8 @@ STEPS = {
     "adopt": ["cibadmin --modify kemari-operation*",
               "cibadmin --modify kemari-definition*",
               "cibadmin --patch <clone", "cibadmin --patch <rsc_location",
-              "crm_resource Unpromoted", "virsh undefine", "virsh .save",
+              "crm_resource Unpromoted", "virsh fd:kemari*",
+              "virsh query-migrate*", "virsh undefine", "virsh destroy",
               "cibadmin --delete-all target-role*",
               "cibadmin --delete-all kemari-transfer*"],
     "release": ["cibadmin --modify kemari-operation*",
@@ -111,7 +112,7 @@ def test_adoption_overwrites_no_data(domain, guest):
     domain.run("release")
     for node in "node2", "node3":
         guest.file(node).unlink()
-    domain.interrupt("adopt", "virsh .save")
+    domain.interrupt("adopt", "virsh destroy")
     guest.qemu_io("node2", "write -P 7 1M 4k")
     guest.wait("to notice the data", lambda: any(
         item["node"] == "node2" and item["diverged"]
@@ -145,7 +146,7 @@ def test_killed_reboots_are_finished(domain, guest):
 
 def test_stopped_vm_is_released_only_with_its_data(domain, guest):
     """Before that, the adoption outlasts a SIGTERM while the guest is saved."""
-    domain.interrupt("adopt", "virsh .save", "TERM")
+    domain.interrupt("adopt", "virsh destroy", "TERM")
     domain.assert_runs()
     stale, = set(ledger.NODES) - set(guest.wait_protected())
     guest.stop()
@@ -180,10 +181,11 @@ def test_canceled_adoption_is_not_resumed(domain):
     domain.assert_runs(rebooted=False)
 
 
-def test_snapshot_during_adoption_is_noticed(domain):
+@pytest.mark.parametrize("step", ["cibadmin --patch <rsc_location",
+                                  "virsh getfd"], ids=last_word)
+def test_snapshot_during_adoption_is_noticed(domain, step):
     snapshot = f"snapshot-create-as {domain.name} --disk-only --no-metadata"
-    printed = domain.disturb("adopt", "cibadmin --patch <rsc_location",
-                             f"virsh {snapshot}")
+    printed = domain.disturb("adopt", step, f"virsh {snapshot}")
     assert "has changed the domain" in printed, printed
     domain.assert_plain()
 
@@ -191,8 +193,8 @@ def test_snapshot_during_adoption_is_noticed(domain):
 def test_unknown_save_format_is_refused(domain):
     """libvirt still restores version 1, so the adoption can be undone."""
     printed = domain.disturb(
-        "adopt", "virsh .save", f"printf '\\1' | dd of={domain.saved} bs=1 "
-        "seek=16 conv=notrunc")
+        "adopt --save", "virsh .save",
+        f"printf '\\1' | dd of={domain.saved} bs=1 seek=16 conv=notrunc")
     assert "in an unknown format" in printed, printed
     domain.assert_plain()
 
@@ -235,7 +237,7 @@ def test_guest_with_outdated_rom_is_not_saved(domain, guest):
 
 
 def test_state_is_not_restored_over_newer_disk(domain, guest):
-    domain.interrupt("adopt", "virsh .save")
+    domain.interrupt("adopt --save", "virsh .save")
     domain.run("adopt", 1, "to finish it, on node1", node="node2")
     pair.on("node1", "virsh", "restore", domain.saved)
     domain.write()
@@ -259,11 +261,11 @@ def test_state_is_not_restored_twice_on_network_disk(domain, guest):
     xml.write_text(re.sub("(?s)<disk .*</disk>", NBD_DISK.format(domain.name),
                           xml.read_text()))
     domain.start()
-    domain.interrupt("adopt", "virsh .save")
+    domain.interrupt("adopt --save", "virsh .save")
     domain.run("release")
     domain.assert_plain()
 
-    domain.interrupt("adopt", "virsh .save")
+    domain.interrupt("adopt --save", "virsh .save")
     pair.on("node1", "virsh", "restore", domain.saved)
     domain.write()
     domain.virsh("destroy")
@@ -284,7 +286,7 @@ def test_transient_domain_on_overlay(domain, guest):
     for node in ("node2", "node3"):
         live_path(node, backing).write_bytes(
             live_path("node1", backing).read_bytes())
-    domain.interrupt("adopt", "virsh .save")
+    domain.interrupt("adopt", "virsh destroy")
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()
     guest.kemarictl("node1", "verify")
@@ -413,7 +415,7 @@ def test_saved_guest_survives_power_cut(domain, guest, lab):
     """libvirt's autostart must not boot the guest meanwhile."""
     lab.discard()
     domain.virsh("autostart")
-    domain.interrupt("adopt", "virsh .save")
+    domain.interrupt("adopt --save", "virsh .save")
     began = now_us()
     faults.power_off("node1")
     faults.wait_fenced("node1", began)

@@ -40,7 +40,7 @@ SITE = """<configuration><resources>
 # These are the changes that only such a VM needs, in their order.
 ADOPT_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch never*",
                "crm_resource --refresh", "cibadmin --patch <clone",
-               "virsh .save"]
+               "virsh destroy"]
 RELEASE_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch on-vm*",
                  "virsh resume", "cibadmin --patch is-managed*"]
 

@@ -13,7 +13,10 @@ PATH=${PATH#*:}
 case $* in
 *--xml-pipe*) input=$(cat); printf %s "$input" | ${0##*/} "$@" ;;
 *) ${0##*/} "$@" ;;
-esac || exit
+esac
+status=$?
+# The domain may be gone before `virsh destroy`.
+[ $status = 0 ] || [ "$4" = destroy ] || exit $status
 case "${0##*/} $* $input " in $LAST_STEP) eval "$ACTION"; esac
 """
 

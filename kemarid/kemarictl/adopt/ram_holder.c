@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Holds a guest's RAM in a detached process; see ram_holder.h. */
+#include "kemarictl/adopt/ram_holder.h"
+
+#include <stdbool.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <glib.h>
+#include <gnutls/gnutls.h>
+
+#define POLL_MS 500
+#define TIMEOUT_MS 30000
+
+/* The holder has only these descriptors, and so no terminal and no lock. */
+#define RAM_FD 0
+#define LISTEN_FD 1
+
+/* A descriptor is sent with one byte of data. */
+struct reply {
+    struct msghdr header;
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
+    struct iovec data;
+    char byte;
+};
+
+static void reply_init(struct reply *reply)
+{
+    *reply = (struct reply){
+        .header = { .msg_iov = &reply->data,
+                    .msg_iovlen = 1,
+                    .msg_control = reply->control,
+                    .msg_controllen = sizeof(reply->control) },
+        .data = { &reply->byte, 1 },
+    };
+}
+
+static struct sockaddr_un address_of(const struct kmr_ctl_ram_holder *holder)
+{
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+
+    g_strlcpy(address.sun_path, holder->path, sizeof(address.sun_path));
+    return address;
+}
+
+static bool is_readable(int fd, int timeout_ms)
+{
+    return poll(&(struct pollfd){ fd, POLLIN, 0 }, 1, timeout_ms) == 1;
+}
+
+static void serve(int client, const char *secret)
+{
+    char received[64];
+    struct cmsghdr *control;
+    struct reply reply;
+    int fd;
+
+    if (!is_readable(client, TIMEOUT_MS) ||
+        read(client, received, sizeof(received)) != (ssize_t)strlen(secret) ||
+        gnutls_memcmp(received, secret, strlen(secret)) != 0) {
+        return;
+    }
+    /* QEMU locks the open file, so a duplicate would keep its lock alive. */
+    fd = open("/proc/self/fd/" G_STRINGIFY(RAM_FD), O_RDWR);
+    reply_init(&reply);
+    control = (struct cmsghdr *)(void *)reply.control;
+    *control = (struct cmsghdr){ .cmsg_len = CMSG_LEN(sizeof(fd)),
+                                 .cmsg_level = SOL_SOCKET,
+                                 .cmsg_type = SCM_RIGHTS };
+    memcpy(CMSG_DATA(control), &fd, sizeof(fd));
+    sendmsg(client, &reply.header, MSG_NOSIGNAL);
+    close(fd);
+}
+
+/* The parent has threads, so only async-signal-safe calls are allowed. */
+static _Noreturn void hold(const struct kmr_ctl_ram_holder *holder, int ram_fd,
+                           int listener, const char *state)
+{
+    sigset_t none;
+
+    setsid();
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, NULL);
+    prctl(PR_SET_NAME, "kemari-ram");
+    dup2(ram_fd, RAM_FD);
+    dup2(listener, LISTEN_FD);
+    closefrom(LISTEN_FD + 1);
+    while (access(state, F_OK) == 0 || errno != ENOENT) {
+        int client = is_readable(LISTEN_FD, POLL_MS)
+                         ? accept(LISTEN_FD, NULL, NULL)
+                         : -1;
+
+        if (client >= 0) {
+            serve(client, holder->secret);
+            close(client);
+        }
+    }
+    unlink(holder->path);
+    _exit(0);
+}
+
+int kmr_ctl_ram_holder_start(const struct kmr_ctl_ram_holder *holder,
+                             int ram_fd, const char *state,
+                             const struct kmr_proc *qemu)
+{
+    struct sockaddr_un address = address_of(holder);
+    int pidfd = kmr_proc_open(qemu), listener, err = 0;
+    pid_t pid = -1;
+
+    if (pidfd < 0) {
+        return pidfd;
+    }
+    listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    /* libvirt has yet to choose the user of the new QEMU. */
+    if (bind(listener, (struct sockaddr *)&address, sizeof(address)) != 0 ||
+        chmod(holder->path, 0666) != 0 || listen(listener, 1) != 0 ||
+        (pid = fork()) < 0) {
+        err = -errno;
+        unlink(holder->path);
+    }
+    if (pid == 0) {
+        syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0);
+        hold(holder, ram_fd, listener, state);
+    }
+    close(listener);
+    close(pidfd);
+    return err;
+}
+
+int kmr_ctl_ram_holder_fetch(const struct kmr_ctl_ram_holder *holder)
+{
+    struct sockaddr_un address = address_of(holder);
+    int client = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0), fd = -EACCES;
+    const char *secret = holder->secret;
+    const struct cmsghdr *control;
+    struct reply reply;
+
+    reply_init(&reply);
+    errno = ETIMEDOUT;
+    if (connect(client, (struct sockaddr *)&address, sizeof(address)) != 0 ||
+        send(client, secret, strlen(secret), MSG_NOSIGNAL) < 0 ||
+        !is_readable(client, TIMEOUT_MS) ||
+        recvmsg(client, &reply.header, MSG_CMSG_CLOEXEC) < 0) {
+        fd = -errno;
+    } else if ((control = CMSG_FIRSTHDR(&reply.header))) {
+        memcpy(&fd, CMSG_DATA(control), sizeof(fd));
+    }
+    close(client);
+    return fd;
+}

@@ -1,0 +1,441 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Receives a guest's live migration through a pipe; see transfer_live.h. libvirt
+ * migrates only to another host, so the migration is started on QEMU's monitor.
+ *
+ * The evidence "split" describes the holder of the RAM. It applies only to the
+ * file with its "inode", so one rename replaces a split state by a joined one.
+ */
+#include "kemarictl/adopt/transfer_live.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/clock.h"
+#include "hypervisor/domxml.h"
+#include "hypervisor/qmp.h"
+#include "hypervisor/qmp_client.h"
+#include "hypervisor/saved_state.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/adopt/ram_stream.h"
+#include "kemarictl/adopt/transfer_xml.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/local_domain.h"
+
+#define TIMEOUT_MS 120000u /* for QEMU's next reply or data */
+#define EXIT_TIMEOUT_MS 15000u
+#define PROGRESS_MS 5000u
+#define PIPE_BYTES (1 << 20)
+#define RESERVE_MIB 512u
+/* Auto-converge has nearly stopped the vCPUs after about 20 passes. */
+#define PASSES_MAX 50
+
+G_DEFINE_AUTOPTR_CLEANUP_FUNC(FILE, fclose)
+
+static uint64_t ram_bytes(xmlDoc *live)
+{
+    return kmr_domxml_size_bytes(
+        kmr_xml_child(xmlDocGetRootElement(live), "memory"));
+}
+
+char *kmr_ctl_transfer_live_obstacle(xmlDoc *live)
+{
+    /* One plain memfd cannot stand for these kinds of memory. */
+    const xmlNode *special =
+        kmr_xml_find(xmlDocGetRootElement(live),
+                     "cpu/numa | numatune | memoryBacking/*[self::hugepages or "
+                     "self::locked or @mode='immediate' or @type='file' or "
+                     "(@mode='shared' and not(../source/@type='memfd'))]");
+    uint64_t needed_mib = (ram_bytes(live) >> 20) + RESERVE_MIB;
+    uint64_t free_mib = (uint64_t)kmr_proc_meminfo_kib("MemAvailable:") >> 10;
+
+    if (special) {
+        return g_strdup_printf("its memory has the setting <%s>",
+                               special->name);
+    }
+    return free_mib >= needed_mib
+               ? NULL
+               : g_strdup_printf("that needs %" PRIu64 " MiB of this host's "
+                                 "memory, and %" PRIu64 " MiB are available",
+                                 needed_mib, free_mib);
+}
+
+/* ---- The migration ---- */
+
+/*
+ * Under TCG, a stock QEMU loses writes after it has read the dirty log of a
+ * running guest (`lost_pages` in docs/develop/qemu-bugs.md). With a downtime
+ * limit of 0, it makes one pass, and reads the log again only in the pause.
+ */
+static bool needs_one_pass(xmlDoc *live)
+{
+    return !kmr_xml_prop_is(xmlDocGetRootElement(live), "type", "kvm");
+}
+
+static int start_migration(const char *vm, bool one_pass, int pipe_fd,
+                           char **ret_error)
+{
+    const char *const commands[] = {
+        one_pass
+            ? "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
+              "{\"downtime-limit\": 0}}"
+            : "{\"execute\": \"migrate-set-capabilities\", \"arguments\": "
+              "{\"capabilities\": [{\"capability\": \"auto-converge\", \"state\": "
+              "true}]}}",
+        "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
+        "{\"max-bandwidth\": 1099511627776}}",
+        "{\"execute\": \"migrate\", \"arguments\": {\"uri\": \"fd:kemari\"}}",
+    };
+    /* A child inherits no descriptor, so the shell opens the pipe again. */
+    g_autofree char *path =
+        g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), pipe_fd);
+    int err = kmr_ctl_program_run(
+        KMR_ARGV("sh", "-c", "exec \"$@\" 3>\"$0\"", path, "virsh", "--connect",
+                 kmr_ctl_program_libvirt_uri(), "qemu-monitor-command",
+                 "--pass-fds=3", vm, "getfd", "{\"fdname\": \"kemari\"}"),
+        NULL, TIMEOUT_MS, NULL, ret_error);
+
+    for (size_t i = 0; !err && i < G_N_ELEMENTS(commands); i++) {
+        err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL, ret_error);
+    }
+    return err ? -EIO : 0;
+}
+
+struct source {
+    int fd;
+    uint64_t bytes, bytes_max, progress_ms;
+    const char *failure; /* why reading was given up, or NULL */
+};
+
+static bool is_interrupted(void)
+{
+    sigset_t pending;
+
+    sigpending(&pending);
+    return sigismember(&pending, SIGINT) || sigismember(&pending, SIGTERM);
+}
+
+static ssize_t read_source(void *cookie, char *data, size_t size)
+{
+    struct source *source = cookie;
+    struct pollfd readable = { source->fd, POLLIN, 0 };
+    ssize_t bytes;
+
+    if (is_interrupted()) {
+        source->failure = "it was interrupted";
+    } else if (source->bytes > source->bytes_max) {
+        source->failure = "the guest's memory changes too fast";
+    } else if (TEMP_FAILURE_RETRY(poll(&readable, 1, TIMEOUT_MS)) != 1) {
+        source->failure = "QEMU has stopped sending";
+    }
+    if (source->failure || (bytes = read(source->fd, data, size)) < 0) {
+        return -1;
+    }
+    source->bytes += (uint64_t)bytes;
+    if (kmr_now_ms() >= source->progress_ms) {
+        printf("Copied %" PRIu64 " MiB\n", source->bytes >> 20);
+        source->progress_ms = kmr_now_ms() + PROGRESS_MS;
+    }
+    return bytes;
+}
+
+/* The stream also ends if QEMU fails while it saves the devices. */
+static int check_completed(const char *vm, bool one_pass, char **ret_error)
+{
+    json_auto_t *info = NULL;
+    int err = kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-migrate"), &info,
+                                       ret_error);
+
+    if (one_pass && kmr_ctl_json_int(json_object_get(info, "ram"),
+                                     "dirty-sync-count") > 2) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "this QEMU can lose pages without KVM");
+    }
+    return err || kmr_ctl_json_is(info, "status", "completed")
+               ? err
+               : kmr_ctl_error_set(ret_error, -EIO, "its status is '%s' %s",
+                                   kmr_ctl_json_str(info, "status"),
+                                   kmr_ctl_json_str(info, "error-desc"));
+}
+
+/* Fills the RAM and the output of `stream`. Closing the pipe cancels. */
+static int migrate(const char *vm, bool one_pass,
+                   struct kmr_ctl_ram_stream stream,
+                   const struct kmr_ctl_ram_holder *holder, char **ret_error)
+{
+    struct source source = { .bytes_max = PASSES_MAX * stream.ram_bytes,
+                             .progress_ms = kmr_now_ms() + PROGRESS_MS };
+    g_autofree char *buffer = g_malloc(PIPE_BYTES);
+    g_autoptr(FILE) in =
+        fopencookie(&source, "r",
+                    (cookie_io_functions_t){ .read = read_source });
+    int ends[2], err, split = 0;
+
+    if (!in || pipe2(ends, O_CLOEXEC) != 0) {
+        return kmr_ctl_error_set(ret_error, -EIO, "cannot create a pipe: %s",
+                                 strerror(errno));
+    }
+    source.fd = ends[0];
+    stream.in = in;
+    fcntl(source.fd, F_SETPIPE_SZ, PIPE_BYTES);
+    setvbuf(in, buffer, _IOFBF, PIPE_BYTES);
+    err = start_migration(vm, one_pass, ends[1], ret_error);
+    close(ends[1]);
+    if (!err) {
+        split = kmr_ctl_ram_stream_split(&stream, holder);
+    }
+    close(source.fd);
+    if (!err && feof(in)) {
+        err = check_completed(vm, one_pass, ret_error);
+    }
+    return err || !split
+               ? err
+               : kmr_ctl_error_set(ret_error, split, "%s",
+                                   source.failure ? source.failure
+                                   : split == -EBADMSG
+                                       ? "its stream has an unknown format"
+                                       : strerror(-split));
+}
+
+/* ---- The split state ---- */
+
+static FILE *create_file(const char *path)
+{
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+
+    return fd < 0 ? NULL : fdopen(fd, "w");
+}
+
+static struct kmr_ctl_ram_holder holder_in(const json_t *split)
+{
+    return (struct kmr_ctl_ram_holder){ kmr_ctl_json_str(split, "path"),
+                                        kmr_ctl_json_str(split, "secret") };
+}
+
+/* Returns the evidence for a split state in `file`, or NULL and errno. */
+static json_t *new_evidence(FILE *file, uint64_t bytes)
+{
+    g_autofree char *name = g_uuid_string_random(), *secret = NULL;
+    char path[KMR_QMP_CLIENT_PATH_MAX];
+    struct stat status;
+    uint8_t random[24];
+
+    if (fstat(fileno(file), &status) != 0 ||
+        getentropy(random, sizeof(random)) != 0) {
+        return NULL;
+    }
+    secret = g_base64_encode(random, sizeof(random));
+    /* AppArmor lets QEMU reach the sockets in this directory. */
+    kmr_qmp_client_path(name, path, sizeof(path));
+    return json_pack("{s:s, s:s, s:I, s:I}", "path", path, "secret", secret,
+                     "inode", (json_int_t)status.st_ino, "bytes",
+                     (json_int_t)bytes);
+}
+
+/* Unmapping would lengthen the pause, so the mapping stays until the exit. */
+static uint8_t *map_new_ram(int fd, uint64_t bytes)
+{
+    void *ram =
+        fd < 0 || ftruncate(fd, (off_t)bytes) != 0
+            ? MAP_FAILED
+            : mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+
+    if (ram == MAP_FAILED) {
+        return NULL;
+    }
+    madvise(ram, bytes, MADV_HUGEPAGE);
+    madvise(ram, bytes, MADV_DONTFORK);
+    madvise(ram, bytes, MADV_DONTDUMP);
+    return ram;
+}
+
+static void set_oom_score(const char *score)
+{
+    g_autoptr(FILE) file = fopen("/proc/self/oom_score_adj", "we");
+
+    if (file) {
+        fputs(score, file);
+    }
+}
+
+/* Migrates the guest into `ram_fd` and the file `path`. */
+static int receive(struct kmr_ctl_transfer *transfer, xmlDoc *live, int ram_fd,
+                   const char *path, char **ret_error)
+{
+    g_autoptr(FILE) file = create_file(path);
+    g_autofree char *error = NULL;
+    struct kmr_ctl_ram_stream stream = { .out = file,
+                                         .ram_bytes = ram_bytes(live) };
+    struct kmr_ctl_ram_holder holder;
+    json_t *split;
+    int err;
+
+    if (!file || !(stream.ram = map_new_ram(ram_fd, stream.ram_bytes)) ||
+        !(split = new_evidence(file, stream.ram_bytes))) {
+        return kmr_ctl_error_set(ret_error, -EIO,
+                                 "cannot create %s or its memory: %s", path,
+                                 strerror(errno));
+    }
+    json_object_set_new(transfer->evidence, "split", split);
+    if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
+        (err = kmr_ctl_transfer_xml_write_head(transfer->vm, live, file,
+                                               ret_error))) {
+        return err;
+    }
+    holder = holder_in(split);
+    /* If the host runs out of memory, the copy must die and not a guest. */
+    set_oom_score("1000");
+    err = migrate(transfer->vm, needs_one_pass(live), stream, &holder, &error);
+    set_oom_score("0");
+    return err ? kmr_ctl_error_set(ret_error, err,
+                                   "the live migration of %s has failed: %s; "
+                                   "to pause the guest instead, add --save",
+                                   transfer->vm, g_strchomp(error))
+               : 0;
+}
+
+static int commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
+                  const char *scratch, char **ret_error)
+{
+    const char *vm = transfer->vm;
+    struct kmr_ctl_ram_holder holder =
+        holder_in(json_object_get(transfer->evidence, "split"));
+    struct kmr_ctl_wait wait = { .timeout_ms = EXIT_TIMEOUT_MS,
+                                 .interval_ms = 5 };
+    g_autofree char *path = kmr_saved_state_path(vm);
+    struct kmr_proc qemu;
+    int err = rename(scratch, path) == 0 ? 0 : -errno;
+
+    if (err || (err = kmr_proc_of_domain(NULL, vm, NULL, &qemu)) ||
+        (err = kmr_ctl_ram_holder_start(&holder, ram_fd, path, &qemu))) {
+        return kmr_ctl_error_set(ret_error, err,
+                                 "cannot keep the memory of %s: %s", vm,
+                                 strerror(-err));
+    }
+    while (kmr_ctl_wait_next(&wait) && kmr_proc_alive(&qemu) == 1) {
+        continue; /* libvirt would poll only every 200 ms. */
+    }
+    /* This awaits libvirt's cleanup. It fails if that is done already. */
+    kmr_ctl_local_domain_run(KMR_ARGV("destroy", vm), NULL, NULL);
+    return 0;
+}
+
+int kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer, xmlDoc *live,
+                               kmr_ctl_transfer_live_cb cb, char **ret_error)
+{
+    g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
+    /* kemarid finds a guest's RAM by this name (guest_ram.h). */
+    int ram_fd = memfd_create("kemari-ram", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+    int err = receive(transfer, live, ram_fd, scratch, ret_error);
+
+    if (err || (err = cb(transfer, ret_error)) ||
+        (err = commit(transfer, ram_fd, scratch, ret_error))) {
+        kmr_ctl_transfer_live_abandon(transfer->vm, NULL);
+    }
+    close(ram_fd);
+    return err;
+}
+
+int kmr_ctl_transfer_live_abandon(const char *vm, char **ret_error)
+{
+    json_auto_t *info = NULL;
+    int err =
+        kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-status"), &info, ret_error);
+
+    return err || !kmr_ctl_json_is(info, "status", "postmigrate")
+               ? err
+               : kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,
+                                          ret_error);
+}
+
+/* Returns the evidence "split" if it applies to the saved state, or NULL. */
+static const json_t *find_split(const struct kmr_ctl_transfer *transfer)
+{
+    const json_t *split = json_object_get(transfer->evidence, "split");
+    g_autofree char *path = kmr_saved_state_path(transfer->vm);
+    struct stat status;
+
+    return stat(path, &status) == 0 &&
+                   (json_int_t)status.st_ino == kmr_ctl_json_int(split, "inode")
+               ? split
+               : NULL;
+}
+
+static int fetch_ram(const json_t *split)
+{
+    struct kmr_ctl_ram_holder holder = holder_in(split);
+
+    return kmr_ctl_ram_holder_fetch(&holder);
+}
+
+bool kmr_ctl_transfer_live_is_lost(const struct kmr_ctl_transfer *transfer)
+{
+    const json_t *split = find_split(transfer);
+    int fd = split ? fetch_ram(split) : -1;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return split && fd < 0;
+}
+
+static int join(struct kmr_ctl_ram_stream stream, const char *path,
+                const char *scratch)
+{
+    g_autoptr(FILE) in = stream.in = fopen(path, "re");
+    g_autoptr(FILE) out = stream.out = create_file(scratch);
+    struct stat status;
+    int err;
+
+    if (!in || !out || fstat(fileno(in), &status) != 0) {
+        return -errno;
+    }
+    if ((err = kmr_ctl_transfer_xml_copy_head(in, out)) ||
+        (err = kmr_ctl_ram_stream_join(&stream))) {
+        return err;
+    }
+    /* transfer_save.c takes the mtime for the time of the save. */
+    futimens(fileno(out),
+             (struct timespec[]){ status.st_atim, status.st_mtim });
+    return fsync(fileno(out)) == 0 && rename(scratch, path) == 0 ? 0 : -errno;
+}
+
+int kmr_ctl_transfer_live_join(const struct kmr_ctl_transfer *transfer,
+                               char **ret_error)
+{
+    g_autofree char *path = kmr_saved_state_path(transfer->vm);
+    g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
+    const json_t *split = find_split(transfer);
+    struct kmr_ctl_ram_stream stream = {
+        .ram_bytes = (uint64_t)kmr_ctl_json_int(split, "bytes"),
+    };
+    int fd, err;
+
+    if (!split) {
+        return 0;
+    }
+    printf("Writing the guest's memory to %s\n", path);
+    err = fd = fetch_ram(split);
+    if (fd >= 0) {
+        stream.ram = mmap(NULL, stream.ram_bytes, PROT_READ, MAP_SHARED, fd, 0);
+        err = stream.ram == MAP_FAILED ? -errno : join(stream, path, scratch);
+        munmap(stream.ram, stream.ram_bytes);
+        close(fd);
+    }
+    unlink(scratch);
+    return err ? kmr_ctl_error_set(ret_error, err, "cannot write %s: %s", path,
+                                   strerror(-err))
+               : 0;
+}
