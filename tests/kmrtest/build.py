@@ -2,11 +2,16 @@
 """Locates the sources, and what ./quickstart has built from them."""
 
 import os
+import subprocess
+import tempfile
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1]
 TOP = TESTS.parent
 CACHE = Path(os.environ.get("KEMARI_CACHE", "/var/cache/kemari"))
+
+RELEASE = "0.1.0"
+RELEASE_REVISION = "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd"
 
 
 def _from_environment(name):
@@ -41,3 +46,19 @@ def ccache_environment(name="ccache"):
     return {"PATH": f"/usr/lib/ccache:{os.environ['PATH']}",
             "CCACHE_DIR": str(CACHE / name), "CCACHE_NOHASHDIR": "1",
             "CCACHE_SLOPPINESS": "include_file_ctime,include_file_mtime"}
+
+
+def release_stage():
+    """Returns the DESTDIR of the last release, which is built once."""
+    path = CACHE / f"kemari-{RELEASE_REVISION}"
+    if not path.is_dir():
+        with tempfile.TemporaryDirectory(dir=CACHE) as work:
+            subprocess.run(["bash", "-o", "pipefail", "-ec", f"""
+                git -c 'safe.directory=*' -C "$0" archive {RELEASE_REVISION} |
+                    tar x
+                ./autogen.sh
+                ./configure --prefix=/usr --sysconfdir=/etc --localstatedir=/var
+                make -j{os.cpu_count()} install DESTDIR={work}/stage""", TOP],
+                cwd=work, check=True)
+            Path(work, "stage").rename(path)
+    return path

@@ -30,7 +30,8 @@ def run(*arguments):
 @pytest.mark.quick
 @pytest.mark.parametrize("name",
                          [*SHORTEST_RUNS, "blackout", "colo", "overhead",
-                          "reprotection", "site", "migration", "asyncpf"])
+                          "reprotection", "site", "migration", "asyncpf",
+                          "adopt"])
 def test_help(name):
     assert run(name, "--help").startswith(f"usage: tests/bench/run {name}")
 

@@ -1,44 +1,20 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Kemari is upgraded from its last release, while a guest runs."""
 
-import os
-import tempfile
-from pathlib import Path
-
 import pytest
 
 from kmrtest import build
-from kmrtest.component import run
 from kmrtest.lab import base, faults, intruder, ledger, pacemaker, pair
 from kmrtest.lab.pair import assert_kemarictl
 
 pytestmark = [pytest.mark.parallel, pytest.mark.lab(**ledger.LAB_OPTIONS)]
-
-RELEASE = "0.1.0"
-REVISION = "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd"
-
-
-def build_release():
-    """Returns the release's DESTDIR, which is built once."""
-    stage = build.CACHE / f"kemari-{REVISION}"
-    if not stage.is_dir():
-        with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
-            run("git", "-c", "safe.directory=*", "-C", build.TOP, "archive",
-                f"--output={work}/source.tar", REVISION)
-            run("sh", "-ec", f"""
-                tar xf source.tar; ./autogen.sh
-                ./configure --prefix=/usr --sysconfdir=/etc --localstatedir=/var
-                make -j{os.cpu_count()} install DESTDIR={work}/stage""",
-                cwd=work)
-            Path(work, "stage").rename(stage)
-    return stage
 
 
 @pytest.fixture(autouse=True)
 def new_stage(monkeypatch):
     """Starts the lab with the release, and returns the build under test."""
     stage = build.stage()
-    monkeypatch.setenv("KEMARI_STAGE", str(build_release()))
+    monkeypatch.setenv("KEMARI_STAGE", str(build.release_stage()))
     return stage
 
 
@@ -49,10 +25,10 @@ def test_upgrade_from_last_release(new_stage, guest):
 
     def upgrade(node):
         before = qemus()
-        assert RELEASE in pair.on(node, "kemarid", "-V")
+        assert build.RELEASE in pair.on(node, "kemarid", "-V")
         pair.on(node, "cp", "-a", "--remove-destination", f"{new_stage}/usr",
                 "/")
-        assert RELEASE not in pair.on(node, "kemarid", "-V")
+        assert build.RELEASE not in pair.on(node, "kemarid", "-V")
         # The new agent and kemarictl meet the old kemarid at first.
         pair.on(node, "crm_resource", "--refresh", "--node", node)
         pacemaker.settle()
