@@ -12,9 +12,11 @@ kemarictl_SOURCES = \
 	%D%/util/root_dir.c %D%/util/root_dir.h \
 	%D%/util/settings.c %D%/util/settings.h \
 	%D%/util/timestamp.c %D%/util/timestamp.h \
+	%D%/util/tls_channel.c %D%/util/tls_channel.h \
 	%D%/util/wait.c %D%/util/wait.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
 	%D%/disk/chain.c %D%/disk/chain.h \
+	%D%/disk/digest.c %D%/disk/digest.h \
 	%D%/disk/disk_copy.c %D%/disk/disk_copy.h \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
 	%D%/disk/image_tool.c %D%/disk/image_tool.h \
@@ -51,6 +53,8 @@ kemarictl_SOURCES = \
 	%D%/define/definition_conflict.c %D%/define/definition_conflict.h \
 	%D%/define/definition_pin.c %D%/define/definition_pin.h \
 	%D%/define/devices.c \
+	%D%/define/file_copy.c %D%/define/file_copy.h \
+	%D%/define/file_copy_node.c %D%/define/file_copy_node.h \
 	%D%/define/guard.c %D%/define/guard.h \
 	%D%/define/import.c \
 	%D%/define/provision.c %D%/define/provision.h \

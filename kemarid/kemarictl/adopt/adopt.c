@@ -153,10 +153,10 @@ static int create_resource(struct adoption *adoption, char **ret_error)
     }
     if (transfer->replicated) {
         puts("Creating the replicas");
-        adoption->plan.provision.apply = true;
-        if ((err = kmr_ctl_provision(&adoption->plan.provision, ret_error))) {
-            return err;
-        }
+    }
+    adoption->plan.provision.apply = true;
+    if ((err = kmr_ctl_provision(&adoption->plan.provision, ret_error))) {
+        return err;
     }
     puts("Creating the resource");
     if ((err = kmr_ctl_definition_set(adoption->plan.definition, ret_error)) ||

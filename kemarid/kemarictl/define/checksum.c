@@ -10,47 +10,22 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include <gnutls/crypto.h>
-
 #include "common/safepath.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/digest.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/nodes.h"
 
 #define CHUNK_BYTES (256 << 20) /* This needs 5 MiB/s. */
-#define SHA256_BYTES 32
 
 /* ---- On each host ---- */
-
-static int hash_chunk(int fd, off_t offset, uint8_t ret_digest[SHA256_BYTES])
-{
-    static char buffer[1 << 20];
-    gnutls_hash_hd_t hash;
-    ssize_t len = 1;
-    int err = 0;
-
-    if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
-        return -ENOMEM;
-    }
-    /* The cache misses what another node has written to a shared device. */
-    posix_fadvise(fd, offset, CHUNK_BYTES, POSIX_FADV_DONTNEED);
-    for (off_t at = 0; len > 0 && at < CHUNK_BYTES; at += len) {
-        len = pread(fd, buffer, MIN(sizeof(buffer), (size_t)(CHUNK_BYTES - at)),
-                    offset + at);
-        err = len < 0 ? -errno : 0;
-        gnutls_hash(hash, buffer, (size_t)MAX(len, 0));
-    }
-    gnutls_hash_deinit(hash, ret_digest);
-    return err;
-}
 
 json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
 {
     g_autofree char *text = NULL;
-    uint8_t digest[SHA256_BYTES] = { 0 };
     json_int_t bytes = 0;
     int fd, err;
 
@@ -61,12 +36,12 @@ json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
                                  O_RDONLY | O_NONBLOCK);
     if (fd >= 0) {
         bytes = lseek(fd, 0, SEEK_END);
-        err = hash_chunk(fd, kmr_ctl_json_int(request, "offset"), digest);
+        err = kmr_ctl_digest_range(fd, kmr_ctl_json_int(request, "offset"),
+                                   CHUNK_BYTES, &text);
         close(fd);
     }
-    text = g_base64_encode(digest, sizeof(digest));
-    return json_pack("{s:i, s:I, s:s}", "errno", -err, "bytes", bytes, "sha256",
-                     text);
+    return json_pack("{s:i, s:I, s:s*}", "errno", -err, "bytes", bytes,
+                     "sha256", text);
 }
 
 /* ---- In the command ---- */
@@ -93,8 +68,10 @@ static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
         int code = (int)kmr_ctl_json_int(result, "errno");
 
         if (offset == 0 && (!result || code == ENOENT)) {
-            printf("  warning: %s %s; it needs an equal copy\n", node,
-                   result ? "lacks the image" : "is offline");
+            printf(result
+                       ? "  %s has no copy yet\n"
+                       : "  warning: %s is offline; it needs an equal copy\n",
+                   node);
             json_object_del(hosts, node);
         } else if (code || !json_object_get(result, "sha256")) {
             return kmr_ctl_error_set(ret_error, -EIO, "%s cannot check %s: %s",
@@ -115,6 +92,20 @@ static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
     return 0;
 }
 
+int kmr_ctl_checksum_compare_file(const char *vm, const char *path,
+                                  char **ret_error)
+{
+    json_auto_t *hosts = NULL;
+    json_int_t bytes = 1;
+    int err = kmr_ctl_nodes_hosts(vm, &hosts, ret_error);
+
+    printf("Comparing the hosts' copies of %s\n", path);
+    for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
+        err = compare_chunk(path, at, hosts, &bytes, ret_error);
+    }
+    return err;
+}
+
 /* Compares `images`, which maps each path to the target of its disk. */
 static int compare(const char *vm, json_t *images, char **ret_error)
 {
@@ -122,14 +113,8 @@ static int compare(const char *vm, json_t *images, char **ret_error)
     json_t *target;
 
     json_object_foreach(images, path, target) {
-        json_auto_t *hosts = NULL;
-        json_int_t bytes = 1;
-        int err = kmr_ctl_nodes_hosts(vm, &hosts, ret_error);
+        int err = kmr_ctl_checksum_compare_file(vm, path, ret_error);
 
-        printf("Comparing the hosts' copies of %s\n", path);
-        for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
-            err = compare_chunk(path, at, hosts, &bytes, ret_error);
-        }
         if (err) {
             return kmr_ctl_error_prefix(ret_error, err, "disk %s of %s: ",
                                         json_string_value(target), vm);

@@ -13,6 +13,10 @@
 
 #include "kemarictl/vm/definition.h"
 
+/* Compares one file on the hosts of `vm`. */
+int kmr_ctl_checksum_compare_file(const char *vm, const char *path,
+                                  char **ret_error);
+
 /* Compares the images of a <disk> for the VM that has `definition`. */
 int kmr_ctl_checksum_compare_disk(const struct kmr_ctl_definition *definition,
                                   const xmlNode *disk, char **ret_error);

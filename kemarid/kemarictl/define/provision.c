@@ -12,6 +12,9 @@
 #include <glib.h>
 
 #include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/define/checksum.h"
+#include "kemarictl/define/file_copy.h"
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
@@ -82,6 +85,18 @@ int kmr_ctl_provision_measure(const char *xml, char **ret_sizes,
     return 0;
 }
 
+int kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision,
+                                char **ret_error)
+{
+    json_auto_t *request = json_pack("{s:s}", "xml", provision->xml);
+    g_autofree char *sizes = NULL;
+    int err = kmr_ctl_nodes_run_on(provision->source, "measure", request,
+                                   &sizes, ret_error);
+
+    provision->sizes = err ? NULL : json_loads(sizes, 0, NULL);
+    return err;
+}
+
 /* Gets the request of provision_node.h. */
 static int build_request(const struct kmr_ctl_provision *provision,
                          const struct kmr_domxml *dom, json_t **ret_request,
@@ -115,6 +130,8 @@ static int build_request(const struct kmr_ctl_provision *provision,
                   !provision->disk, "grow", provision->grow_bytes != 0, "apply",
                   provision->apply, "keep_data", provision->keep_data,
                   "only_missing", provision->only_missing);
+    json_object_set_new(*ret_request, "copies",
+                        json_boolean(provision->grow_bytes == 0));
     return 0;
 }
 
@@ -137,6 +154,91 @@ static void report(const char *node, const json_t *result, GString *errors)
     }
 }
 
+/* virt-install deletes its CD image for cloud-init while QEMU has it open. */
+static int refuse_lost(const struct kmr_ctl_provision *provision,
+                       const struct kmr_domxml *dom, const char *path,
+                       char **ret_error)
+{
+    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom)), *drive;
+
+    for (int i = 1;
+         (drive = kmr_xml_findf(root, "devices/disk[@device='cdrom'][%d]", i));
+         i++) {
+        g_autofree char *target =
+            kmr_xml_text(kmr_xml_find(drive, "target/@dev"));
+
+        if (kmr_xml_prop_is(kmr_xml_child(drive, "source"), "file", path)) {
+            return kmr_ctl_error_set(
+                ret_error, -ENOENT,
+                "no online host has %s; put it on one, or empty the drive "
+                "with: %s %s %s --eject",
+                path, provision->disk ? "kemarictl cd" : "virsh change-media",
+                kmr_domxml_name(dom), target);
+        }
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ENOENT,
+        "no online host has %s, which %s needs; put it on one", path,
+        kmr_domxml_name(dom));
+}
+
+/* `lacks` maps each online host to its missing files. */
+static int copy_file(const struct kmr_ctl_provision *provision,
+                     const struct kmr_domxml *dom, json_t *lacks,
+                     const char *path, char **ret_error)
+{
+    const char *node, *from = NULL;
+    unsigned holders = 0;
+    json_t *missing;
+    int err = 0;
+
+    json_object_foreach(lacks, node, missing) {
+        if (!json_object_get(missing, path) &&
+            (holders++ == 0 || strcmp(node, provision->source) == 0)) {
+            from = node;
+        }
+    }
+    if (!from) {
+        return refuse_lost(provision, dom, path, ret_error);
+    }
+    /* Only the source's file is known to be the one that the guest reads. */
+    if (!provision->apply && holders > 1 &&
+        strcmp(from, provision->source) != 0) {
+        err = kmr_ctl_checksum_compare_file(kmr_domxml_name(dom), path,
+                                            ret_error);
+    }
+    json_object_foreach(lacks, node, missing) {
+        if (!err && json_object_get(missing, path)) {
+            err = kmr_ctl_file_copy(path, from, node, provision->apply,
+                                    ret_error);
+        }
+    }
+    return err;
+}
+
+static int copy_files(const struct kmr_ctl_provision *provision,
+                      const struct kmr_domxml *dom, const json_t *hosts,
+                      json_t *results, char **ret_error)
+{
+    json_auto_t *lacks = json_object(), *paths = json_object();
+    const char *node, *path;
+    json_t *value;
+    int err = 0;
+
+    json_object_foreach(results, node, value) {
+        json_t *missing = json_object_get(value, "missing");
+
+        if (json_object_get(hosts, node)) {
+            json_object_set(lacks, node, missing ? missing : json_null());
+            json_object_update(paths, missing);
+        }
+    }
+    json_object_foreach(paths, path, value) {
+        err = err ? err : copy_file(provision, dom, lacks, path, ret_error);
+    }
+    return err;
+}
+
 int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
                       char **ret_error)
 {
@@ -157,7 +259,7 @@ int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
         json_object_foreach(json_object_get(request, "hosts"), node, unused) {
             const json_t *result = json_object_get(results, node);
 
-            if (result || !provision->only_missing) {
+            if (result || !provision->only_online) {
                 report(node, result, errors);
             } else {
                 printf("  %s: skipped, because it is offline\n", node);
@@ -168,6 +270,9 @@ int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
         err = kmr_ctl_error_set(ret_error, -EINVAL,
                                 "not every host is ready for %s:%s",
                                 kmr_domxml_name(dom), errors->str);
+    } else if (!err) {
+        err = copy_files(provision, dom, json_object_get(request, "hosts"),
+                         results, ret_error);
     }
     kmr_domxml_free(dom);
     return err;

@@ -4,7 +4,8 @@
 
 /*
  * Checks that every host can run a new or changed VM, and creates the empty
- * images that its replicas need. No existing image is ever written.
+ * images that its replicas need. It also copies the read-only files that a host
+ * lacks. No existing image is ever written.
  */
 
 #include <stdbool.h>
@@ -24,7 +25,8 @@ struct kmr_ctl_provision {
     uint64_t grow_bytes; /* the size to which `disk` will grow, or 0 */
     uint64_t old_bytes;  /* its size before that */
     bool keep_data;      /* An image with data is no error. */
-    bool only_missing;   /* Existing images and offline hosts are skipped. */
+    bool only_missing;   /* Existing images are skipped. */
+    bool only_online;    /* Offline hosts are skipped. */
     json_t *sizes;       /* of the new images; NULL to measure this node's */
     bool apply;          /* Create the missing images. */
 };
@@ -36,6 +38,10 @@ struct kmr_ctl_provision {
  */
 int kmr_ctl_provision(const struct kmr_ctl_provision *provision,
                       char **ret_error);
+
+/* Sets the new `sizes` to those of the images on `source`, from any node. */
+int kmr_ctl_provision_ask_sizes(struct kmr_ctl_provision *provision,
+                                char **ret_error);
 
 /* Adds a disk to `sizes`. Its data takes `room` bytes on a file system. */
 void kmr_ctl_provision_add_size(json_t *sizes, const char *target,

@@ -23,6 +23,7 @@
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/checksum.h"
+#include "kemarictl/define/file_copy_node.h"
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
@@ -37,7 +38,7 @@ struct task {
     const json_t *request;
     const char *node;
     bool is_source; /* This node has the VM's data. */
-    json_t *errors, *actions;
+    json_t *errors, *actions, *missing;
     json_t *claimed; /* the bytes that the disks so far need, by file system */
 };
 
@@ -80,9 +81,24 @@ static bool libvirt_lists(struct task *task, const char *const *args,
     return found > 0;
 }
 
+static void list_missing(struct task *task, const struct kmr_domxml *dom)
+{
+    const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom)), *name;
+
+    for (int i = 1;
+         (name = kmr_xml_findf(root, KMR_CTL_READ_ONLY_FILES "[%d]", i)); i++) {
+        g_autofree char *path = kmr_xml_text(name);
+
+        if (path && access(path, F_OK) != 0 && errno == ENOENT) {
+            json_object_set_new(task->missing, path, json_true());
+        }
+    }
+}
+
 static void require_file(struct task *task, const char *path)
 {
-    if (path && access(path, F_OK) != 0) {
+    if (path && !json_object_get(task->missing, path) &&
+        access(path, F_OK) != 0) {
         add(task->errors, "cannot access %s: %s; provide it on this node", path,
             strerror(errno));
     }
@@ -421,10 +437,12 @@ static json_t *provide(const char *node, const json_t *request)
         .is_source = kmr_ctl_json_is(request, "source", node),
         .errors = json_array(),
         .actions = json_array(),
+        .missing = json_object(),
         .claimed = claimed,
     };
     json_t *result =
-        json_pack("{s:o, s:o}", "errors", task.errors, "actions", task.actions);
+        json_pack("{s:o, s:o, s:o}", "errors", task.errors, "actions",
+                  task.actions, "missing", task.missing);
     struct kmr_domxml_error error = { 0 };
     struct kmr_domxml *dom;
 
@@ -435,6 +453,9 @@ static json_t *provide(const char *node, const json_t *request)
                              &error) != 0) {
         add(task.errors, "%s", error.text);
         return result;
+    }
+    if (has_flag(&task, "copies")) {
+        list_missing(&task, dom);
     }
     if (!has_flag(&task, "apply")) {
         check_domain(&task, dom);
@@ -451,7 +472,9 @@ static json_t *provide(const char *node, const json_t *request)
 json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
 {
     const json_t *checksum = json_object_get(request, "checksum");
+    const json_t *copy = json_object_get(request, "copy");
 
     return checksum ? kmr_ctl_checksum_node(node, checksum)
+           : copy   ? kmr_ctl_file_copy_node(node, copy)
                     : provide(node, request);
 }

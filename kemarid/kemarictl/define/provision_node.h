@@ -15,15 +15,20 @@
  *   new         whether the cluster does not manage the VM yet
  *   grow        whether the disks in `sizes` exist, and will grow
  *   apply       whether to create the missing images
+ *   copies      whether the command copies missing read-only files
  *   keep_data   whether an image may have data
  *   only_missing  whether an existing image is accepted as it is
  *
- * Or it has only "checksum", a request for kmr_ctl_checksum_node().
+ * Or it has only "checksum", a request for kmr_ctl_checksum_node(), or only
+ * "copy", one for kmr_ctl_file_copy_node().
  */
 
 #include <jansson.h>
 
-/* Runs the task. The new result has two arrays of texts: errors and actions. */
+/*
+ * Runs the task. The new result has two arrays of texts: errors and actions.
+ * The keys of its object "missing" are the files to be copied.
+ */
 json_t *kmr_ctl_provision_node(const char *node, const json_t *request);
 
 #endif

@@ -38,6 +38,13 @@
 #include "hypervisor/domxml.h"
 #include "storage/image.h"
 
+/* This XPath selects the files of a <domain> that a host can get as copies. */
+#define KMR_CTL_READ_ONLY_FILES                                          \
+    "(devices/disk[readonly or @device='cdrom' or @device='floppy']"     \
+    "/source/@file | "                                                   \
+    "devices/disk//backingStore/source/@file | os/kernel | os/initrd | " \
+    "os/acpi/table)"
+
 /*
  * Gets the local path in the <source> of `node`, such as a <disk>. Returns
  * false if there is none.

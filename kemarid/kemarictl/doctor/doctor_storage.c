@@ -10,6 +10,7 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/lvm.h"
+#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
@@ -17,9 +18,8 @@
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FULL_PERCENT 90u
-#define FILES                                                               \
-    "devices/disk//source/@file | devices/disk//source/@dev | os/kernel | " \
-    "os/initrd"
+#define FILES \
+    "devices/disk//source/@file | devices/disk//source/@dev | " KMR_CTL_READ_ONLY_FILES
 
 static void check_pool(json_t *findings, GHashTable *seen, const char *path)
 {
@@ -93,8 +93,10 @@ static void check_file(json_t *findings, GHashTable *seen,
     g_autofree char *path = kmr_xml_text(name);
     const xmlNode *disk = kmr_xml_find(name, "../parent::disk");
     bool writable = disk && kmr_domxml_is_writable(disk);
-    bool creatable = writable && !definition->file &&
-                     definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    bool creatable =
+        !definition->file &&
+        (writable ? definition->storage == KMR_CTL_STORAGE_REPLICATED
+                  : !xmlStrEqual(name->name, BAD_CAST "dev"));
     struct stat file;
 
     if (path && stat(path, &file) != 0 && errno == ENOENT) {

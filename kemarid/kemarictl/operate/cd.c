@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Inserts or ejects the medium of a running VM's CD drive. An ISO image is not
- * replicated, so every host must have it under the same path.
+ * replicated, so every host gets a copy under the same path.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -57,12 +57,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
             "%s has no CD drive %s; see: kemarictl dumpxml %s", change->vm,
             target, change->vm);
     }
-    if (path && !g_file_test(path, G_FILE_TEST_IS_REGULAR)) {
+    if (path && g_file_test(path, G_FILE_TEST_EXISTS) &&
+        !g_file_test(path, G_FILE_TEST_IS_REGULAR)) {
         return kmr_ctl_error_set(
-            ret_error, -ENOENT,
-            "%s is missing on %s, or is not a regular file; every host needs "
-            "it",
-            path, op->vm.node);
+            ret_error, -EINVAL,
+            "%s is not a regular file; make an ISO image of it", path);
     }
     printf("Plan: drive %s of %s gets %s.\n", target, change->vm,
            path ? path : "no medium");
@@ -82,9 +81,11 @@ static int change_medium(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct kmr_ctl_device_change *change = op->state;
     const char *target = op->args->operands[1];
-    int err = 0;
+    int err = op->args->operands[2]
+                  ? kmr_ctl_device_change_provision(change, true, ret_error)
+                  : 0;
 
-    if (!change->done &&
+    if (!err && !change->done &&
         !(err = kmr_ctl_device_change_suspend(change, ret_error))) {
         printf("Changing the medium of %s\n", target);
         err = kmr_ctl_device_change_virsh(
@@ -106,7 +107,7 @@ KMR_CTL_COMMAND(cd) = {
     .operands = "VM DRIVE FILE|--eject",
     .options = options,
     .summary = "Change the medium in a CD drive",
-    .details = "Every host needs the ISO image under the same path.",
+    .details = "The ISO image is copied to each host that lacks it.",
     KMR_CTL_DEVICE_CHANGE,
     .parse = parse,
     .check = check,

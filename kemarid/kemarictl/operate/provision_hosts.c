@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Gives a new or reinstalled host the empty images that its replicas need. */
+/* Gives a new or reinstalled host its empty replicas and read-only files. */
 #include <errno.h>
 #include <stdio.h>
 
 #include "kemarictl/define/provision.h"
-#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 
@@ -12,10 +11,6 @@
 static int measure(const struct kmr_ctl_vm *vm,
                    struct kmr_ctl_provision *provision, char **ret_error)
 {
-    json_auto_t *request = json_pack("{s:s}", "xml", provision->xml);
-    g_autofree char *sizes = NULL;
-    int err;
-
     provision->source =
         vm->generation == 0 ? vm->definition->origin : kmr_ctl_vm_data_node(vm);
     if (!provision->source) {
@@ -24,10 +19,7 @@ static int measure(const struct kmr_ctl_vm *vm,
                                  "see: kemarictl status %s",
                                  vm->name, vm->name);
     }
-    err = kmr_ctl_nodes_run_on(provision->source, "measure", request, &sizes,
-                               ret_error);
-    provision->sizes = err ? NULL : json_loads(sizes, 0, NULL);
-    return err;
+    return kmr_ctl_provision_ask_sizes(provision, ret_error);
 }
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)
@@ -38,10 +30,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
     *provision = (struct kmr_ctl_provision){
         .xml = vm->definition->xml,
-        .source = vm->node,
+        .source = vm->primary,
         .replicated = vm->definition->storage == KMR_CTL_STORAGE_REPLICATED,
         .disk = "",
         .only_missing = true,
+        .only_online = true,
     };
     if ((err = kmr_ctl_definition_validate(vm->definition, ret_error)) ||
         (provision->replicated && (err = measure(vm, provision, ret_error)))) {
@@ -90,7 +83,7 @@ KMR_CTL_COMMAND(provision) = {
     .operands = "VM|--all",
     .options = options,
     .group = KMR_CTL_GROUP_SETUP,
-    .summary = "Create the replicas that a new or reinstalled host lacks",
+    .summary = "Give a new or reinstalled host the images that it lacks",
     .needs = KMR_CTL_NEEDS_DEFINITION,
     .state_size = sizeof(struct kmr_ctl_provision),
     .selects = selects,

@@ -282,10 +282,6 @@ def test_transient_domain_on_overlay(domain, guest):
                f"-o lazy_refcounts=on -b {backing} -F qcow2 {image}")
     domain.start()
     domain.virsh("undefine")
-    domain.run("adopt", 1, f"node2: cannot access {backing}")
-    for node in ("node2", "node3"):
-        live_path(node, backing).write_bytes(
-            live_path("node1", backing).read_bytes())
     domain.interrupt("adopt", "virsh destroy")
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()

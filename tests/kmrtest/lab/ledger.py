@@ -39,6 +39,10 @@ DISK = """
 <disk type='file' device='disk'><driver name='qemu' type='{form}' cache='none'/>
 <source file='{path}'/><target dev='{target}' bus='virtio'/></disk>"""
 DEVICE = DISK.replace("'file'", "'block'").replace("file=", "dev=")
+CD = """<disk type='file' device='cdrom'><source file='{}/cd.iso'/>
+<target dev='sda' bus='sata'/></disk>"""
+BASE = """<backingStore type='file'><format type='raw'/>
+<source file='{}/base'/></backingStore>"""
 
 
 def assemble():
@@ -247,3 +251,32 @@ class VMNodeLedgerVM(LedgerVM):
         self.qemu_io("node1", "write -s /run/sector 0 512")
         disk = DISK.format(form="qcow2", target="vda", path=self.image("node1"))
         return DOMAIN.format(name=self.name, uuid=uuid.uuid4(), disks=disk)
+
+
+class LinkedClone(LedgerVM):
+    """Has a base image, a second disk and a CD."""
+
+    def ledger_on(self, node):
+        """Only a node finds its base image."""
+        return VMNodeLedgerVM(self.name).ledger_on(node)
+
+    def install(self, node):
+        """Makes the XML and all files, on one node only."""
+        self.define(("vda", "vdb"))
+        xml = live_path(node, self.xml)
+        xml.write_text(xml.read_text().replace(
+            "</devices>", CD.format(self.directory) + "</devices>").replace(
+            "</disk>", BASE.format(self.directory) + "</disk>", 1))
+        base.run(["cp", BOOT_SECTOR, live_path(node, self.directory) / "base"])
+        pair.shell(node, f"""
+            cd {self.directory}
+            truncate -s 1M base cd.iso
+            qemu-img create -f qcow2 -b $PWD/base -F raw disk0.qcow2 64M
+            qemu-img create -f qcow2 disk1.qcow2 64M""")
+
+    def deploy(self):
+        self.install("node1")
+        pair.on("node1", "kemarictl", "define", self.xml, "--disks=replicated")
+        self.kemarictl("node1", "provision")
+        self.kemarictl("node1", "start")
+        self.write()

@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Directs the copy of a file. A node's task may take only a minute, so each
+ * task passes one chunk. The tasks carry the key, but never the data, which
+ * would congest Corosync.
+ */
+#include "kemarictl/define/file_copy.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/tls_channel.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/nodes.h"
+
+#define CHUNK_BYTES (128 << 20) /* This needs 5 MiB/s. */
+
+/* Adds the result of the node in `role` to `copy`, or its error to `errors`. */
+static const json_t *collect(json_t *copy, const char *role,
+                             const json_t *results, GString *errors)
+{
+    const char *node = kmr_ctl_json_str(copy, role);
+    json_t *result = json_object_get(results, node);
+    const char *error = !result ? "it is offline"
+                        : json_object_get(result, "errors")
+                            ? "upgrade its kemarid, or copy the file yourself"
+                            : kmr_ctl_json_str(result, "error");
+
+    if (*error) {
+        g_string_append_printf(errors, "\n%s: %s", node, error);
+    }
+    json_object_update(copy, result);
+    return json_object_get(result, "sha256");
+}
+
+/* Runs a step of file_copy_node.h. */
+static int run_step(json_t *copy, const char *step, char **ret_error)
+{
+    /* Release 0.1 would not answer a new task, but ignores this request. */
+    json_auto_t *request = json_pack("{s:O}", "copy", copy), *results = NULL;
+    g_autoptr(GString) errors = g_string_new(NULL);
+    const json_t *sent, *received;
+    int err;
+
+    json_object_set_new(copy, "step", json_string(step));
+    if ((err = kmr_ctl_nodes_run("provision", request, &results, ret_error))) {
+        return err;
+    }
+    sent = collect(copy, "from", results, errors);
+    received = collect(copy, "to", results, errors);
+    if (errors->len > 0) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s", errors->str + 1);
+    }
+    return !sent || json_equal(sent, received)
+               ? 0
+               : kmr_ctl_error_set(
+                     ret_error, -EIO,
+                     "the checksums differ; check both hosts' storage");
+}
+
+static int transfer(json_t *copy, char **ret_error)
+{
+    json_int_t bytes = kmr_ctl_json_int(copy, "bytes");
+    struct kmr_ctl_wait progress = { 0 };
+    int err = 0;
+
+    for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
+        g_autofree char *key = kmr_ctl_tls_channel_key();
+
+        kmr_ctl_wait_progress(&progress, "  %s: copying %s: %d %%",
+                              kmr_ctl_json_str(copy, "to"),
+                              kmr_ctl_json_str(copy, "path"),
+                              (int)(at * 20 / bytes * 5));
+        json_object_update_new(copy, json_pack("{s:s, s:I, s:I}", "key", key,
+                                               "offset", at, "length",
+                                               MIN(bytes - at, CHUNK_BYTES)));
+        err = run_step(copy, "chunk", ret_error);
+        /* The file may have changed, or a standby may have taken the port. */
+        err = err ? err : run_step(copy, "offer", ret_error);
+    }
+    if (err || (err = run_step(copy, "commit", ret_error))) {
+        run_step(copy, "abort", NULL);
+    }
+    return err;
+}
+
+int kmr_ctl_file_copy(const char *path, const char *from, const char *to,
+                      bool apply, char **ret_error)
+{
+    json_auto_t *copy =
+        json_pack("{s:s, s:s, s:s}", "path", path, "from", from, "to", to);
+    g_autofree char *size = NULL;
+    int err;
+
+    if ((err = run_step(copy, "offer", ret_error)) ||
+        (err = apply ? transfer(copy, ret_error)
+                     : run_step(copy, "check", ret_error))) {
+        return kmr_ctl_error_prefix(ret_error, err,
+                                    "cannot copy %s from %s to %s:\n", path,
+                                    from, to);
+    }
+    size = g_format_size_full((guint64)kmr_ctl_json_int(copy, "bytes"),
+                              G_FORMAT_SIZE_IEC_UNITS);
+    printf("  %s: %s a copy of %s from %s (%s)\n", to,
+           apply ? "has got" : "will get", path, from, size);
+    return 0;
+}

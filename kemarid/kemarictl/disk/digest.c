@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Hashes files. The digests of base images are kept by their stamps, so that a
+ * host reads each one once, however many clones it has.
+ */
+#include "kemarictl/disk/digest.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+
+#include <gnutls/crypto.h>
+
+#include "common/file.h"
+#include "common/safepath.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/json.h"
+#include "storage/imagewatch.h"
+
+#define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+#define CACHE_NAME "base-digests"
+#define CACHE_MAX 4096 /* A copy of a forgotten image counts as changed. */
+#define SHA256_BYTES 32
+
+int kmr_ctl_digest_range(int fd, off_t offset, off_t bytes, char **ret_text)
+{
+    static char buffer[1 << 20];
+    uint8_t digest[SHA256_BYTES];
+    gnutls_hash_hd_t hash;
+    ssize_t len = 1;
+    int err = 0;
+
+    if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
+        return -ENOMEM;
+    }
+    /* The cache misses what another node has written to a shared device. */
+    posix_fadvise(fd, offset, bytes, POSIX_FADV_DONTNEED);
+    for (off_t at = 0; len > 0 && at < bytes; at += len) {
+        len = pread(fd, buffer, MIN(sizeof(buffer), (size_t)(bytes - at)),
+                    offset + at);
+        err = len < 0 ? -errno : 0;
+        gnutls_hash(hash, buffer, (size_t)MAX(len, 0));
+    }
+    gnutls_hash_deinit(hash, digest);
+    if (!err) {
+        *ret_text = g_base64_encode(digest, sizeof(digest));
+    }
+    return err;
+}
+
+static json_t *load_cache(void)
+{
+    json_auto_t *cache = json_load_file(STATE_DIR "/" CACHE_NAME, 0, NULL);
+
+    return json_is_object(cache) ? json_incref(cache) : json_object();
+}
+
+bool kmr_ctl_digest_equal(uint64_t stamp, uint64_t other)
+{
+    g_autofree char *first = g_strdup_printf("%" PRIx64, stamp);
+    g_autofree char *second = g_strdup_printf("%" PRIx64, other);
+    json_auto_t *cache = load_cache();
+
+    return json_equal(json_object_get(cache, first),
+                      json_object_get(cache, second));
+}
+
+static int check_stamp(int fd, const char *stamp)
+{
+    return kmr_imagewatch_stat(KMR_CTL_FD_PATH(fd)).stamp ==
+                   g_ascii_strtoull(stamp, NULL, 16)
+               ? 0
+               : -ESTALE;
+}
+
+static int add_to_cache(json_t *cache, const char *path, const char *stamp)
+{
+    KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
+    g_autofree char *digest = NULL, *text = NULL;
+    int err;
+
+    if ((err = MIN(fd, 0)) || (err = check_stamp(fd, stamp)) ||
+        (err = kmr_ctl_digest_range(fd, 0, INT64_MAX, &digest)) ||
+        (err = check_stamp(fd, stamp))) {
+        return err;
+    }
+    if (json_object_size(cache) >= CACHE_MAX) {
+        json_object_del(cache, json_object_iter_key(json_object_iter(cache)));
+    }
+    json_object_set_new(cache, stamp, json_string(digest));
+    text = json_dumps(cache, JSON_INDENT(1));
+    return kmr_file_replace(STATE_DIR, CACHE_NAME, text);
+}
+
+/* kemarid runs one of these at a time. */
+static int digest_main(const struct kmr_ctl_args *args)
+{
+    const char *path = args->operands[0], *stamp = args->operands[1];
+    json_auto_t *cache = load_cache();
+    int err =
+        json_object_get(cache, stamp) ? 0 : add_to_cache(cache, path, stamp);
+
+    if (err) {
+        fprintf(stderr, "%s: %s\n", path,
+                err == -ESTALE ? "it has changed meanwhile" : strerror(-err));
+        return KMR_CTL_FAILED;
+    }
+    puts(kmr_ctl_json_str(cache, stamp));
+    return KMR_CTL_SUCCESS;
+}
+
+KMR_CTL_COMMAND(digest) = {
+    .name = "digest",
+    .operands = "FILE STAMP",
+    .group = KMR_CTL_GROUP_INTERNAL,
+    .summary = "Print and remember the digest of a base image",
+    .unprivileged = true,
+    .main = digest_main,
+};

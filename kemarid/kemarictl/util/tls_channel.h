@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_UTIL_TLS_CHANNEL_H
+#define KMR_KEMARICTL_UTIL_TLS_CHANNEL_H
+
+/*
+ * A TCP connection between two nodes, with TLS 1.3 and a pre-shared key. The
+ * functions block for at most about 20 s without progress, and follow error.h.
+ */
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include <glib.h>
+
+struct kmr_ctl_tls_channel;
+
+/* Returns a new random key in hexadecimal, to g_free(). */
+char *kmr_ctl_tls_channel_key(void);
+
+/*
+ * Waits for the peer with `key`, or connects to it. Either side may come first.
+ * `addresses` are those of the `server`, as a list for kmr_links_split().
+ */
+int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
+                             const char *key,
+                             struct kmr_ctl_tls_channel **ret_channel,
+                             char **ret_error);
+
+/* Sends exactly `bytes` from the server, or receives them in the client. */
+int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, char *data,
+                             size_t bytes, char **ret_error);
+
+/* Closes a channel. NULL is allowed. */
+void kmr_ctl_tls_channel_free(struct kmr_ctl_tls_channel *channel);
+
+#endif
