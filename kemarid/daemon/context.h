@@ -100,6 +100,7 @@ struct kmr_daemon {
     unsigned last_port_offset;                  /* engine_driver.c */
     struct kmr_host_health *health;             /* host_health.c */
     unsigned store_children;                    /* local_replica.c */
+    struct kmr_base_digests *base_digests;      /* base_digest.c */
     struct kmr_timer watchdog_timer;            /* main.c */
     struct kmr_timer memory_timer;              /* memory_keeper.c */
     bool memory_is_short;                       /* memory_keeper.c */

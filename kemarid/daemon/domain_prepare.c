@@ -206,6 +206,7 @@ static void get_config(struct kmr_vm *vm)
 static void on_boot_checked(const struct kmr_child_result *result, void *vm)
 {
     if (passed(vm, result)) {
+        kmr_local_replica_omit_disk(vm, result->out);
         get_config(vm);
     }
 }

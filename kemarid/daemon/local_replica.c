@@ -20,6 +20,7 @@
 #include "core/disks.h"
 #include "core/replica.h"
 #include "core/text.h"
+#include "daemon/base_digest.h"
 #include "daemon/domain_config.h"
 #include "daemon/json_text.h"
 #include "daemon/replica_mismatch.h"
@@ -30,6 +31,7 @@
 
 #define WATCH_INTERVAL_MS 1000u
 #define STORE_RETRY_MS 100u /* the delay if too many stores are running */
+#define BASE_CHANGES_MAX 3u /* A base that keeps changing is never hashed. */
 
 struct image {
     char *name, *path;  /* A detached disk has the path "". */
@@ -37,6 +39,8 @@ struct image {
     bool base;          /* This is a read-only backing file. */
     bool tried;         /* Creating `writers` has been attempted. */
     struct kmr_imagewatch *writers;
+    uint64_t seen;    /* a base's stamp at the last check */
+    unsigned changes; /* of that stamp, since the content was last right */
 };
 
 struct kmr_local_replica {
@@ -51,6 +55,7 @@ struct kmr_local_replica {
     char *live_xml;            /* for the next store request, or NULL */
     char *sizes;               /* see kmr_local_replica_sizes() */
     uint64_t opened, previous; /* see kmr_local_replica_take_previous() */
+    unsigned digest_serial;    /* when digests last caused an inspection */
     struct {
         kmr_local_replica_cb cb;
         void *user;
@@ -66,6 +71,24 @@ void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX])
 const char *kmr_local_replica_xml(const struct kmr_vm *vm)
 {
     return vm->replica->xml ? vm->replica->xml : "";
+}
+
+void kmr_local_replica_omit_disk(struct kmr_vm *vm, const char *target)
+{
+    const char *xml = kmr_local_replica_xml(vm);
+    g_autoptr(xmlDoc) doc =
+        kmr_text_is_name(target) ? kmr_xml_parse(xml, strlen(xml)) : NULL;
+    xmlNode *disk = kmr_xml_findf(xmlDocGetRootElement(doc),
+                                  "devices/disk[target/@dev='%s']", target);
+
+    if (disk) {
+        qb_log(LOG_WARNING,
+               "pair %s: boots without disk %s, whose hotplug is unfinished",
+               vm->pair.vm, target);
+        kmr_xml_drop(disk);
+        g_free(vm->replica->xml);
+        vm->replica->xml = kmr_xml_dump(doc, "UTF-8");
+    }
 }
 
 bool kmr_local_replica_take_previous(struct kmr_vm *vm, uint64_t *ret_instance)
@@ -159,8 +182,9 @@ static void watch_writers(struct kmr_vm *vm, struct image *image)
     struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
     int err;
 
-    if (image->tried || image->base || status.id == 0 ||
-        !(vm->replica->instance || status.device)) {
+    if (image->tried ||
+        (image->base && (status.device || status.id != image->id)) ||
+        status.id == 0 || !(vm->replica->instance || status.device)) {
         return;
     }
     image->tried = true;
@@ -168,7 +192,9 @@ static void watch_writers(struct kmr_vm *vm, struct image *image)
     if (image->id == 0) {
         image->id = status.id; /* libvirt has created the nvram file. */
     }
-    err = kmr_imagewatch_new(image->path, &image->writers);
+    err = image->base
+              ? kmr_imagewatch_new_for_data(image->path, &image->writers)
+              : kmr_imagewatch_new(image->path, &image->writers);
     if (err) {
         qb_log(LOG_WARNING,
                "pair %s: cannot detect other processes writing to %s: "
@@ -205,6 +231,50 @@ void kmr_local_replica_set_writer(struct kmr_vm *vm)
 }
 
 /*
+ * Returns true if a base file has its recorded content, or while that is being
+ * found out. The guest is safe meanwhile: QEMU does not read a new file, and
+ * check_writers() reports a write to the open one. The first call has the
+ * recorded content hashed.
+ */
+static bool base_is_right(struct kmr_vm *vm, struct image *image,
+                          uint64_t stamp)
+{
+    const char *then =
+        kmr_base_digest_get(vm->daemon, image->path, image->stamp);
+    const char *now = kmr_base_digest_get(vm->daemon, image->path, stamp);
+
+    image->changes += stamp != image->seen;
+    image->seen = stamp;
+    if (stamp == image->stamp || (then && *then && g_strcmp0(then, now) == 0)) {
+        image->changes = 0;
+        return true;
+    }
+    return (!then || (*then && !now)) && image->changes <= BASE_CHANGES_MAX &&
+           vm->pair.disks.damage == KMR_DAMAGE_NONE;
+}
+
+bool kmr_local_replica_is_hashing(const struct kmr_vm *vm)
+{
+    for (size_t i = 0; i < vm->replica->count; i++) {
+        if (vm->replica->images[i].changes > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns true once if a new digest may clear a closed replica's base. */
+static bool take_new_digests(struct kmr_vm *vm)
+{
+    unsigned before = vm->replica->digest_serial;
+
+    if (vm->pair.disks.replica.images == KMR_IMAGES_CHANGED) {
+        vm->replica->digest_serial = kmr_base_digest_serial(vm->daemon);
+    }
+    return vm->replica->digest_serial != before;
+}
+
+/*
  * Compares each path's identity and timestamp with the recorded ones.
  * `unstarted` means that QEMU cannot have written yet, so any change is
  * foreign.
@@ -213,7 +283,7 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
 {
     const char *detached = NULL;
     uint64_t bytes = 0;
-    bool changed = false;
+    bool changed = take_new_digests(vm);
 
     for (size_t i = 0; i < vm->replica->count; i++) {
         struct image *image = &vm->replica->images[i];
@@ -222,6 +292,11 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
         watch_writers(vm, image);
         status = kmr_imagewatch_stat(image->path);
         bytes += status.bytes;
+        if (image->base && status.id != 0 && !status.device &&
+            base_is_right(vm, image, status.stamp) && vm->replica->instance &&
+            !unstarted) {
+            continue;
+        }
         /*
          * There are three cases:
          * - No QEMU has the image open. A change leads to a new inspection.

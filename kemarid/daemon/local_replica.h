@@ -50,6 +50,9 @@ bool kmr_local_replica_when_idle(struct kmr_vm *vm,
  */
 void kmr_local_replica_check(struct kmr_vm *vm);
 
+/* Returns true until each changed base has proved to be an identical copy. */
+bool kmr_local_replica_is_hashing(const struct kmr_vm *vm);
+
 /*
  * Has the store record and measure the disks in `xml`, the primary's live XML,
  * which is copied. Disks may have been attached, detached or grown.
@@ -77,6 +80,9 @@ void kmr_local_replica_set_writer(struct kmr_vm *vm);
  * The VM owns the string.
  */
 const char *kmr_local_replica_xml(const struct kmr_vm *vm);
+
+/* Removes the disk `target`, if there is one, from that XML. */
+void kmr_local_replica_omit_disk(struct kmr_vm *vm, const char *target);
 
 /*
  * Returns true once for a QEMU for which this kemarid has opened the replica.

@@ -32,6 +32,7 @@
 #include "common/proc.h"
 #include "core/text.h"
 #include "core/wire.h"
+#include "daemon/base_digest.h"
 #include "daemon/client_request.h"
 #include "daemon/cluster_task.h"
 #include "daemon/dbus_policy.h"
@@ -260,6 +261,7 @@ static void stop(struct kmr_daemon *daemon)
     }
     kmr_host_health_stop(daemon);
     kmr_cluster_task_stop(daemon);
+    kmr_base_digest_stop(daemon);
     kmr_peer_fence_stop(daemon);
     kmr_self_fence_stop(daemon);
     kmr_attr_free(daemon->attr);

@@ -337,7 +337,9 @@ static void on_checked(struct kmr_vm *vm, void *client)
         blocker = pair->disks.damage == KMR_DAMAGE_NONE ? KMR_BLOCKER_NONE
                                                         : KMR_BLOCKER_UNUSABLE;
     }
-    if (blocker == KMR_BLOCKER_NONE) {
+    if (blocker == KMR_BLOCKER_NONE && kmr_local_replica_is_hashing(vm)) {
+        reply(client, EX_TEMPFAIL, "a new base image is still being compared");
+    } else if (blocker == KMR_BLOCKER_NONE) {
         kmr_ipc_reply(client, 0, "", "");
     } else {
         reply(client, kmr_blocker_is_data_error(blocker) ? FAILED : EX_TEMPFAIL,

@@ -195,24 +195,33 @@ static int add_fanotify_mark(enum naming naming, const char *path)
                : -errno;
 }
 
-int kmr_imagewatch_new(const char *path, struct kmr_imagewatch **ret_watch)
+static int add_watch(enum naming naming, const char *path,
+                     struct kmr_imagewatch **ret_watch)
 {
-    struct kmr_imagewatch watch = { .naming = BY_HANDLE,
-                                    .key = path_key(BY_HANDLE, path) };
+    struct kmr_imagewatch watch = { .naming = naming,
+                                    .key = path_key(naming, path) };
+    int err = watch.key == 0 ? -ENOTSUP : add_fanotify_mark(naming, path);
 
-    if (watch.key == 0 || add_fanotify_mark(BY_HANDLE, path) != 0) {
-        int err = add_fanotify_mark(BY_DESCRIPTOR, path);
-
-        if (err) {
-            return err;
-        }
-        watch.naming = BY_DESCRIPTOR;
-        watch.key = path_key(BY_DESCRIPTOR, path);
+    if (err) {
+        return err;
     }
     watch.path = g_strdup(path);
     *ret_watch = g_memdup2(&watch, sizeof(watch));
     watches = g_list_prepend(watches, *ret_watch);
     return 0;
+}
+
+int kmr_imagewatch_new_for_data(const char *path,
+                                struct kmr_imagewatch **ret_watch)
+{
+    return add_watch(BY_DESCRIPTOR, path, ret_watch);
+}
+
+int kmr_imagewatch_new(const char *path, struct kmr_imagewatch **ret_watch)
+{
+    return add_watch(BY_HANDLE, path, ret_watch) == 0
+               ? 0
+               : add_watch(BY_DESCRIPTOR, path, ret_watch);
 }
 
 bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner)

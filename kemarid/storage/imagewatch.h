@@ -37,6 +37,10 @@ struct kmr_imagewatch;
  */
 int kmr_imagewatch_new(const char *path, struct kmr_imagewatch **ret_watch);
 
+/* Likewise, but a new mtime or size alone does not count as a write. */
+int kmr_imagewatch_new_for_data(const char *path,
+                                struct kmr_imagewatch **ret_watch);
+
 /*
  * Returns true if a process other than `owner` has written since the last call.
  * With `owner` -1, every process counts. The call does not block. The kernel

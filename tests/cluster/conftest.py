@@ -16,3 +16,11 @@ def guest(lab, final_check):
     # After a failure the whole cluster is discarded.
     final_check(lambda: pacemaker.delete(guest.resource))
     return guest
+
+
+@pytest.fixture
+def clone(guest):
+    """A protected LinkedClone."""
+    clone = ledger.LinkedClone(guest.name)
+    clone.deploy()
+    return clone

@@ -24,6 +24,7 @@
 #include "core/text.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/digest.h"
 #include "kemarictl/disk/lvm.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
@@ -246,23 +247,24 @@ void kmr_ctl_replica_images_refresh(json_t *recorded)
     }
 }
 
-/* Returns true for a disk that `live` lacks, and for its backing images. */
-static bool is_detached(const char *name, const json_t *image,
-                        const json_t *live)
+/* Returns true for a disk that `list` lacks, and for its backing images. */
+static bool lacks_disk(const json_t *list, const char *name,
+                       const json_t *image)
 {
     g_autofree char *target = g_strndup(name, strcspn(name, "["));
 
     return (is_kind(image, "disk") || is_kind(image, "base")) &&
-           !json_object_get(live, target);
+           !is_kind(json_object_get(list, target), "disk");
 }
 
 void kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
 {
+    json_auto_t *before = json_copy(recorded);
     const char *name;
     json_t *image;
 
     json_object_foreach(recorded, name, image) {
-        if (is_detached(name, image, live)) {
+        if (lacks_disk(live, name, image)) {
             /* The stamp stays, because the XML may still name the disk. */
             json_object_update_new(image, json_pack("{s:s, s:s}", "kind",
                                                     "dropped", "path", ""));
@@ -270,8 +272,7 @@ void kmr_ctl_replica_images_follow(json_t *recorded, json_t *live)
         }
     }
     json_object_foreach(live, name, image) {
-        if (is_kind(image, "disk") &&
-            !is_kind(json_object_get(recorded, name), "disk")) {
+        if (lacks_disk(before, name, image)) {
             take_stamp(image,
                        kmr_imagewatch_stat(kmr_json_string(image, "path")),
                        true);
@@ -372,7 +373,10 @@ void kmr_ctl_replica_images_recover_stamps(json_t *recorded)
 static bool is_unchanged(const json_t *image, const json_t *before)
 {
     return json_equal(json_object_get(image, "stamp"),
-                      json_object_get(before, "stamp"));
+                      json_object_get(before, "stamp")) ||
+           (is_kind(image, "base") &&
+            kmr_ctl_digest_equal(kmr_json_u64(image, "stamp"),
+                                 kmr_json_u64(before, "stamp")));
 }
 
 /* Compares `image` with its record `before`, which is NULL for a new image. */
@@ -474,6 +478,10 @@ bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
         /* A new disk in the place of an old one is a replaced image. */
         if (!before && has_dropped_disk(found, recorded)) {
             state = empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
+        }
+        /* No resync writes to the base of a new disk, so its overlay decides. */
+        if (is_kind(image, "base") && lacks_disk(recorded, name, image)) {
+            state = KMR_IMAGES_ADDED;
         }
         /* The replica gets the most severe state of its images. */
         if (state > now.images) {

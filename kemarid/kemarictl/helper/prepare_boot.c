@@ -1,10 +1,16 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Refuses a boot that could damage the VM's disks. */
+/*
+ * Refuses a boot that could damage the VM's disks. The output is the target of
+ * a disk that the boot must leave out, if any.
+ */
+#include <stdio.h>
+
 #include <glib.h>
 
 #include "hypervisor/saved_state.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/doctor/doctor_quorum.h"
+#include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/site_record.h"
@@ -20,6 +26,10 @@ static int prepare_boot_main(const struct kmr_ctl_args *args)
     }
     if (!error && kmr_saved_state_exists(vm)) {
         kmr_ctl_transfer_save_prepare(vm, node, &error);
+    } else if (!error) {
+        g_autofree char *target = kmr_ctl_device_change_unfilled(vm, node);
+
+        fputs(target ? target : "", stdout);
     }
     return kmr_ctl_error_exit_status(error);
 }

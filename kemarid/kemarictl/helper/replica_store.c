@@ -184,7 +184,11 @@ static void list_watched(struct store *store, json_t *images)
         if (kmr_json_u64(image, "id") == 0) {
             kmr_json_set_u64(image, "id", status.id);
         }
-        kmr_json_set_u64(image, "stamp", status.stamp);
+        /* So is the stamp of a base file, which names the right content. */
+        if (!kmr_ctl_json_is(image, "kind", "base") || status.device ||
+            !json_object_get(image, "stamp")) {
+            kmr_json_set_u64(image, "stamp", status.stamp);
+        }
     }
     json_object_set_new(store->reply, "watch", list);
 }

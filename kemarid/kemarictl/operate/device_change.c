@@ -11,13 +11,16 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/edit.h"
 #include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/disk/chain.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/protection.h"
+#include "storage/image.h"
 
 /* If the command is killed, the protection resumes after this time. */
 #define SUSPENSION_S 120
 #define VIRSH_TIMEOUT_MS 60000u
+#define SCAN_TIMEOUT_MS 5000u
 
 /* ---- Devices in a domain XML ---- */
 
@@ -250,6 +253,65 @@ int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
     return err ? err : resumed;
 }
 
+/* Returns the device of an unfinished hotplug whose data `node` may lack. */
+static const char *doubtful_device(const struct kmr_ctl_unfinished *unfinished,
+                                   const char *node)
+{
+    const char *detach = strcmp(unfinished->command, "detach") == 0
+                             ? unfinished->finish
+                         : strcmp(unfinished->command, "attach") == 0 &&
+                                 strcmp(unfinished->node, node) != 0
+                             ? unfinished->undo
+                             : "";
+    const char *space = strrchr(detach, ' ');
+
+    return space ? space + 1 : NULL;
+}
+
+char *kmr_ctl_device_change_unfilled(const char *vm, const char *node)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    struct kmr_ctl_unfinished unfinished;
+    char why[KMR_IMAGE_WHY_MAX], *target = NULL;
+    g_autofree char *path = NULL;
+    struct kmr_domxml *dom;
+    struct kmr_image image;
+    const xmlNode *disk;
+    const char *name;
+
+    if (kmr_ctl_unfinished_get(vm, &unfinished, NULL) != 0 ||
+        !(name = doubtful_device(&unfinished, node)) ||
+        kmr_ctl_definition_load(vm, &definition, NULL) != 0 ||
+        definition->storage != KMR_CTL_STORAGE_REPLICATED ||
+        parse(definition->xml, &dom, NULL) != 0) {
+        return NULL;
+    }
+    disk = kmr_ctl_device_change_find(dom, name);
+    if (kmr_domxml_is_writable(disk) && (path = kmr_ctl_chain_location(disk)) &&
+        kmr_image_inspect(path, kmr_ctl_chain_format(disk), SCAN_TIMEOUT_MS,
+                          &image, why) == 0 &&
+        image.data != KMR_IMAGE_DATA) {
+        target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+    }
+    kmr_domxml_free(dom);
+    return target;
+}
+
+/* Without the record, a boot would not leave out an unfilled disk. */
+static int check_cancel_stopped(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    const char *node = kmr_ctl_vm_data_node(vm);
+    const char *name = node ? doubtful_device(&vm->unfinished, node) : NULL;
+
+    /* A VM that fails to boot may need `kemarictl edit`. */
+    return !name || vm->resource.enabled
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EBUSY,
+                                   "only a boot shows whether %s has %s; first "
+                                   "run: kemarictl start %s",
+                                   vm->name, name, vm->name);
+}
+
 int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
                                        char **ret_error)
 {
@@ -258,9 +320,11 @@ int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
     const xmlNode *disk = NULL;
     int err;
 
-    if (!vm->primary[0] || !vm->definition ||
-        !g_strv_contains(KMR_ARGV("attach", "detach"),
-                         vm->unfinished.command)) {
+    if (!vm->primary[0]) {
+        return check_cancel_stopped(vm, ret_error);
+    }
+    if (!vm->definition || !g_strv_contains(KMR_ARGV("attach", "detach"),
+                                            vm->unfinished.command)) {
         return 0;
     }
     err = parse(vm->definition->xml, &change.defined, ret_error);

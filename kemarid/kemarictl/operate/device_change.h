@@ -63,6 +63,13 @@ int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
 int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
                                        char **ret_error);
 
+/*
+ * Returns the target of a disk to g_free() that a boot on `node` must leave out,
+ * or NULL. If the guest has moved before an unfinished `attach` gave it the
+ * disk, then its host has only the empty image that was made for a resync.
+ */
+char *kmr_ctl_device_change_unfilled(const char *vm, const char *node);
+
 /* Sets `change->name`, unless that is the TPM state image. */
 int kmr_ctl_device_change_select(struct kmr_ctl_device_change *change,
                                  const char *name, char **ret_error);

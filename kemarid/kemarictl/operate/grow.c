@@ -132,6 +132,10 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     printf("Plan: disk %s of %s grows from %" PRIu64 " MiB to %s.\n", target,
            change->vm, plan->old_bytes >> 20, size);
     plan->disk = target;
+    /* An offline host grows its file, too, when it gets the standby. */
+    plan->only_online =
+        kmr_xml_prop_is(kmr_ctl_device_change_find(change->live, target),
+                        "type", "file");
     change->done = plan->grow_bytes == plan->old_bytes;
     return change->done
                ? 0

@@ -198,13 +198,6 @@ static int check_storage(const struct kmr_ctl_device_change *change,
             "stop the VM, and run: kemarictl edit %s",
             change->vm);
     }
-    /* R9: an unknown base would make each other node keep its replica. */
-    if (change->provision.replicated &&
-        kmr_xml_find(disk, "backingStore/source")) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "an overlay cannot be attached; flatten it with qemu-img convert");
-    }
     return 0;
 }
 
@@ -343,6 +336,7 @@ static int check_attach(struct kmr_ctl_operation *op, char **ret_error)
         printf("Plan: %s gets the device %s.\n", change->vm, name);
         change->provision.disk =
             kmr_domxml_is_writable(change->device) ? name : "";
+        change->provision.only_online = kmr_xml_is(change->device, "interface");
     }
     if (err ||
         (err = kmr_ctl_device_change_provision(change, false, ret_error)) ||
@@ -386,8 +380,7 @@ static int plug(struct kmr_ctl_device_change *change, char **ret_error)
         xmlSetProp(kmr_xml_ensure_child(device, "alias"), BAD_CAST "name",
                    BAD_CAST g_strdelimit(alias, ":", '-'));
     }
-    if ((writable &&
-         (err = kmr_ctl_device_change_provision(change, true, ret_error))) ||
+    if ((err = kmr_ctl_device_change_provision(change, true, ret_error)) ||
         (err = kmr_ctl_device_change_suspend(change, ret_error)) ||
         (writable && (err = forget_target(change, change->name, ret_error))) ||
         (err = kmr_ctl_device_change_store(change, true, ret_error))) {

@@ -72,7 +72,7 @@ def test_bad_input_changes_nothing(guest):
     run(guest, "detach VM vda", 1, "the only writable disk")
     run(guest, "detach VM vdx", 1, "no disk or NIC vdx")
     run(guest, "cd VM vda --eject", 1, "no CD drive vda")
-    run(guest, f"cd VM sda {devices.iso('local', ['node1'])}", 1, "node2: ")
+    run(guest, "cd VM sda /none.iso", 1, "no online host has /none.iso")
     run(guest, attach("<rng/>"), 1, "must contain one")
     run(guest, attach(devices.nic(bridge="br-none")), 1, "no bridge br-none")
     run(guest, attach(devices.nic().replace("<s", "<rom file='/rom'/><s")), 1,
@@ -91,10 +91,45 @@ def test_bad_input_changes_nothing(guest):
     run(guest, f"attach VM {scsi_disk(guest, 'used')}", 1, "has data")
     idle, = set(ledger.NODES) - set(guest.wait_protected())
     faults.systemctl(idle, "stop", "kemarid")
-    run(guest, "grow VM vda 1100M", 1, f"{idle}: ")
+    run(guest, f"attach VM {scsi_disk(guest, 'new')}", 1, f"{idle}: ")
     faults.systemctl(idle, "start", "kemarid")
     admin.assert_never_entered(since_us, "HOLDING", vm=guest.name)
     assert listed(guest) == before
+
+
+def test_changes_need_no_idle_host(guest):
+    _, standby = guest.wait_protected()
+    idle, = set(ledger.NODES[1:]) - {standby}
+    faults.systemctl(idle, "stop", "kemarid")
+    run(guest, "grow VM vda 1028M")
+    run(guest, f"attach VM {devices.xml_file('node1', devices.nic())}")
+    faults.systemctl(idle, "start", "kemarid")
+    pacemaker.ban(guest.resource, standby)
+    guest.wait("to get a standby on the third node",
+               lambda: pair.roles(guest.name) == ("node1", idle))
+    guest.write()
+
+
+def test_overlay_is_attached(guest):
+    image = f"{guest.directory}/top.qcow2"
+    xml = scsi_disk(guest, "top")
+    pair.shell("node1", f"""
+        cd {guest.directory}
+        qemu-img convert {image} base
+        qemu-img create -f qcow2 -b $PWD/base -F raw {image}
+        qemu-io -c 'write -P 9 7M 4k' {image}""")
+    file = disks.live_path("node1", xml)
+    file.write_text(file.read_text().replace(
+        "</disk>", ledger.BASE.format(guest.directory) + "</disk>"))
+    run(guest, f"attach VM {xml}")
+    run(guest, "drill VM")
+    guest.stop()
+    guest.start()
+    for node in guest.wait_protected():
+        for data in devices.DATA, "-P 9 7M 4k":
+            disks.qemu_io(node, image, f"read {data}", "-rU")
+    run(guest, "detach VM sdb")
+    assert not guest.kept()
 
 
 def test_dry_runs_change_nothing(guest):
@@ -220,9 +255,11 @@ def test_guest_moves_before_it_has_the_disk(guest):
     detach = f"detach {guest.name} sdb"
     run(guest, "cancel VM", 1, f"run: kemarictl {detach}")
     run(guest, attach, 1, f"image on node1, and run: kemarictl {detach}")
-    # A boot gives the guest the empty image, which does not finish the attach.
+    # A boot must not give the guest the empty image.
     run(guest, "stop VM", 0, "is stopped")
+    run(guest, "cancel VM", 1, "first run: kemarictl start")
     run(guest, "start VM", 0, "runs on")
+    assert "sdb" not in devices.listed(guest.wait_running(), guest.name)
     run(guest, attach, 1, "may lack the data of disk sdb")
     run(guest, detach)
     assert "sdb" not in devices.listed(node, guest.name, "kemarictl")

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_BASE_DIGEST_H
+#define KMR_DAEMON_BASE_DIGEST_H
+
+/*
+ * This module knows the content of base images, so that an identical copy does
+ * not count as damage. One child process at a time hashes them for all VMs.
+ */
+
+#include <stdint.h>
+
+#include "daemon/context.h"
+
+/*
+ * Returns the digest of the file that has or had `stamp` (storage/imagewatch.h)
+ * at `path`, or "" if that cannot be found out. The text is valid until the
+ * loop runs again. NULL means that the caller has to ask again later.
+ */
+const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
+                                uint64_t stamp);
+
+/* Returns a number that grows with each new result. */
+unsigned kmr_base_digest_serial(const struct kmr_daemon *daemon);
+
+/* Kills the child process, and frees the results. */
+void kmr_base_digest_stop(struct kmr_daemon *daemon);
+
+#endif
