@@ -88,6 +88,7 @@ kemarictl_SOURCES = \
 	%D%/operate/grow.c \
 	%D%/operate/handover.c \
 	%D%/operate/hotplug.c \
+	%D%/operate/move_disk.c %D%/operate/move_disk.h \
 	%D%/operate/power.c \
 	%D%/operate/protect.c \
 	%D%/operate/provision_hosts.c \

@@ -13,6 +13,7 @@
 #include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/helper/qualify.h"
 #include "kemarictl/monitor/streams.h"
+#include "kemarictl/operate/move_disk.h"
 #include "kemarictl/operate/upgrade_node.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
@@ -50,6 +51,16 @@ static json_t *measure(const char *node, const json_t *request)
                    : 0;
 
     return result_of(code, sizes, error);
+}
+
+static json_t *move_disk(const char *node, const json_t *request)
+{
+    g_autofree char *out = NULL, *error = NULL;
+    int code = kmr_ctl_json_is(request, "node", node)
+                   ? kmr_ctl_move_disk_node(request, &out, &error)
+                   : 0;
+
+    return result_of(code, out, error);
 }
 
 static json_t *reset(const char *node, const json_t *request)
@@ -95,6 +106,7 @@ static const struct {
     json_t *(*run)(const char *node, const json_t *request);
 } tasks[] = {
     { "measure", measure },
+    { "move-disk", move_disk },
     { "provision", kmr_ctl_provision_node },
     { "probe-emulator", kmr_ctl_upgrade_node_probe },
     { "qualify", kmr_ctl_qualify_node },

@@ -29,7 +29,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     printf("Plan: the %s is given up, and %s stays as it is now.\n",
            vm->unfinished.command, vm->name);
-    if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
+    if (strcmp(vm->unfinished.command, "move-disk") == 0) {
+        puts("Keep the old images: the new path may be a link to them.");
+    } else if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
         printf(
             "Its devices may change at the next boot; see: kemarictl dumpxml "
             "%s\n",

@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""A running guest's replicas move to other storage."""
+
+import pytest
+
+from kmrtest.lab import base, disks, ledger, pair
+from kmrtest.lab.backups import fill
+from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.wait import now_us
+
+pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
+              pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+
+def move(clone, path, *outcome):
+    assert_kemarictl("node3", f"move-disk {clone.name} vda {path}", *outcome)
+
+
+def read_ledger_from(clone, path):
+    reader = ledger.VMNodeLedgerVM(clone.name)
+    reader.image = lambda node: path
+    clone.ledger_on = reader.ledger_on
+
+
+def delete_old_images(clone):
+    for node in ledger.NODES:
+        clone.file(node).unlink()
+
+
+def test_disk_moves(clone):
+    directory = f"{clone.directory}/new"
+    path = f"{directory}/root.qcow2"
+    fill(clone, 7, 20, 1, disk=1)
+    since_us = now_us()
+    move(clone, path, 1, "No such file or directory")
+    for node in ledger.NODES:
+        pair.shell(node, f"mkdir {directory}; mount -t tmpfs none {directory}")
+    move(clone, clone.image("node1", 1), 1, "exists")
+    move(clone, f"{base.SHARED}/root.qcow2", 1)
+    move(clone, f"{path} --dry-run", 0, "node1: will get")
+    assert not pair.on("node1", "ls", "-A", directory)
+    assert not pair.transitions(since_us, vm=clone.name)
+
+    move(clone, path, 0, "has moved")
+    read_ledger_from(clone, path)
+    delete_old_images(clone)
+    clone.write()
+    assert not pair.transitions(since_us, "BOOTING", vm=clone.name)
+    clone.stop()
+    clone.start()
+    clone.write()
+    assert not clone.kept()
+    for node in clone.wait_protected():
+        disks.qemu_io(node, clone.image(node, 1), "read -P 7 20M 1M", "-rU")
+        assert pair.on(node, "ls", "-A", directory).split() == ["root.qcow2"]
+
+
+def test_guest_crashes_at_each_step(clone):
+    path = f"{clone.directory}/root.qcow2"
+    # The second suspension comes after the handover.
+    for line in "Updating", "Suspending", "no longer uses", "Suspending":
+        pair.shell("node3", f"""
+            exec 3< <(exec kemarictl move-disk {clone.name} vda {path})
+            grep -q '{line}' <&3; kill -KILL $!""")
+        read_ledger_from(clone, path)
+        assert_kemarictl("node2", f"status {clone.name}", 1, "move-disk")
+        clone.kemarictl("node2", "protect")
+        clone.write()
+        since_us = now_us()
+        for node in reversed(clone.wait_protected()):
+            clone.kill(node)
+        clone.wait("to boot", lambda: pair.transitions(
+            since_us, "BOOTING", vm=clone.name))
+        clone.write()
+    move(clone, path, 0, "has moved")
+    delete_old_images(clone)
+    clone.write()
+    assert_kemarictl("node2", f"status {clone.name}", 0)
