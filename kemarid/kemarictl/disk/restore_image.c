@@ -111,6 +111,21 @@ static int check_device(const struct kmr_ctl_restore_image *image,
     return err;
 }
 
+static int open_base(struct kmr_ctl_restore_image *image, const xmlNode *disk,
+                     char **ret_error)
+{
+    g_autofree char *error = NULL;
+    int err = kmr_ctl_chain_open(kmr_xml_child(disk, "backingStore"),
+                                 &image->result->backing, &error);
+
+    return err ? kmr_ctl_error_set(
+                     ret_error, err,
+                     "%s; put this base image back, or undefine the VM and "
+                     "use `kemarictl recover`, which needs none",
+                     error)
+               : 0;
+}
+
 static int inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
                    bool replicated, const char *backup, char **ret_error)
 {
@@ -125,8 +140,7 @@ static int inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
     if ((err = kmr_ctl_backup_store_chain(backup, image->target, &image->source,
                                           &image->bytes, ret_error)) ||
         (err = open_present(image, disk, replicated, ret_error)) ||
-        (err = kmr_ctl_chain_open(kmr_xml_child(disk, "backingStore"),
-                                  &image->result->backing, ret_error))) {
+        (err = open_base(image, disk, ret_error))) {
         return err;
     }
     return is_device(image) ? check_device(image, ret_error) : 0;

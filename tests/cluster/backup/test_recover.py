@@ -1,21 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Backups of a stopped VM, single disks, trial copies, and a lost VM."""
+"""Backups of a stopped VM, single disks, trial copies, and a lost cluster."""
+
+import dataclasses
 
 import pytest
 
-from kmrtest.lab import base, disks, ledger, pacemaker, pair
-from kmrtest.lab.backups import (Backup, assert_same, fill, intercept, restore,
-                                 snapshot)
-from kmrtest.lab.disks import live_path
+from kmrtest.lab import base, cluster, disks, ledger, pacemaker, pair
+from kmrtest.lab.backups import (Backup, assert_same, fill, intercept, outside,
+                                 restore, snapshot)
+from kmrtest.lab.fixtures import options_of
 from kmrtest.lab.pair import assert_kemarictl
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
-
-CD = """<disk type='file' device='cdrom'><source file='{}/cd.iso'/>
-<target dev='sda' bus='sata'/></disk></devices>"""
-BASE = """<backingStore type='file'><format type='raw'/>
-<source file='{}/base'/></backingStore><target dev='vda'"""
 
 
 class RecoveredVM(ledger.LedgerVM):
@@ -34,32 +31,7 @@ def remove(vm, files):
         pair.shell(node, f"rm {files}")
 
 
-@pytest.fixture
-def clone(guest):
-    """A running linked clone, with a second disk and a CD."""
-    guest.define(("vda", "vdb"))
-    xml = live_path("node1", guest.xml)
-    xml.write_text(xml.read_text().replace(
-        "</devices>", CD.format(guest.directory)).replace(
-        "<target dev='vda'", BASE.format(guest.directory)))
-    for node in ledger.NODES:
-        base.run(["cp", ledger.BOOT_SECTOR,
-                  live_path(node, guest.directory) / "base"])
-        pair.shell(node, f"cd {guest.directory}; truncate -s 1M base cd.iso")
-    pair.shell("node1", f"""
-        cd {guest.directory}
-        qemu-img create -f qcow2 -b base -F raw disk0.qcow2 64M
-        qemu-img create -f qcow2 disk1.qcow2 64M
-        kemarictl define {guest.xml} --disks=replicated
-        kemarictl provision {guest.name}
-        kemarictl start {guest.name}""")
-    guest.ledger_on = lambda node: ledger.VMNodeLedgerVM(
-        guest.name).ledger_on(node)  # Only a node finds its base image.
-    guest.write()
-    return guest
-
-
-def test_stopped_vm_is_recovered_from_its_backup_alone(clone):
+def test_cluster_is_rebuilt_from_the_backup_alone(clone, request, tmp_path):
     stale, = set(ledger.NODES) - set(clone.wait_protected())
     clone.stop()
     assert_kemarictl(stale, f"backup {clone.name} {base.SHARED}", 1,
@@ -70,11 +42,34 @@ def test_stopped_vm_is_recovered_from_its_backup_alone(clone):
     command = f"recover {clone.name} {base.SHARED}"
     assert_kemarictl(stale, command, 1, "choose a new name with --as")
 
-    remove(clone, f"{clone.directory}/*")
+    store = outside(f"{base.SHARED}/{clone.name}")
+    key = pair.on("node1", "sha256sum", "/etc/corosync/authkey")
+    base.run(["mv", store, tmp_path])
+    cluster.down()
+    cluster.up(dataclasses.replace(options_of(request.node),
+                                   environment=(("KEMARI_LAB_KEY", "new"),)))
+    ledger.assemble()
+    base.run(["mv", tmp_path / clone.name, store])
+    assert pair.on("node1", "sha256sum", "/etc/corosync/authkey") != key
+    for node in ledger.NODES:
+        assert clone.name not in pair.output(
+            node, f"ls -R /var/lib/kemari {disks.IMAGE_DIR}; cibadmin --query")
     assert_kemarictl(stale, command, 0, "its drive is empty")
     recovered = RecoveredVM(clone.name, clone.ledger)
     recovered.kemarictl("node1", "start")
     recovered.write()
+
+
+def test_clone_is_restored_without_its_base(clone):
+    Backup("node1", clone.name)
+    clone.stop()
+    for node in ledger.NODES:
+        pair.on(node, "rm", f"{clone.directory}/base")
+    restore("node1", clone.name, status=1, text="use `kemarictl recover`")
+    remove(clone, f"{clone.directory}/disk*")
+    clone.kemarictl("node2", "recover", base.SHARED)
+    clone.kemarictl("node1", "start")
+    RecoveredVM(clone.name, clone.ledger).write()
 
 
 def test_trial_copy_runs_beside_the_original(clone):
