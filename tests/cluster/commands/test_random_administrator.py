@@ -48,7 +48,8 @@ def test_random_steps(session, seed, record_property):
     if path := os.environ.get("KEMARI_STEPS"):
         steps = map(Step.parse, Path(path).read_text().splitlines())
     else:
-        chooser = Chooser(session, seed, os.environ.get("KEMARI_AVOID"))
+        chooser = Chooser(session, seed, os.environ.get("KEMARI_AVOID"),
+                          os.environ.get("KEMARI_PREFER"))
         steps = (chooser.next_step() for _ in range(STEPS))
     for step in steps:
         session.take(step)

@@ -4,14 +4,16 @@
 import re
 
 from kmrtest.administrator.step import CONSENT, Step
+from kmrtest.administrator.world import image_at
 
 COMMAND = re.compile(
     r"(?:[Oo]n (node\d)(?:, run)?|run|with): (kemarictl [^\n;,()`]*[\w/])")
 ELSEWHERE = re.compile(r"run (?:this command|the \w+) on (node\d)"
                        r"|on (node\d); run th\w+ command there")
-IN_THE_WAY = re.compile(r"(node\d): disk \w+: \S*/(\S+) has data.*"
+IN_THE_WAY = re.compile(r"(node\d): disk \w+: (\S+) has data.*"
                         r"(an empty image|move it aside)")
 STALE = re.compile(r"on (the other nodes|node\d) are stale.*can be deleted")
+MOVED = re.compile(r"Disk (\w+) has moved. You can delete its old image")
 OPTION = re.compile(r"anyway, add (--from=\S+)")
 PCS = re.compile(r"pcs resource (enable|disable)")
 # These commands need an editor or a further argument, or change nothing.
@@ -46,9 +48,11 @@ def in_output(step, result, world):
         steps.append(Step(step.node, step.command))
     steps += [Step(step.node, f"{step.command} {option}")
               for option in OPTION.findall(output)]
+    steps += [Step(step.node, f"delete-old-image {world.disks[target].image}")
+              for target in MOVED.findall(output)]
     if found := IN_THE_WAY.findall(output):
         chore = "move-aside" if "aside" in found[0][2] else "empty-image"
-        files = " ".join(f"{node}/{image}" for node, image, _ in found)
+        files = " ".join(f"{node}/{image_at(path)}" for node, path, _ in found)
         steps.append(Step(step.node, f"{chore} {files}"))
     if found := STALE.findall(output):
         nodes = [node for node in world.nodes if node in found

@@ -22,7 +22,7 @@ INTERRUPTIONS = {"SIGKILL": 6, "SIGINT": 4, "SIGHUP": 3, "POWER": 1}
 LINES = {"adopt": 12, "release": 7, "restore": 11, "backup": 3, "grow": 3,
          "attach": 5, "detach": 3, "cd": 3, "drain": 2, "upgrade": 3,
          "start": 1, "stop": 1, "site sync": 3, "site demote": 9,
-         "site promote": 12}
+         "site promote": 12, "provision": 4, "recover": 9, "move-disk": 24}
 # These are factors of a step's weight.
 UNLIKELY, NEW_PAIR, FAVORITE = 0.12, 3, 6
 # These are probabilities.
@@ -33,9 +33,9 @@ PREVIEW, INTERRUPT = 0.25, 0.2
 class Chooser:
     """Each method for a subject yields (weight, step)."""
 
-    def __init__(self, session, seed, avoid=None):
-        """No step is drawn whose command matches the pattern `avoid`."""
-        self.avoid = avoid
+    def __init__(self, session, seed, avoid=None, prefer=None):
+        """`avoid` and `prefer` are patterns for the steps' commands."""
+        self.avoid, self.prefer = avoid, prefer
         self.session = session
         self.vm, self.shared = session.places.vm, session.places.shared
         self.random = random.Random(seed)
@@ -81,7 +81,9 @@ class Chooser:
             for weight, step in subject(session.world):
                 if self.avoid and re.search(self.avoid, step.command):
                     continue
-                if subject in self.favorites and weight > UNLIKELY:
+                if weight > UNLIKELY and (
+                        re.search(self.prefer, step.command) if self.prefer
+                        else subject in self.favorites):
                     weight *= FAVORITE
                 if not session.tally.pairs[session.last_command, step.name]:
                     weight *= NEW_PAIR if step.is_kemarictl else NEW_PAIR / 2
@@ -138,6 +140,8 @@ class Chooser:
         if in_cluster and not (world.enabled or world.qemus or has_site
                                or self.session.unfinished):
             yield 0.7, Step(self.node(), "delete-resource")
+            if world.places.backups():
+                yield 2, Step(self.node(), "remove-vm")
         for node in sorted(set(world.plain) & set(world.nodes)):
             if node not in world.qemus:
                 yield 10, Step(node, "virsh-start")
@@ -183,9 +187,15 @@ class Chooser:
                        on)
         yield self.ctl(f"grow VM {choice(['vda', *used])} "
                        f"{18 + len(self.session.steps)}M", runs, 0.5, on)
-        iso = f"{world.places.images}/{choice(('same', 'same', 'own'))}.iso"
+        iso = f"{world.places.images}/{choice(('same', 'lone', 'own'))}.iso"
         yield self.ctl(f"cd VM sda {choice((iso, iso, '--eject'))}", runs, 0.4,
                        on)
+        target, disk = choice(sorted(world.disks.items()))
+        yield self.ctl(f"move-disk VM {target} {self.new_directory()}/"
+                       f"{disk.image}", world.protected and disk.writable, 0.7)
+
+    def new_directory(self):
+        return f"{self.session.places.images}/step{len(self.session.steps) + 1}"
 
     def backups(self, world):
         store, backups = f"{self.shared}/backup", world.places.backups()
@@ -198,15 +208,18 @@ class Chooser:
                           before - set(world.writable))
         yield self.ctl(f"backup VM {store}{option}",
                        world.has_resource,
-                       3 if added and not removed else 0.5, self.homes(world))
-        if world.definition:  # The model does not know the new images.
-            yield self.ctl(f"recover VM {store}", False)
+                       3 if added and not removed else 0.5 if world.guest
+                       else 1.5, self.homes(world))
         # The names have times in them, which differ in a replay.
         older = (f" --from=$(ls {store}/VM | grep -E 'full$|inc$' | sed -n "
                  f"{self.random.randint(1, count)}p)"
                  if count and self.chance(0.4) else "")
+        recover = f"recover VM {store}{older} --images={self.new_directory()}"
+        yield self.ctl(recover, count and not (world.definition or world.plain),
+                       12)
+        yield self.ctl(f"{recover} --as=trial", count, 0.4)
         disk = (f" --disk={self.random.choice(sorted(saved))}"
-                if len(saved) > 1 and self.chance(0.3) else "")
+                if saved and self.chance(0.2 * len(saved)) else "")
         yield self.ctl(f"restore VM {store}{older}{disk} {CONSENT}",
                        count and world.has_resource,
                        0.5 + len(added | removed) / 2, self.homes(world))
@@ -221,8 +234,12 @@ class Chooser:
         if world.plain or not world.has_resource:
             return
         yield self.ctl("provision VM", any(
-            image not in world.files[node] for node in world.nodes
-            for image in world.writable), 12)
+            disk.image not in world.files[node] for node in world.nodes
+            for disk in world.disks.values()), 12)
+        if world.protected and (cd := world.disks.get("sda")):
+            for node in sorted(set(world.nodes) - set(world.qemus)):
+                if cd.image in world.files[node]:
+                    yield 1, Step(node, f"damage delete {cd.image}")
         for node in world.nodes:
             for image in world.writable:
                 if image not in world.files[node]:

@@ -53,6 +53,10 @@ class Chores:
     def delete_resource(self):
         pacemaker.delete(f"{self.vm}-clone")
 
+    def remove_vm(self):
+        self.delete_resource()
+        return self._run(f"kemarictl undefine {self.vm}")
+
     def enable(self):
         return self._run(f"crm_resource -r {self.vm} --meta -d target-role")
 
@@ -102,6 +106,10 @@ class Chores:
         for node in nodes:
             for image in self.world.writable:
                 self.places.live(node, image).unlink(missing_ok=True)
+
+    def delete_old_image(self, image):
+        for node in self.world.nodes:
+            pair.on(node, "rm", "-f", self.places.former[image])
 
     # Faults
 

@@ -10,8 +10,9 @@ from kmrtest.administrator import advice, chores, guest, images, setup, terminal
 from kmrtest.administrator.model import Model
 from kmrtest.administrator.other_site import OtherSite
 from kmrtest.administrator.step import CONSENT, Step
-from kmrtest.administrator.world import Places, World, disks_in, read, settled
-from kmrtest.lab import pair
+from kmrtest.administrator.world import (RECOVERED, Places, World, disks_in,
+                                         image_at, read, settled)
+from kmrtest.lab import cluster, pair
 from kmrtest.lab.ledger import NODES
 
 NEEDS_CONSENT = 2  # This is the exit status of a preview without CONSENT.
@@ -26,6 +27,7 @@ class Session:
     def __init__(self, tally):
         self.tally = tally
         self.places = Places("web")
+        RECOVERED.clear()
         setup.prepare_lab()
         self.model = Model(setup.create_files(self.places))
         self.other_site = OtherSite(self.places)
@@ -55,6 +57,9 @@ class Session:
         print(f"{time.strftime('%T')} step {len(self.steps)}: {step}")
         if step.name == "attach":
             self.provide_image(step)
+        for directory in re.findall(r"/\S*/step\d+", step.command):
+            for node in self.world.nodes:
+                pair.on(node, "mkdir", "-p", directory)
         before = self.world.fingerprint()
         result = self.command(step) if step.is_kemarictl else self.chore(step)
         changed = self.world.changes_since(before)
@@ -113,6 +118,8 @@ class Session:
         result = terminal.run(step, lambda: not World(self.places).is_busy())
         if step.node not in pair.powered_nodes():
             chores.confirm_lost(self.places, step.node)
+        if step.name == "recover":
+            self.follow_recovery(step, before, result)
         self.observe()
         if (preview and preview.status not in (0, NEEDS_CONSENT)
                 and result.status != 0 and not result.interrupted):
@@ -123,6 +130,34 @@ class Session:
             self.check_effect(step)
         return result
 
+    def follow_recovery(self, step, before, result):
+        """Checks a new VM's images. A trial copy is then removed."""
+        plan = re.search(r"Plan: (\w+) is made from \S*/(\S+),", result.output)
+        if not plan:
+            return
+        vm, node = plan[1], pair.powered_nodes()[0]
+        xml = cluster.in_node(node, "kemarictl", "dumpxml", vm).stdout
+        assert xml or result.status, "no effect: nothing was recovered"
+        saved = self.model.backups[self.backup_named(plan[2])]
+        made = disks_in(xml)
+        for target, (image, ledger) in saved.items() if xml else ():
+            path = made[target].path
+            found = images.ledger_of(self.places.stored(step.node, path))
+            assert found == ledger, f"wrong data: {path} has {found}"
+            RECOVERED[path] = image
+        if xml and vm != before.vm:
+            pair.on(node, "kemarictl", "undefine", vm)
+            for each in pair.powered_nodes():
+                pair.on(each, "rm", *(made[target].path for target in saved))
+        elif xml:
+            assert not before.definition, "lost data: a VM was replaced"
+            self.model.replace(dict(saved.values()), certain=True)
+            self.last_home = step.node
+
+    def backup_named(self, name):
+        backup, = (path for path in self.places.backups() if path.name == name)
+        return backup
+
     def provide_image(self, step):
         """Creates a new disk's image. An old one is taken as it is."""
         world = self.world
@@ -130,12 +165,12 @@ class Session:
         if not name or not world.guest or name[0] in world.data_on(world.guest):
             return
         image, files = name[0], world.files[world.guest]
+        xml = self.places.outside / step.words[-1].rpartition("/")[2]
+        xml.write_text(re.sub("(?<=file=')[^']*", self.places.path(image),
+                              xml.read_text()))
         if image not in self.model.newest:
-            # Each host needs its own copy of a read-only disk.
-            read_only = step.command.endswith("-ro.xml")
-            for node in world.nodes if read_only else world.guests:
-                label = world.files[node][image] = image.replace(".qcow2", ":")
-                images.create(self.places.live(node, image), label)
+            files[image] = image.replace(".qcow2", ":")
+            images.create(self.places.live(world.guest, image), files[image])
         if not self.unfinished or image not in self.model.newest:
             self.model.acknowledge(image, files.get(image, ""))
 
@@ -164,8 +199,9 @@ class Session:
             return
         names = re.findall(r"backup (\S+) is intact", preview)
         if step.name == "restore" and names:
-            backup, = (path for path in self.places.backups()
-                       if path.name == names[0])
+            backup = self.backup_named(names[0])
+            preview = re.sub(r"/\S+\.qcow2", lambda path: image_at(path[0]),
+                             preview)
             targets = {target: disk.image for target, disk
                        in before.disks.items() if disk.writable}
             data = model.restored(backup, targets, preview)
@@ -198,6 +234,11 @@ class Session:
             "release": lambda: world.plain and not world.has_resource,
             "undefine": lambda: not world.definition,
             "detach": lambda: step.words[-1] not in world.disks,
+            "move-disk": lambda: (world.disks[step.words[-2]].path
+                                  == step.words[-1]),
+            "provision": lambda: all(
+                disk.image in world.files[node] for node in world.nodes
+                for disk in disks_in(world.definition).values()),
             "backup": self.places.backups,
             "site demote": lambda: not world.guest,
         }

@@ -62,4 +62,5 @@ def create_files(places):
         images.create(places.live(node, ROOT), "root:" * (node == "node1"))
         images.create(places.live(node, "same.iso"), "iso:")
         images.create(places.live(node, "own.iso"), f"iso of {node}:")
+    images.create(places.live("node2", "lone.iso"), "lone iso:")
     return {ROOT: "root:"}

@@ -5,6 +5,7 @@ import collections
 import contextlib
 import functools
 import json
+import os
 import re
 import time
 import urllib.parse
@@ -22,16 +23,24 @@ POLL_S = 0.3
 STALL_S = 3
 OPEN = "(open)"
 
-Disk = collections.namedtuple("Disk", "image writable alias")
+Disk = collections.namedtuple("Disk", "image writable alias path")
+# An image keeps its first file name as its name. This maps each path to which
+# `recover` has written a disk to that name.
+RECOVERED = {}
+
+
+def image_at(path):
+    return RECOVERED.get(path, Path(path).name)
 
 
 def disks_in(xml):
     """Maps each target of a domain XML to a Disk. Empty drives are left out."""
     return {
         disk.find("target").get("dev"): Disk(
-            Path(disk.find("source").get("file")).name,
+            image_at(path := disk.find("source").get("file")),
             disk.find("readonly") is None and disk.get("device") != "cdrom",
-            "".join(alias.get("name") for alias in disk.findall("alias")))
+            "".join(alias.get("name") for alias in disk.findall("alias")),
+            path)
         for disk in ElementTree.fromstring(xml or "<none/>").iterfind(
             ".//devices/disk") if disk.find("source[@file]") is not None}
 
@@ -51,13 +60,39 @@ class Places:
         self.images = f"{disks.IMAGE_DIR}/{vm}"
         self.shared = f"{base.SHARED}/{vm}"
         self.outside = Path(base.DATA, "shared", vm)
+        # These map an image to its present path, and to the one before.
+        self.paths, self.former = {}, {}
+
+    def follow(self, definition):
+        for disk in disks_in(definition).values():
+            if disk.path != self.path(disk.image):
+                self.former[disk.image] = self.path(disk.image)
+                self.paths[disk.image] = disk.path
+
+    def path(self, image):
+        return self.paths.get(image, str(Path(self.images, image)))
+
+    def _resolve(self, node, image):
+        """Follows the links of `move-disk`, which are a node's paths."""
+        path = self.path(image)
+        while (link := Path(disks.host_path(node, path))).is_symlink():
+            path = link.readlink()
+        return path
+
+    def files(self, node):
+        """Maps names to paths. A file that is not in use has a longer name."""
+        top = self.stored(node)
+        names = {self.stored(node, image): image
+                 for image in [*os.listdir(top), *self.paths]}
+        return {names.get(path, f"./{path.relative_to(top)}"): path
+                for path in top.rglob("*") if path.is_file()}
 
     def stored(self, node, image=""):
         """Returns a path for reading, which works while the node is off."""
-        return Path(disks.host_path(node, self.images), image)
+        return Path(disks.host_path(node, self._resolve(node, image)))
 
     def live(self, node, image=""):
-        return disks.live_path(node, self.images) / image
+        return disks.live_path(node, self._resolve(node, image))
 
     def backups(self, pattern="backup/*"):
         """Returns the complete backups in the matching stores, oldest first."""
@@ -92,6 +127,7 @@ class World:
             for item in self.cib.iterfind(
                 f".//template[@id='kemari-definition-{vm}']//nvpair")
             if item.get("value").lstrip().startswith("<"))
+        places.follow(self.definition)
         self.drained = [
             node.get("uname") for node in self.cib.iterfind(".//nodes/node")
             if node.find(".//nvpair[@name='standby'][@value='on']") is not None]
@@ -148,8 +184,8 @@ class World:
     @functools.cached_property
     def files(self):
         """Maps each node to the ledgers of its files, by their names."""
-        return {node: {path.name: images.ledger_of(path)
-                       for path in self.places.stored(node).iterdir()}
+        return {node: {name: images.ledger_of(path)
+                       for name, path in self.places.files(node).items()}
                 for node in NODES}
 
     def data_on(self, node):
