@@ -479,7 +479,7 @@ bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
         if (!before && has_dropped_disk(found, recorded)) {
             state = empty ? KMR_IMAGES_EMPTIED : KMR_IMAGES_CHANGED;
         }
-        /* No resync writes to the base of a new disk, so its overlay decides. */
+        /* No resync writes to a base, so a new disk's overlay decides. */
         if (is_kind(image, "base") && lacks_disk(recorded, name, image)) {
             state = KMR_IMAGES_ADDED;
         }

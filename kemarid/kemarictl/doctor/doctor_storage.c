@@ -18,8 +18,7 @@
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FULL_PERCENT 90u
-#define FILES \
-    "devices/disk//source/@file | devices/disk//source/@dev | " KMR_CTL_READ_ONLY_FILES
+#define FILES "devices/disk//source/@file | devices/disk//source/@dev"
 
 static void check_pool(json_t *findings, GHashTable *seen, const char *path)
 {
@@ -123,7 +122,9 @@ static void check_vm(json_t *findings, GHashTable *seen,
                    : NULL;
     const xmlNode *root = xmlDocGetRootElement(doc), *name;
 
-    for (int i = 1; (name = kmr_xml_findf(root, "(" FILES ")[%d]", i)); i++) {
+    for (int i = 1; (name = kmr_xml_findf(root, "(%s | %s)[%d]", FILES,
+                                          KMR_CTL_READ_ONLY_FILES, i));
+         i++) {
         check_file(findings, seen, definition, name);
     }
 }

@@ -64,7 +64,7 @@ int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
                                        char **ret_error);
 
 /*
- * Returns the target of a disk to g_free() that a boot on `node` must leave out,
+ * Returns the target of a disk to g_free() that a boot on `node` must omit,
  * or NULL. If the guest has moved before an unfinished `attach` gave it the
  * disk, then its host has only the empty image that was made for a resync.
  */

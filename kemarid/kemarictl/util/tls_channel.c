@@ -18,7 +18,7 @@
 #define PRIORITY "NORMAL:-VERS-ALL:+VERS-TLS1.3:-KX-ALL:+ECDHE-PSK"
 #define KEY_BYTES 32
 #define TIMEOUT_S 20
-#define ATTEMPT_S 3 /* for one address, or one stranger's handshake */
+#define ATTEMPT_S 3 /* for one address, or one handshake */
 #define RETRY_MS 50
 
 struct kmr_ctl_tls_channel {
