@@ -166,7 +166,7 @@ def test_stopped_vm_is_adopted_and_released(machine, guest):
 def test_interrupted_adoption(machine, guest, command, memory):
     """libvirt deletes the TPM of the undefined domain when it is saved."""
     machine.start_in_libvirt()
-    backups.intercept("node1", f"adopt {guest.name}", "virsh", ".save",
+    backups.intercept("node1", f"adopt {guest.name}", "virsh", "destroy",
                       'virsh "$@"; kill -9 $KEMARICTL; exit')
     assert not live_path("node1", machine.cache).exists()
     if memory == "lost":
