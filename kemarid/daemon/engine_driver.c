@@ -337,12 +337,41 @@ static void on_reserved(struct kmr_vm *vm, const char *error)
                           error);
 }
 
+static bool retries_io(enum kmr_command command)
+{
+    return command == KMR_COMMAND_RETRY_IO || command == KMR_COMMAND_REPORT_IO;
+}
+
+static void on_renewed(struct kmr_vm *vm, const char *error)
+{
+    if (error) {
+        qb_log(LOG_WARNING, "pair %s: cannot renew the reservation: %s",
+               vm->pair.vm, error);
+    }
+    run_sequence(vm);
+}
+
+/*
+ * A write fails on a SCSI path that was down when the disk was reserved. That
+ * path may be registered only while no standby can preempt this node (R6). With
+ * a standby, the error leads to a handover, which registers the new owner's.
+ */
+static bool renew_reservation(struct kmr_vm *vm)
+{
+    return vm->pair.consensus.record.reserved &&
+           vm->pair.consensus.record.mode != KMR_MODE_PAIRED &&
+           kmr_storage_fence_run(vm, "renew", on_renewed) == 0;
+}
+
 void kmr_engine_driver_execute(struct kmr_vm *vm,
                                const struct kmr_effect *effect)
 {
     struct sequence *sequence = &vm->engine->sequence;
     int err = 0;
 
+    if (retries_io(sequence->command)) {
+        kmr_storage_fence_cancel(vm); /* A renewal must not outlast its retry. */
+    }
     sequence->command = effect->command;
     sequence->tag = effect->tag;
     sequence->current = 0;
@@ -378,6 +407,9 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         err = kmr_qmp_engine_command(effect->command, effect->id,
                                      effect->generation, sequence->text[0],
                                      KMR_QMP_COMMAND_MAX);
+        if (!err && retries_io(effect->command) && renew_reservation(vm)) {
+            return;
+        }
         break;
     case KMR_COMMAND_DUMP:
         err = kmr_guest_watch_dump(vm, effect->tag);

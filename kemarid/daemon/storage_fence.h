@@ -26,8 +26,9 @@ int kmr_storage_fence_save_disks(const struct kmr_vm *vm, const char *xml,
 /*
  * Starts an action on the recorded disks, and cancels any running one. "take"
  * reserves them after the last writer has died, "preempt" also if it may be
- * alive, and "show" only queries them. Returns 0, and `cb` follows; or returns
- * -errno, such as -ENOENT if no disks are recorded.
+ * alive, "renew" adds the owner's new paths, and "show" only queries them.
+ * Returns 0, and `cb` follows; or returns -errno, such as -ENOENT if no disks
+ * are recorded.
  */
 int kmr_storage_fence_run(struct kmr_vm *vm, const char *action,
                           kmr_storage_fence_cb cb);

@@ -6,27 +6,33 @@ stands for a node. With tcm_loop, Linux 6.1 would hang in PREEMPT AND ABORT.
 """
 
 import contextlib
+import uuid
+from pathlib import Path
 
 import pytest
 
 from kmrtest import build
-from kmrtest.lab import cluster, iscsi, pair
+from kmrtest.lab import admin, cluster, iscsi, ledger, nested, pair
 from kmrtest.wait import wait_for
 
 NODE = "node1"
 A, B, C = DISKS = "/dev/sda", "/dev/sdb", "/dev/sdc"
+# Two further nodes have a multipath device each, with a path to each portal.
+M, N = "/dev/disk/m", "/dev/disk/n"
+PATHS = {M: ["/dev/sdd", "/dev/sde"], N: ["/dev/sdf", "/dev/sdg"]}
 RESERVE = "/usr/sbin/kemari-reserve"
 BLOCK = 4096
 SECTORS = 8192
-# Both halves of the LUN map to the same blocks, and writes to the second half
+# The LUN's first two parts map to the same blocks, and writes to the second
 # are slow. So one write can overtake another, as in an array with two queues.
 SLOW_BLOCK = SECTORS * 512 // BLOCK
 DELAY_MS = 20000  # Linux aborts a command after 30 s.
 CREATE_LUN = f"""
-modprobe brd rd_nr=1 rd_size={SECTORS // 2}
+modprobe brd rd_nr=1 rd_size={4 * SECTORS}
 modprobe dm-delay
 printf '%s\\n' '0 {SECTORS} linear /dev/ram0 0' \\
-    '{SECTORS} {SECTORS} delay /dev/ram0 0 0 /dev/ram0 0 {DELAY_MS}' |
+    '{SECTORS} {SECTORS} delay /dev/ram0 0 0 /dev/ram0 0 {DELAY_MS}' \\
+    '{2 * SECTORS} {6 * SECTORS} linear /dev/ram0 {SECTORS}' |
     dmsetup create lun --noudevrules --noudevsync
 dmsetup mknodes
 """
@@ -34,7 +40,7 @@ dmsetup mknodes
 pytestmark = [
     pytest.mark.reuse_lab,
     pytest.mark.lab(why="the target needs a kernel of its own, and no peers",
-                    nodes=1, vm_nodes=(NODE,)),
+                    nodes=1, vm_nodes=(NODE,), settings=nested.SETTINGS),
 ]
 
 
@@ -77,8 +83,8 @@ def write_command(disk, letter, block=0):
             f"seek={block} oflag=direct iflag=fullblock conv=notrunc")
 
 
-def writers():
-    return [disk for disk in DISKS
+def writers(disks=DISKS):
+    return [disk for disk in disks
             if run(write_command(disk, "x")).returncode == 0]
 
 
@@ -255,3 +261,105 @@ def test_needs_only_cap_sys_rawio_and_read_access():
                    confined(granted - {"CAP_SYS_RAWIO"}))
     for command in "show", "preempt 2", "take 3", "release":
         reserve(f"{command} {B}", confined(["CAP_SYS_RAWIO"]))
+
+
+def create_multipath_devices():
+    """No multipathd runs, so a test decides when a path fails or returns."""
+    shell("modprobe dm-round-robin; mkdir -p /dev/disk")
+    for number, (disk, paths) in enumerate(PATHS.items(), 4):
+        node = f"node{number}"
+        for portal, path in enumerate(paths, 1):
+            shell(iscsi.admit(node, portal)
+                  + iscsi.log_in(node, f"127.0.{portal}.{number}", portal))
+            wait_for(path, lambda: run(f"test -b {path}").returncode == 0, 60)
+        groups = " ".join(f"round-robin 0 1 0 {path}" for path in paths)
+        shell(f"""
+            dmsetup create {node} --uuid mpath-{node} --noudevrules \\
+                --noudevsync \\
+                --table '0 {8 * SECTORS} multipath 0 0 2 1 {groups}'
+            ln -s /dev/$(ls /sys/block/{Path(path).name}/holders) {disk}""")
+
+
+def set_path(disk, index, up):
+    path = PATHS[disk][index]
+    shell(f"""
+        echo {"running" if up else "offline"} \\
+            >/sys/block/{Path(path).name}/device/state
+        dmsetup message $(cat /sys/block/{Path(path).name}/holders/*/dm/name) \\
+            0 {"reinstate_path" if up else "fail_path"} {path}""")
+
+
+@pytest.fixture
+def multipath(lab, final_check):
+    lab.once(create_multipath_devices)
+    final_check(lambda: reserve(f"release {M}"))
+
+
+def writing_paths():
+    return writers([*PATHS[M], *PATHS[N], C])
+
+
+def test_multipath_holder_writes_through_each_path(multipath):
+    shell(f"sg_turs {C} || sg_turs {C} || :; sg_persist --out "
+          f"--register-ignore --param-sark=0x4b6d000000000001 {C}")
+    for command in "take 2", "take 3", "take 3":
+        reserve(f"{command} {M}")
+    assert writing_paths() == PATHS[M]
+    assert_refused(f"take 3 {N}", "another node")
+    assert_refused(f"preempt 2 {N}", "reserved under generation 3")
+    set_path(M, 0, up=False)
+    reserve(f"take 3 {M}")
+    assert writers([M, N]) == [M]
+    set_path(M, 0, up=True)
+
+
+def test_multipath_path_returns_after_a_preemption(multipath):
+    reserve(f"take 1 {M}")
+    for disk in M, N:
+        set_path(disk, 0, up=False)
+    reserve(f"preempt 2 {N}")
+    for disk in M, N:
+        set_path(disk, 0, up=True)
+    assert_refused(f"renew 1 {M}", "reserved under generation 2")
+    assert writing_paths() == PATHS[N][1:]
+    reserve(f"renew 3 {N}")
+    assert writing_paths() == PATHS[N]
+
+
+def test_multipath_preemption_waits_for_the_second_path(multipath):
+    reserve(f"take 1 {M}")
+    with cluster.spawn(NODE, "bash", "-c",
+                       write_command(PATHS[M][1], "o", SLOW_BLOCK)):
+        wait_for("the write to reach the target", writes_in_flight, 30)
+        reserve(f"preempt 2 {N}")
+        assert not writes_in_flight()
+        shell(write_command(N, "n"))
+    assert first_byte(N) == "n"
+
+
+def test_multipath_guest_continues_on_a_late_path(lab, multipath):
+    class Guest(ledger.LedgerVM):
+        def qemu_io(self, node, command, *options):
+            return pair.on(node, "qemu-io", "-f", "raw", "-t", "none", *options,
+                           "-c", command, N)
+
+    lab.discard()
+    guest = Guest("ledger")
+    ledger.assemble()
+    sector = "".join(f"\\x{byte:02x}"
+                     for byte in Path(ledger.BOOT_SECTOR).read_bytes())
+    xml = ledger.DOMAIN.format(
+        name=guest.name, uuid=uuid.uuid4(),
+        disks=ledger.DEVICE.format(form="raw", target="vda", path=M))
+    shell(f'echo "{xml}" >{guest.xml}')
+    shell(f'printf "{sector}" | dd of={M} conv=fsync')
+    set_path(M, 1, up=False)
+    admin.pcs(f"resource create ledger ocf:kemari:vm config={guest.xml} "
+              "disks=reserved op promote timeout=300s op notify timeout=90s "
+              "op monitor interval=0s timeout=90s promotable")
+    nested.wait("the boot", lambda: guest.written(NODE) == 0)
+    set_path(M, 1, up=True)
+    set_path(M, 0, up=False)
+    guest.write(protected=False)
+    assert guest.ledger_on(NODE) == guest.ledger
+    assert "retrying the request" in shell("cat /var/log/kemarid.out")

@@ -6,7 +6,8 @@ from kmrtest.component import unpacked_packages
 TARGET = "/sys/kernel/config/target"
 STORE = TARGET + "/core/iblock_0/lun"
 NAME = "iqn.2026-01.example.kemari"
-PORTAL = f"{TARGET}/iscsi/{NAME}:array/tpgt_1"
+GROUP = f"{TARGET}/iscsi/{NAME}:array/tpgt_"
+PORTS = {1: 3260, 2: 3261}  # Each portal has a portal group of its own.
 
 
 def serve(device):
@@ -22,19 +23,20 @@ def serve(device):
         echo udev_path={device} >{STORE}/control
         echo kemari >{STORE}/wwn/vpd_unit_serial
         echo 1 >{STORE}/enable
-        mkdir -p {PORTAL}/lun/lun_0 {PORTAL}/np/0.0.0.0:3260
-        ln -s {STORE} {PORTAL}/lun/lun_0/lun
-        echo 0 >{PORTAL}/attrib/authentication
-        echo 1 >{PORTAL}/enable
-        """
+        """ + "".join(f"""
+        mkdir -p {GROUP}{portal}/lun/lun_0 {GROUP}{portal}/np/0.0.0.0:{port}
+        ln -s {STORE} {GROUP}{portal}/lun/lun_0/lun
+        echo 0 >{GROUP}{portal}/attrib/authentication
+        echo 1 >{GROUP}{portal}/enable
+        """ for portal, port in PORTS.items())
 
 
-def admit(node):
-    access = f"{PORTAL}/acls/{NAME}:{node}/lun_0"
-    return f"mkdir -p {access}; ln -s {PORTAL}/lun/lun_0 {access}/lun\n"
+def admit(node, portal=1):
+    access = f"{GROUP}{portal}/acls/{NAME}:{node}/lun_0"
+    return f"mkdir -p {access}; ln -s {GROUP}{portal}/lun/lun_0 {access}/lun\n"
 
 
-def log_in(node, address):
+def log_in(node, address, portal=1):
     """Opens a session. No daemon runs that would restore a broken one."""
     initiator = unpacked_packages("open-iscsi", "libopeniscsiusr")
     return f"""
@@ -42,5 +44,5 @@ def log_in(node, address):
         modprobe iscsi_tcp
         export LD_LIBRARY_PATH={initiator}/usr/lib/x86_64-linux-gnu
         $(find {initiator} -type f -name iscsistart) -i {NAME}:{node} \\
-            -t {NAME}:array -g 1 -a {address}
+            -t {NAME}:array -g {portal} -a {address} -p {PORTS[portal]}
         """
