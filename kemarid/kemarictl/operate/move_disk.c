@@ -119,6 +119,12 @@ int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
                                   ret_error);
     }
     if (kmr_ctl_json_is(request, "step", "query")) {
+        g_autofree char *empty = g_strconcat(new, EMPTY_SUFFIX, NULL);
+
+        /* Such a link may be the administrator's own. */
+        if (g_file_test(new, G_FILE_TEST_IS_SYMLINK) && access(empty, F_OK) != 0) {
+            return kmr_ctl_error_set(ret_error, -EEXIST, "%s is a symbolic link, and there is no %s to replace it; choose an unused path", new, empty);
+        }
         *ret_out = g_file_read_link(new, NULL);
         return 0;
     }
@@ -244,7 +250,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
            "resyncs.\n",
            change->name, change->vm, new);
     if ((change->done = strcmp(old, new) == 0)) {
-        return 0;
+        return run_step(move, move->hosts, "query", NULL, ret_error);
     }
     if ((err = check_vm(&op->vm, ret_error)) ||
         (err = measure(change, ret_error)) ||
