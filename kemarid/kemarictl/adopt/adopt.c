@@ -14,7 +14,6 @@
 #include "common/file.h"
 #include "core/phase.h"
 #include "hypervisor/saved_state.h"
-#include "hypervisor/xmltree.h"
 #include "kemarictl/adopt/adopt_plan.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
@@ -190,29 +189,12 @@ static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
                                           NULL, ret_error);
 }
 
-/* After a snapshot, for example, the planned definition has outdated images. */
-static int check_unchanged(const struct kmr_ctl_transfer *transfer,
-                           char **ret_error)
-{
-    xmlDoc *doc = NULL;
-    int err = kmr_ctl_local_domain_xml(transfer->vm, false, &doc, ret_error);
-    g_autofree char *xml = err ? NULL : kmr_xml_dump(doc, "UTF-8");
-
-    xmlFreeDoc(doc);
-    if (!err && g_strcmp0(xml, transfer->libvirt_xml) != 0) {
-        return kmr_ctl_error_set(
-            ret_error, -ESTALE,
-            "another program has changed the domain %s meanwhile",
-            transfer->vm);
-    }
-    return err;
-}
-
 /* libvirt does not know of the migration, and allows changes meanwhile. */
-static int on_migrated(const struct kmr_ctl_transfer *transfer,
-                       char **ret_error)
+static int on_migrated(void *user, char **ret_error)
 {
-    int err = check_unchanged(transfer, ret_error);
+    const struct adoption *adoption = user;
+    const struct kmr_ctl_transfer *transfer = &adoption->transfer;
+    int err = kmr_ctl_adopt_plan_check(&adoption->plan, transfer, ret_error);
 
     return err ? err : undefine(transfer, ret_error);
 }
@@ -233,7 +215,8 @@ static int take_from_libvirt(struct adoption *adoption, char **ret_error)
     kmr_ctl_operation_hold_signals(true);
     if (!err && method == KMR_CTL_ADOPT_MIGRATE) {
         puts("Copying the memory of the running guest");
-        return kmr_ctl_transfer_save_live(transfer, on_migrated, ret_error);
+        return kmr_ctl_transfer_save_live(transfer, on_migrated, adoption,
+                                          ret_error);
     }
     if (err || (err = undefine(transfer, ret_error)) ||
         method == KMR_CTL_ADOPT_BOOT) {
@@ -393,7 +376,8 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     }
     adoption->began_ms = kmr_now_ms();
     if (create_resource(adoption, ret_error) != 0 ||
-        check_unchanged(&adoption->transfer, ret_error) != 0 ||
+        kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer,
+                                 ret_error) != 0 ||
         take_from_libvirt(adoption, ret_error) != 0 ||
         start_in_cluster(adoption, ret_error) != 0) {
         return undo(op, ret_error);
@@ -438,6 +422,7 @@ static void clear(void *state)
 
     kmr_ctl_transfer_clear(&adoption->transfer);
     kmr_ctl_definition_free(adoption->plan.definition);
+    g_free(adoption->plan.backends);
 }
 
 static const struct kmr_ctl_option adopt_options[] = {

@@ -230,6 +230,21 @@ static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
     return xml;
 }
 
+/* Gets the disks and NICs of the running domain, as a text to g_free(). */
+static int read_backends(const char *vm, char **ret_text, char **ret_error)
+{
+    g_autoptr(xmlDoc) doc = NULL;
+    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
+
+    if (!err) {
+        kmr_xml_drop_all(xmlDocGetRootElement(doc),
+                         "*[not(self::devices)] | "
+                         "devices/*[not(self::disk or self::interface)]");
+        *ret_text = kmr_xml_dump(doc, "UTF-8");
+    }
+    return err;
+}
+
 static int build_definition(const struct kmr_ctl_args *args,
                             struct kmr_ctl_transfer *transfer,
                             struct kmr_ctl_adopt_plan *plan, char **ret_reason,
@@ -240,7 +255,8 @@ static int build_definition(const struct kmr_ctl_args *args,
     int err = kmr_ctl_local_domain_xml(vm, false, &next, ret_error);
 
     if (!err && transfer->running && !kmr_ctl_command_flag(args, "--reboot")) {
-        err = kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
+        err = read_backends(vm, &plan->backends, ret_error);
+        err = err ? err : kmr_ctl_local_domain_xml(vm, true, &live, ret_error);
     }
     /* `virsh edit` can name a volume for the TPM's state without a reboot. */
     if (live && kmr_domxml_tpm_image(xmlDocGetRootElement(next))) {
@@ -357,4 +373,28 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                replaced);
     }
     return announce_method(op, plan, transfer->running, reason, ret_error);
+}
+
+/* After a snapshot, for example, the planned definition has outdated images. */
+int kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
+                             const struct kmr_ctl_transfer *transfer,
+                             char **ret_error)
+{
+    g_autofree char *xml = NULL, *backends = NULL;
+    g_autoptr(xmlDoc) next = NULL;
+    int err = kmr_ctl_local_domain_xml(transfer->vm, false, &next, ret_error);
+
+    if (err || (plan->backends &&
+                (err = read_backends(transfer->vm, &backends, ret_error)))) {
+        return err;
+    }
+    xml = kmr_xml_dump(next, "UTF-8");
+    if (g_strcmp0(xml, transfer->libvirt_xml) != 0 ||
+        g_strcmp0(backends, plan->backends) != 0) {
+        return kmr_ctl_error_set(
+            ret_error, -ESTALE,
+            "another program has changed the domain %s meanwhile",
+            transfer->vm);
+    }
+    return 0;
 }

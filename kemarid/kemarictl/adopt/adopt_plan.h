@@ -18,6 +18,7 @@ enum kmr_ctl_adopt_method {
 struct kmr_ctl_adopt_plan {
     struct kmr_ctl_definition *definition; /* The caller frees it. */
     struct kmr_ctl_provision provision;
+    char *backends; /* as planned, if the guest runs; the caller frees it */
     enum kmr_ctl_adopt_method method;
     unsigned pause_s; /* an estimate for a save and a restore */
 };
@@ -30,5 +31,10 @@ struct kmr_ctl_adopt_plan {
 int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                        struct kmr_ctl_transfer *transfer,
                        struct kmr_ctl_adopt_plan *plan, char **ret_error);
+
+/* Fails if another program has changed the domain since it was planned. */
+int kmr_ctl_adopt_plan_check(const struct kmr_ctl_adopt_plan *plan,
+                             const struct kmr_ctl_transfer *transfer,
+                             char **ret_error);
 
 #endif

@@ -2,7 +2,6 @@
 /* Holds a guest's RAM in a detached process; see ram_holder.h. */
 #include "kemarictl/adopt/ram_holder.h"
 
-#include <stdbool.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -18,6 +17,7 @@
 #include <glib.h>
 #include <gnutls/gnutls.h>
 
+#define CLIENTS_MAX 64 /* Each further one replaces the oldest. */
 #define POLL_MS 500
 #define TIMEOUT_MS 30000
 
@@ -52,11 +52,6 @@ static struct sockaddr_un address_of(const struct kmr_ctl_ram_holder *holder)
     return address;
 }
 
-static bool is_readable(int fd, int timeout_ms)
-{
-    return poll(&(struct pollfd){ fd, POLLIN, 0 }, 1, timeout_ms) == 1;
-}
-
 static void serve(int client, const char *secret)
 {
     char received[64];
@@ -64,8 +59,7 @@ static void serve(int client, const char *secret)
     struct reply reply;
     int fd;
 
-    if (!is_readable(client, TIMEOUT_MS) ||
-        read(client, received, sizeof(received)) != (ssize_t)strlen(secret) ||
+    if (read(client, received, sizeof(received)) != (ssize_t)strlen(secret) ||
         gnutls_memcmp(received, secret, strlen(secret)) != 0) {
         return;
     }
@@ -81,29 +75,51 @@ static void serve(int client, const char *secret)
     close(fd);
 }
 
+/* Any user can connect, so a silent client must not delay the others. */
+static void serve_while_exists(const char *state, const char *secret)
+{
+    struct pollfd fds[CLIENTS_MAX + 1], *listener = &fds[CLIENTS_MAX];
+    unsigned accepted = 0;
+
+    for (unsigned i = 0; i <= CLIENTS_MAX; i++) {
+        fds[i] = (struct pollfd){ .fd = -1, .events = POLLIN };
+    }
+    listener->fd = LISTEN_FD;
+    while (access(state, F_OK) == 0 || errno != ENOENT) {
+        if (poll(fds, G_N_ELEMENTS(fds), POLL_MS) <= 0) {
+            continue;
+        }
+        for (struct pollfd *client = fds; client < listener; client++) {
+            if (client->revents) {
+                serve(client->fd, secret);
+                close(client->fd);
+                client->fd = -1;
+            }
+        }
+        if (listener->revents) {
+            struct pollfd *oldest = &fds[accepted++ % CLIENTS_MAX];
+
+            close(oldest->fd);
+            oldest->fd = accept4(LISTEN_FD, NULL, NULL, SOCK_NONBLOCK);
+        }
+    }
+}
+
 /* The parent has threads, so only async-signal-safe calls are allowed. */
 static _Noreturn void hold(const struct kmr_ctl_ram_holder *holder, int ram_fd,
                            int listener, const char *state)
 {
-    sigset_t none;
+    sigset_t all;
 
+    /* A signal that is meant for kemarictl must not end the guest. */
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, NULL);
     setsid();
-    sigemptyset(&none);
-    sigprocmask(SIG_SETMASK, &none, NULL);
     prctl(PR_SET_NAME, "kemari-ram");
     dup2(ram_fd, RAM_FD);
     dup2(listener, LISTEN_FD);
     closefrom(LISTEN_FD + 1);
-    while (access(state, F_OK) == 0 || errno != ENOENT) {
-        int client = is_readable(LISTEN_FD, POLL_MS)
-                         ? accept(LISTEN_FD, NULL, NULL)
-                         : -1;
-
-        if (client >= 0) {
-            serve(client, holder->secret);
-            close(client);
-        }
-    }
+    serve_while_exists(state, holder->secret);
     unlink(holder->path);
     _exit(0);
 }
@@ -122,7 +138,7 @@ int kmr_ctl_ram_holder_start(const struct kmr_ctl_ram_holder *holder,
     listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     /* libvirt has yet to choose the user of the new QEMU. */
     if (bind(listener, (struct sockaddr *)&address, sizeof(address)) != 0 ||
-        chmod(holder->path, 0666) != 0 || listen(listener, 1) != 0 ||
+        chmod(holder->path, 0666) != 0 || listen(listener, SOMAXCONN) != 0 ||
         (pid = fork()) < 0) {
         err = -errno;
         unlink(holder->path);
@@ -148,7 +164,7 @@ int kmr_ctl_ram_holder_fetch(const struct kmr_ctl_ram_holder *holder)
     errno = ETIMEDOUT;
     if (connect(client, (struct sockaddr *)&address, sizeof(address)) != 0 ||
         send(client, secret, strlen(secret), MSG_NOSIGNAL) < 0 ||
-        !is_readable(client, TIMEOUT_MS) ||
+        poll(&(struct pollfd){ client, POLLIN, 0 }, 1, TIMEOUT_MS) != 1 ||
         recvmsg(client, &reply.header, MSG_CMSG_CLOEXEC) < 0) {
         fd = -errno;
     } else if ((control = CMSG_FIRSTHDR(&reply.header))) {

@@ -333,14 +333,15 @@ static int commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
 }
 
 int kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer, xmlDoc *live,
-                               kmr_ctl_transfer_live_cb cb, char **ret_error)
+                               kmr_ctl_transfer_live_cb cb, void *user,
+                               char **ret_error)
 {
     g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
     /* kemarid finds a guest's RAM by this name (guest_ram.h). */
     int ram_fd = memfd_create("kemari-ram", MFD_CLOEXEC | MFD_ALLOW_SEALING);
     int err = receive(transfer, live, ram_fd, scratch, ret_error);
 
-    if (err || (err = cb(transfer, ret_error)) ||
+    if (err || (err = cb(user, ret_error)) ||
         (err = commit(transfer, ram_fd, scratch, ret_error))) {
         kmr_ctl_transfer_live_abandon(transfer->vm, NULL);
     }
@@ -388,7 +389,7 @@ bool kmr_ctl_transfer_live_is_lost(const struct kmr_ctl_transfer *transfer)
     if (fd >= 0) {
         close(fd);
     }
-    return split && fd < 0;
+    return fd == -ENOENT || fd == -ECONNREFUSED;
 }
 
 static int join(struct kmr_ctl_ram_stream stream, const char *path,

@@ -16,8 +16,7 @@
 #include "kemarictl/vm/transfer.h"
 
 /* Runs when the guest has paused. After a failure, the guest continues. */
-typedef int (*kmr_ctl_transfer_live_cb)(const struct kmr_ctl_transfer *transfer,
-                                        char **ret_error);
+typedef int (*kmr_ctl_transfer_live_cb)(void *user, char **ret_error);
 
 /* Returns why the domain `live` cannot be saved so, to g_free(), or NULL. */
 char *kmr_ctl_transfer_live_obstacle(xmlDoc *live);
@@ -28,12 +27,13 @@ char *kmr_ctl_transfer_live_obstacle(xmlDoc *live);
  * migration.
  */
 int kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer, xmlDoc *live,
-                               kmr_ctl_transfer_live_cb cb, char **ret_error);
+                               kmr_ctl_transfer_live_cb cb, void *user,
+                               char **ret_error);
 
 /* Resumes a guest whose QEMU has outlasted such a migration. */
 int kmr_ctl_transfer_live_abandon(const char *vm, char **ret_error);
 
-/* Returns true if the saved state is split, and its RAM is unavailable. */
+/* Returns true if the saved state is split, and its RAM is gone. */
 bool kmr_ctl_transfer_live_is_lost(const struct kmr_ctl_transfer *transfer);
 
 /* Writes the RAM into the saved state, if that is split. */

@@ -233,7 +233,7 @@ static int save_paused(const struct kmr_ctl_transfer *transfer, const char *xml,
 
 /* With `cb`, the save is a live migration. */
 static int save(struct kmr_ctl_transfer *transfer, const char *xml,
-                kmr_ctl_transfer_live_cb cb, char **ret_error)
+                kmr_ctl_transfer_live_cb cb, void *user, char **ret_error)
 {
     xmlDoc *live;
     int err = kmr_ctl_local_domain_xml(transfer->vm, true, &live, ret_error);
@@ -243,7 +243,7 @@ static int save(struct kmr_ctl_transfer *transfer, const char *xml,
     }
     json_decref(transfer->evidence);
     transfer->evidence = collect_evidence(transfer->vm, live);
-    err = cb ? kmr_ctl_transfer_live_save(transfer, live, cb, ret_error)
+    err = cb ? kmr_ctl_transfer_live_save(transfer, live, cb, user, ret_error)
              : save_paused(transfer, xml, ret_error);
     xmlFreeDoc(live);
     if (err) {
@@ -258,13 +258,14 @@ static int save(struct kmr_ctl_transfer *transfer, const char *xml,
 int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
                           char **ret_error)
 {
-    return save(transfer, xml, NULL, ret_error);
+    return save(transfer, xml, NULL, NULL, ret_error);
 }
 
 int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                               kmr_ctl_transfer_live_cb cb, char **ret_error)
+                               kmr_ctl_transfer_live_cb cb, void *user,
+                               char **ret_error)
 {
-    return save(transfer, NULL, cb, ret_error);
+    return save(transfer, NULL, cb, user, ret_error);
 }
 
 int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,

@@ -34,7 +34,8 @@ int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
 
 /* Likewise, but the guest runs while its RAM is copied (transfer_live.h). */
 int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                               kmr_ctl_transfer_live_cb cb, char **ret_error);
+                               kmr_ctl_transfer_live_cb cb, void *user,
+                               char **ret_error);
 
 /* Succeeds if there is no saved state, or if it may be restored. */
 int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,

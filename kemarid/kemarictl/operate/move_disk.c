@@ -122,8 +122,12 @@ int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
         g_autofree char *empty = g_strconcat(new, EMPTY_SUFFIX, NULL);
 
         /* Such a link may be the administrator's own. */
-        if (g_file_test(new, G_FILE_TEST_IS_SYMLINK) && access(empty, F_OK) != 0) {
-            return kmr_ctl_error_set(ret_error, -EEXIST, "%s is a symbolic link, and there is no %s to replace it; choose an unused path", new, empty);
+        if (g_file_test(new, G_FILE_TEST_IS_SYMLINK) &&
+            access(empty, F_OK) != 0) {
+            return kmr_ctl_error_set(
+                ret_error, -EEXIST,
+                "%s is a symbolic link, and there is no %s to replace it; choose an unused path",
+                new, empty);
         }
         *ret_out = g_file_read_link(new, NULL);
         return 0;

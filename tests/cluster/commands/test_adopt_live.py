@@ -13,10 +13,12 @@ from kmrtest.lab.disks import live_path
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
 
-# This prints how many descriptors the holder sends for a secret.
+# This prints how many descriptors the holder sends for a secret, while 99 other
+# clients are silent.
 FETCH = """import socket, sys
-client = socket.socket(socket.AF_UNIX)
-client.connect(sys.argv[1])
+clients = [socket.socket(socket.AF_UNIX) for _ in range(100)]
+for client in clients:
+    client.connect(sys.argv[1])
 client.send(sys.argv[2].encode())
 print(len(socket.recv_fds(client, 1, 1)[1]))"""
 
@@ -60,12 +62,13 @@ def test_split_state_is_private_and_needs_its_ram(domain, guest):
     transfer = live_path("node1", f"/var/lib/kemari/{domain.name}.transfer")
     assert not transfer.stat().st_mode & 0o77
     split = json.loads(transfer.read_text())["evidence"]["split"]
+    pair.on("node1", "pkill", "-TERM", "--exact", "kemari-ram")
     for secret, count in (split["secret"], 1), (split["secret"][::-1], 0):
         assert count == int(pair.on("node1", "python3", "-c", FETCH,
                                     split["path"], secret))
     assert cluster.in_node("node1", "virsh", "restore", domain.saved).returncode
 
-    pair.on("node1", "pkill", "--exact", "kemari-ram")
+    pair.on("node1", "pkill", "-KILL", "--exact", "kemari-ram")
     for command in "adopt", "release":
         domain.run(command, 1, "the process that held its RAM has ended")
     assert not guest.qemu_nodes()
@@ -83,6 +86,14 @@ def test_failed_migration_leaves_the_guest_running(domain, action):
     printed = domain.disturb("adopt", "virsh getfd", action.format(domain.name))
     assert "add --save" in printed, printed
     assert plain.qemu_pid("node1", domain.name) == pid
+    domain.assert_plain()
+
+
+def test_live_change_during_the_copy_is_noticed(domain):
+    printed = domain.disturb(
+        "adopt", "virsh getfd", f"virsh blkdeviotune {domain.name} vda --live "
+        "--total-iops-sec 999")
+    assert "has changed the domain" in printed, printed
     domain.assert_plain()
 
 

@@ -111,7 +111,7 @@ def test_live_adoption_and_release(machine, guest):
     machine.edit("cache='none'", "cache='writeback'")
     machine.start_in_libvirt()
     devices = machine.pci_devices()
-    machine.run("adopt", 0, "memory is saved and restored")
+    machine.run("adopt", 0, "after a live migration")
     assert machine.pci_devices() == devices
     machine.step("node1")
     primary, standby = guest.wait_protected()
