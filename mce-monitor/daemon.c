@@ -22,6 +22,7 @@
 #include "mce-monitor/source_edac.h"
 #include "mce-monitor/source_link.h"
 #include "mce-monitor/source_trace.h"
+#include "cluster/cmap.h"
 #include "common/clock.h"
 #include "common/loop.h"
 
@@ -205,9 +206,15 @@ static void start_links(struct mced *mced)
 {
     const char *names = mced->config.health.interfaces;
     const char *address = mced->config.replication_address;
-    int err = mced->link ? kmr_link_set(mced->link, names, address)
-                         : kmr_link_start(names, address, on_record, mced,
-                                          &mced->link);
+    char links[KMR_CONFIG_TEXT_MAX];
+    int err;
+
+    if (!address[0] && kmr_cmap_node_addresses(links, sizeof(links)) == 0) {
+        address = links;
+    }
+    err = mced->link
+              ? kmr_link_set(mced->link, names, address)
+              : kmr_link_start(names, address, on_record, mced, &mced->link);
 
     mced->link_err = -err;
     if (err) {

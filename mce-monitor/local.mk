@@ -25,4 +25,4 @@ kemari_mced_SOURCES = \
 	mce-monitor/daemon.c mce-monitor/daemon.h \
 	mce-monitor/main.c \
 	mce-monitor/pipeline.c mce-monitor/pipeline.h
-kemari_mced_LDADD = $(mced_libs)
+kemari_mced_LDADD = $(mced_libs) $(CMAP_LIBS)

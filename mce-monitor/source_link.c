@@ -3,11 +3,10 @@
 #include "mce-monitor/source_link.h"
 #include "common/clock.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <ifaddrs.h>
 #include <net/if.h>
-#include <netinet/in.h>
+#include <netdb.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,6 +23,7 @@
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
+#include "cluster/links.h"
 #include "common/loop.h"
 
 #define BUFFER 32768 /* bytes for one netlink datagram */
@@ -54,8 +54,8 @@ struct kmr_link {
     void (*cb)(const struct kmr_hw_record *record, void *user);
     void *user;
     int fd;
-    char names[512];                   /* " eth0 eth1 " */
-    char replication_nic[IF_NAMESIZE]; /* has the replication address */
+    char names[512];            /* " eth0 eth1 " */
+    char replication_nics[512]; /* likewise */
     struct iface ifaces[KMR_LINKS_MAX];
     unsigned count;
 };
@@ -78,13 +78,13 @@ static void report_carrier(struct kmr_link *link, struct iface *iface,
     link->cb(&record, link->user);
 }
 
-/* Returns true if the administrator's list of interfaces has `name`. */
-static bool listed(const struct kmr_link *link, const char *name)
+/* Returns true if a list of interfaces has `name`. */
+static bool listed(const char *names, const char *name)
 {
     char word[IF_NAMESIZE + 2];
 
     snprintf(word, sizeof(word), " %s ", name);
-    return strstr(link->names, word) != NULL;
+    return strstr(names, word) != NULL;
 }
 
 static bool is_physical(const char *name)
@@ -97,19 +97,19 @@ static bool is_physical(const char *name)
 
 /*
  * Selects the listed interfaces. Without a list, selects bridge ports except
- * for TAP devices, the replication NIC, and physical NICs.
+ * for TAP devices, the replication NICs, and physical NICs.
  */
 static bool should_watch(const struct kmr_link *link,
                          const struct update *update)
 {
     if (link->names[0]) {
-        return listed(link, update->name);
+        return listed(link->names, update->name);
     }
     if ((update->flags & IFF_LOOPBACK) || strcmp(update->kind, "tun") == 0) {
         return false;
     }
     return strcmp(update->slave, "bridge") == 0 ||
-           strcmp(update->name, link->replication_nic) == 0 ||
+           listed(link->replication_nics, update->name) ||
            is_physical(update->name);
 }
 
@@ -119,7 +119,7 @@ static bool should_watch(const struct kmr_link *link,
  */
 static void handle_removal(struct kmr_link *link, struct iface *iface)
 {
-    bool is_failure = iface->physical || listed(link, iface->name);
+    bool is_failure = iface->physical || listed(link->names, iface->name);
 
     if (iface->watched && is_failure && iface->carrier) {
         report_carrier(link, iface, false);
@@ -229,7 +229,7 @@ static void apply_update(struct kmr_link *link, const struct update *update)
         /*
          * The interface is new or was just enabled, so it has lost no carrier.
          */
-        if (!carrier && is_new && listed(link, iface->name)) {
+        if (!carrier && is_new && listed(link->names, iface->name)) {
             report_carrier(link, iface, false);
         } else if (carrier && iface->down) {
             report_carrier(link, iface,
@@ -237,7 +237,7 @@ static void apply_update(struct kmr_link *link, const struct update *update)
         }
     } else if (carrier != iface->carrier ||
                (recheck && !carrier && !iface->down &&
-                listed(link, iface->name))) {
+                listed(link->names, iface->name))) {
         /*
          * The carrier has changed, or a reload has listed an interface whose
          * missing carrier was not a fault before.
@@ -382,47 +382,57 @@ static int32_t on_readable(int32_t fd, int32_t events, void *data)
     return 0;
 }
 
-/* Finds the interface that has the replication address, unless it is a list. */
-static void find_replication_nic(struct kmr_link *link, const char *address)
+static bool has_address(const struct ifaddrs *nic, const struct addrinfo *info)
 {
+    char own[NI_MAXHOST], wanted[NI_MAXHOST];
+
+    return nic->ifa_addr && nic->ifa_addr->sa_family == info->ai_family &&
+           getnameinfo(nic->ifa_addr, info->ai_addrlen, own, sizeof(own), NULL,
+                       0, NI_NUMERICHOST) == 0 &&
+           getnameinfo(info->ai_addr, info->ai_addrlen, wanted, sizeof(wanted),
+                       NULL, 0, NI_NUMERICHOST) == 0 &&
+           strcmp(own, wanted) == 0;
+}
+
+/* Resolving a name may block, but this runs only at a start or a reload. */
+static void find_replication_nics(struct kmr_link *link, const char *addresses)
+{
+    g_auto(GStrv) hosts = kmr_links_split(addresses);
+    g_autoptr(GString) names = g_string_new(" ");
     struct ifaddrs *all;
 
-    if (!address[0] || getifaddrs(&all) != 0) {
+    if (getifaddrs(&all) != 0) {
         return;
     }
-    for (struct ifaddrs *at = all; at; at = at->ifa_next) {
-        char text[INET6_ADDRSTRLEN] = "";
+    for (char **host = hosts; *host; host++) {
+        struct addrinfo *info;
 
-        if (at->ifa_addr && at->ifa_addr->sa_family == AF_INET) {
-            inet_ntop(AF_INET,
-                      &((const struct sockaddr_in *)(const void *)at->ifa_addr)
-                           ->sin_addr,
-                      text, sizeof(text));
-        } else if (at->ifa_addr && at->ifa_addr->sa_family == AF_INET6) {
-            inet_ntop(AF_INET6,
-                      &((const struct sockaddr_in6 *)(const void *)at->ifa_addr)
-                           ->sin6_addr,
-                      text, sizeof(text));
+        if (getaddrinfo(*host, NULL, NULL, &info) != 0) {
+            continue;
         }
-        if (strcmp(text, address) == 0) {
-            snprintf(link->replication_nic, sizeof(link->replication_nic), "%s",
-                     at->ifa_name);
+        for (struct ifaddrs *nic = all; nic; nic = nic->ifa_next) {
+            if (has_address(nic, info)) {
+                g_string_append_printf(names, "%s ", nic->ifa_name);
+            }
         }
+        freeaddrinfo(info);
     }
     freeifaddrs(all);
+    g_strlcpy(link->replication_nics, names->str,
+              sizeof(link->replication_nics));
 }
 
 static void set_selection(struct kmr_link *link, const char *names,
                           const char *address)
 {
-    link->names[0] = link->replication_nic[0] = '\0';
+    link->names[0] = link->replication_nics[0] = '\0';
     if (names[strspn(names, " ,")]) {
         snprintf(link->names, sizeof(link->names), " %s ", names);
         for (char *at = link->names; *at; at++) {
             *at = *at == ',' || *at == '\t' ? ' ' : *at;
         }
     }
-    find_replication_nic(link, address);
+    find_replication_nics(link, address);
 }
 
 int kmr_link_set(struct kmr_link *link, const char *names, const char *address)
@@ -438,7 +448,7 @@ int kmr_link_set(struct kmr_link *link, const char *names, const char *address)
          * unless it is still selected: by the list, or as a physical NIC if
          * there is no list.
          */
-        if (iface->index == 0 && !listed(link, iface->name) &&
+        if (iface->index == 0 && !listed(link->names, iface->name) &&
             (link->names[0] || !iface->physical)) {
             report_carrier(link, iface, true);
             *iface = link->ifaces[--link->count];

@@ -7,7 +7,7 @@
  * each change as a link:carrier record.
  *
  * By default it watches physical NICs, bridge ports other than TAP devices, and
- * the interface with the replication address. An explicit list replaces that
+ * the interfaces with a replication address. An explicit list replaces that
  * selection. An administratively down interface is ignored. An interface that
  * has no carrier when it first appears is reported only if it is listed. A
  * physical or listed interface that disappears counts as down, until an
@@ -22,7 +22,7 @@ struct kmr_link;
 
 /*
  * Starts monitoring. `names` is the explicit list, separated by spaces or
- * commas, and `address` is the replication address. Both may be "". Returns 0,
+ * commas, and `address` lists the replication links. Both may be "". Returns 0,
  * or the -errno of the netlink socket.
  */
 int kmr_link_start(const char *names, const char *address,

@@ -43,7 +43,8 @@ class Mced:
 
     def configure(self, setting):
         """Writes a setting of [health], and reloads a running daemon."""
-        self.config.write_text("[node]\nreplication_address = 10.9.9.9\n"
+        self.config.write_text("[node]\n"
+                               "replication_address = 10.9.8.8 10.9.9.9\n"
                                f"[health]\nlink_down_ms = 50\n{setting}\n")
         if self.process:
             self.process.send_signal(signal.SIGHUP)

@@ -29,6 +29,7 @@ class TwoHostVM(ProtectedVM):
             pair.on(node, "sed", "-i", "/^replication_address/d",
                     "/etc/kemari/kemari.conf")
             faults.systemctl(node, "reload", "kemarid")
+            faults.systemctl(node, "reload", "kemari-mced")
         super().create([*command, "--disabled"])
         pacemaker.ban("vm0-clone", "node3")
         pacemaker.enable()
@@ -53,6 +54,7 @@ def test_first_link_stays_cut(vm, record_property):
     disk, = pair.status()["replicated_disks"]["disks"]
     record_property("resync", disk)
     assert disk["copied"] < 8 << 20
+    pair.wait_for_output(vm.standby, "kemarictl health", "interface cluster")
 
 
 def test_directly_cabled_hosts(guest):
