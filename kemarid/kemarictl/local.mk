@@ -39,6 +39,7 @@ kemarictl_SOURCES = \
 	%D%/vm/operation.c %D%/vm/operation.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \
 	%D%/vm/pair_status.c %D%/vm/pair_status.h \
+	%D%/vm/placeholder.c %D%/vm/placeholder.h \
 	%D%/vm/protection.c %D%/vm/protection.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \

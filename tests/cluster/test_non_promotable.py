@@ -4,6 +4,7 @@
 import pytest
 
 from kmrtest.lab import cluster, detector, disks, faults, pacemaker, pair
+from kmrtest.lab.backups import intercept
 from kmrtest.lab.client import mac
 from kmrtest.lab.nonpromotable import (assert_served, create, location,
                                        start_client, wait_running)
@@ -111,3 +112,25 @@ def test_running_vm_is_made_promotable_without_reboot(node, lab, command):
     assert_served(client)
     assert not pair.transitions(since_us, "BOOTING")
     assert not pair.failed_actions()
+
+
+def test_protect_keeps_the_dependents_running(node, lab):
+    """The first command is killed when the resource has just become a clone."""
+    lab.discard()
+    pair.shell(node, """
+        pcs resource create app ocf:pacemaker:Dummy --disabled
+        pcs constraint colocation add app with vm0
+        pcs constraint order vm0 then app
+        pcs resource enable app --wait""")
+    started = "stat -c %y /run/Dummy-app.state"
+    before, since_us = pair.shell(node, started), now_us()
+    killed = intercept(node, "protect vm0", "crm_mon", "xml", "cibadmin -Q | "
+                       "grep -q '<clone' && kill -9 $KEMARICTL")
+    assert "placeholder" in pair.shell(node, "crm_mon -1"), killed
+    pair.assert_kemarictl(node, "protect vm0", 0)
+    pacemaker.wait_promoted(node)
+    assert pair.roles() and pair.shell(node, started) == before
+    assert not pair.transitions(since_us, "BOOTING")
+    constraints = pair.shell(node, "cibadmin -Q -o constraints")
+    assert 'first-action="promote"' in constraints
+    assert "kemari-" not in constraints

@@ -7,9 +7,24 @@
 #include <stdio.h>
 
 #include "core/suspension.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/placeholder.h"
 #include "kemarictl/vm/protection.h"
+
+/* This pin exists while a placeholder stands in for the VM's resource. */
+#define PIN_ID "kemari-protect-%s"
+#define PROMOTE_TIMEOUT_MS 180000u
+
+static bool was_interrupted(const char *vm)
+{
+    g_autofree char *pin =
+        g_strdup_printf("configuration/constraints/*[@id='" PIN_ID "']", vm);
+
+    return kmr_ctl_cib_test(pin, NULL) > 0;
+}
 
 static int check_promotable(struct kmr_ctl_operation *op, char **ret_error)
 {
@@ -18,24 +33,84 @@ static int check_promotable(struct kmr_ctl_operation *op, char **ret_error)
 
     if ((err = kmr_ctl_operation_lock(op, ret_error)) ||
         (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)) ||
-        vm->resource.clone[0]) {
+        (vm->resource.clone[0] && !was_interrupted(vm->name))) {
         return err;
     }
     if (vm->unfinished.kind) {
         return kmr_ctl_operation_refuse(op, ret_error);
     }
-    /* To Pacemaker, the guest's instance is unpromoted for a moment. */
-    if ((err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
-                                                   true, ret_error)) ||
-        (vm->resource.running &&
-         (err = kmr_ctl_vm_resource_check_dependents(&vm->resource,
-                                                     ret_error)))) {
+    if (!vm->resource.clone[0] &&
+        (err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
+                                                   true, ret_error))) {
         return err;
     }
     printf("Plan: %s becomes the promotable clone %s-clone.\n", vm->name,
            vm->resource.id);
     *(bool *)op->state = true;
     return 0;
+}
+
+/* Without its constraints, the VM must stay where it is. */
+static int start_placeholder(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    g_autofree char *pin = g_strdup_printf(PIN_ID, vm->name);
+    g_autofree char *placeholder =
+        g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm->name);
+    int err;
+
+    if ((err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_GUEST, ret_error)) ||
+        (err = kmr_ctl_cib_read(&cib, ret_error)) ||
+        (err = kmr_ctl_placeholder_start(&cib, vm->name, vm->primary, true,
+                                         ret_error))) {
+        return err;
+    }
+    kmr_ctl_constraints_move(cib.config, vm->resource.id, placeholder);
+    kmr_ctl_constraints_pin(cib.config, pin, vm->resource.id, vm->primary);
+    kmr_ctl_constraints_opt_in(cib.config, vm->resource.id, vm->primary);
+    return kmr_ctl_cib_commit(&cib, ret_error);
+}
+
+static int end_placeholder(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    g_autofree char *clone = g_strconcat(vm->resource.id, "-clone", NULL);
+    g_autofree char *pin =
+        g_strdup_printf("constraints/*[@id='" PIN_ID "']", vm->name);
+    int err;
+
+    /* If the promotion fails, the VM needs its other hosts all the more. */
+    if (vm->primary[0]) {
+        kmr_ctl_vm_resource_wait(vm->name, true, PROMOTE_TIMEOUT_MS, NULL);
+    }
+    if ((err = kmr_ctl_cib_read(&cib, ret_error))) {
+        return err;
+    }
+    kmr_xml_drop_all(cib.config, pin);
+    kmr_ctl_placeholder_end(cib.config, vm->name, clone);
+    return kmr_ctl_cib_commit(&cib, ret_error);
+}
+
+/*
+ * To Pacemaker, the guest's instance is unpromoted for a moment. That would
+ * stop the resources that depend on it.
+ */
+static int make_promotable(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    bool has_placeholder = was_interrupted(vm->name);
+    int err = 0;
+
+    if (!has_placeholder && vm->resource.running &&
+        kmr_ctl_vm_resource_check_dependents(&vm->resource, NULL) != 0) {
+        has_placeholder = true;
+        err = start_placeholder(vm, ret_error);
+    }
+    if (!err && !vm->resource.clone[0]) {
+        err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
+                                                  false, ret_error);
+    }
+    err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
+    return err || !has_placeholder ? err : end_placeholder(vm, ret_error);
 }
 
 static int check_protect(struct kmr_ctl_operation *op, char **ret_error)
@@ -45,7 +120,8 @@ static int check_protect(struct kmr_ctl_operation *op, char **ret_error)
                       ? 0
                       : kmr_ctl_protection_check_resource(&op->vm, ret_error);
 
-        if (err != -ENOTSUP) {
+        if (err != -ENOTSUP &&
+            (err || op->vm.is_protected || !was_interrupted(op->vm.name))) {
             return err;
         }
         g_clear_pointer(ret_error, g_free);
@@ -62,11 +138,7 @@ static int protect(struct kmr_ctl_operation *op, char **ret_error)
 
     op->await_protection = true;
     if (*needs_clone) {
-        int err =
-            kmr_ctl_vm_resource_make_promotable(op->vm.name, op->vm.resource.id,
-                                                false, ret_error);
-
-        return err ? err : kmr_ctl_vm_clear_failures(&op->vm, ret_error);
+        return make_promotable(&op->vm, ret_error);
     }
     if (op->vm.suspended_s != 0) {
         return kmr_ctl_protection_resume(&op->vm, ret_error);

@@ -16,6 +16,10 @@
 /* This template has the record of the VM %s; see site_record.h. */
 #define KMR_CTL_CIB_SITES "template[@id='kemari-sites-%s']"
 #define KMR_CTL_CIB_VM "primitive[@provider='kemari'][@type='vm']"
+/* This condition holds for an nvpair that Pacemaker takes for true. */
+#define KMR_CTL_CIB_TRUE             \
+    "contains(' true yes y on 1 ', " \
+    "concat(' ', translate(@value, 'TRUEYSON', 'trueyson'), ' '))"
 /* These two select the mandatory constraints. */
 #define KMR_CTL_CIB_ORDER "rsc_order[not(@kind!='Mandatory' or @score='0')]"
 #define KMR_CTL_CIB_COLOCATION \

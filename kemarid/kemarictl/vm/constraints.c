@@ -8,27 +8,64 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
 
-/* A service runs on each host, as a cloned Filesystem does. */
-#define SERVICES "(//clone|//master)[not(" KMR_CTL_CIB_VM ")]/@id"
+/*
+ * A service runs on each host, as a cloned Filesystem does. DRBD with a single
+ * primary does not.
+ */
+#define SERVICES                                                          \
+    "(//clone|//master)[not(" KMR_CTL_CIB_VM ")]"                         \
+    "[not(self::master or */nvpair[@name='promotable'][" KMR_CTL_CIB_TRUE \
+    "]) or "                                                              \
+    "*/nvpair[@name='promoted-max' or @name='master-max']/@value>1]/@id"
+#define OPT_IN \
+    "//crm_config//nvpair[@name='symmetric-cluster'][not(" KMR_CTL_CIB_TRUE ")]"
 #define IS_PIN                                 \
     "starts-with(@id, 'kemari-transfer-') or " \
     "starts-with(@id, 'kemari-placeholder-')"
 
 /* ---- What cannot be translated ---- */
 
-/* In `path`, $ID stands for the ID of the resource. */
+/* $ID stands for the ID of the resource, and $FOUND for that of `path`. */
 struct obstacle {
     const char *path, *what, *advice;
 };
 
+/*
+ * A set or a tag has one role for all members. That is right for a constraint
+ * that also applies to the standby, or that never stops anything.
+ */
+#define NEEDS_NO_ROLE                                                  \
+    "self::rsc_ticket or self::rsc_order[not(self::" KMR_CTL_CIB_ORDER \
+    ")] or "                                                           \
+    "self::rsc_location[@score='-INFINITY' or " OPT_IN "]"
+#define TAGS "//tag[obj_ref/@id=$ID]/@id"
+#define NO_SERVICE "resource_ref[not(@id=" SERVICES ")]"
+#define OWN_SET "resource_set[resource_ref[@id=$ID or @id=" TAGS "]]"
+/* The members of a set that is not sequential do not depend on each other. */
+#define ONLY_ON_SERVICES                                       \
+    "not(self::rsc_location or contains(@score, '-')) and "    \
+    "((@first|@with-rsc)=" SERVICES " or (count(*[" NO_SERVICE \
+    "])=1 and " OWN_SET "[@sequential='false' or count(" NO_SERVICE ")=1]))"
+
 static const struct obstacle immovable[] = {
-    { "resources/*[self::group or self::bundle][primitive/@id=$ID]", "group",
-      "a group cannot contain a clone; replace it with constraints" },
-    { "constraints/*[*/resource_ref/@id=$ID or (@rsc|@with-rsc|@first|@then|"
-      "*/resource_ref/@id)=//tag[obj_ref/@id=$ID]/@id]",
+    { "resources/group[primitive/@id=$ID]", "group",
+      "a group cannot contain a clone. Give $ID the constraints that it needs, "
+      "and take it out without a restart:\n"
+      "  pcs resource meta $FOUND resource-stickiness=INFINITY\n"
+      "  pcs resource meta $ID resource-stickiness=INFINITY\n"
+      "  pcs resource ungroup $FOUND $ID" },
+    { "resources/bundle[primitive/@id=$ID]", "bundle",
+      "a bundle cannot contain a clone; remove the bundle" },
+    { "constraints/*[" OWN_SET " or (@rsc|@with-rsc|@first|@then)=" TAGS "]"
+      "[" OWN_SET "[@role!='Started' or @action='promote'] or "
+      "not(" NEEDS_NO_ROLE " or (" ONLY_ON_SERVICES "))]",
       "constraint",
       "a set or a tag has one role for all members; replace it with plain "
       "constraints" },
+    { "constraints/*[(@rsc|@with-rsc|@first|@then|*/resource_ref/@id)="
+      "//primitive[@id=$ID]/@template]",
+      "constraint",
+      "it names a template, which the clone will not have; use a tag instead" },
     { 0 },
 };
 
@@ -41,12 +78,12 @@ static const struct obstacle unsafe[] = {
     { "constraints/" KMR_CTL_CIB_COLOCATION "[@rsc=$ID][not(@with-rsc=" SERVICES
       ")]",
       "colocation",
-      "it would stop the guest after a takeover; clone the other resource, or "
-      "use a finite score" },
+      "it would stop the guest after a takeover; run the other resource on "
+      "each host, or use a finite score" },
     { "constraints/" KMR_CTL_CIB_ORDER "[@then=$ID][not(@first=" SERVICES ")]",
       "ordering",
-      "it would restart the guest after a takeover; clone the other resource, "
-      "or use kind=Optional" },
+      "it would restart the guest after a takeover; run the other resource "
+      "on each host, or use kind=Optional" },
     { 0 },
 };
 
@@ -62,9 +99,13 @@ static int check(const xmlNode *config, const char *id,
         g_string_replace(path, "$ID", quoted, 0);
         found = kmr_xml_text(kmr_xml_findf(config, "%s/@id", path->str));
         if (found) {
+            g_autoptr(GString) advice = g_string_new(obstacle->advice);
+
+            g_string_replace(advice, "$ID", id, 0);
+            g_string_replace(advice, "$FOUND", found, 0);
             return kmr_ctl_error_set(ret_error, -EBUSY,
                                      "the resource %s has the %s %s: %s", id,
-                                     obstacle->what, found, obstacle->advice);
+                                     obstacle->what, found, advice->str);
         }
     }
     return 0;
@@ -92,7 +133,8 @@ static const struct reference {
     const char *for_standby;   /* an XPath condition, or NULL for never */
 } references[] = {
     { "rsc_location", "rsc", .role = "role",
-      .for_standby = "@score='-INFINITY' or self::rsc_location/rule" },
+      .for_standby =
+          "@score='-INFINITY' or self::rsc_location/rule or " OPT_IN },
     { "rsc_colocation", "rsc", .role = "rsc-role",
       .for_standby = "@with-rsc=" SERVICES " and not(contains(@score, '-'))" },
     { "rsc_colocation", "with-rsc", .role = "with-rsc-role" },
@@ -100,6 +142,7 @@ static const struct reference {
     { "rsc_order", "then", .action = "then-action",
       .for_standby = "@first=" SERVICES },
     { "rsc_ticket", "rsc", .role = "rsc-role", .for_standby = "true()" },
+    { "resource_ref", "id", .role = NULL },
     { "obj_ref", "id", .role = NULL },
     { "acl_permission", "reference", .role = NULL },
 };
@@ -136,6 +179,27 @@ static void qualify(xmlNode *element, const struct reference *reference,
     }
 }
 
+/* `crm_resource --clear` finds what a move or a ban has left by its ID. */
+static void rename_leftover(xmlNode *element, const char *to)
+{
+    g_autofree char *node = kmr_xml_text(
+        kmr_xml_find(element,
+                     "@node | rule/expression[@attribute='#uname']/@value"));
+    g_autofree char *id = NULL;
+
+    if (kmr_xml_find(element, "@id[.=concat('cli-prefer-', ../@rsc)]")) {
+        id = g_strconcat("cli-prefer-", to, NULL);
+    } else if (node &&
+               kmr_xml_findf(element,
+                             "@id[.=concat('cli-ban-', ../@rsc, '-on-%s')]",
+                             node)) {
+        id = g_strconcat("cli-ban-", to, "-on-", node, NULL);
+    }
+    if (id && !kmr_xml_findf(element, "../*[@id='%s']", id)) {
+        kmr_xml_set(element, "id", id);
+    }
+}
+
 static void move_one(xmlNode *element, const struct reference *reference,
                      const char *to, bool to_clone)
 {
@@ -146,6 +210,7 @@ static void move_one(xmlNode *element, const struct reference *reference,
         kmr_xml_drop(element);
         return;
     }
+    rename_leftover(element, to);
     kmr_xml_set(element, reference->attribute, to);
     qualify(element, reference, to_clone);
     for (xmlNode *rule = element->children; rule; rule = rule->next) {
@@ -178,4 +243,32 @@ xmlNode *kmr_ctl_constraints_pin(xmlNode *config, const char *id,
         "<expression id='%s-node' attribute='#uname' operation='ne' "
         "value='%s'/></rule></rsc_location>",
         id, resource, id, id, node);
+}
+
+void kmr_ctl_constraints_opt_in(xmlNode *config, const char *resource,
+                                const char *node)
+{
+    g_autofree char *id = g_strconcat(resource, "-kemari-allow", NULL);
+    g_autofree char *earlier = g_strdup_printf(
+        "*[@id='%s' or (@rsc='%s' and contains(@id, '-kemari-allow'))]", id,
+        resource);
+    xmlNode *constraints = kmr_xml_child(config, "constraints");
+
+    kmr_xml_drop_all(constraints, earlier);
+    if (!kmr_xml_find(config, OPT_IN)) {
+        return;
+    }
+    if (!node) {
+        kmr_ctl_cib_put(
+            constraints,
+            "<rsc_location id='%s' rsc='%s'><rule id='%s-rule' score='0'>"
+            "<expression id='%s-any' attribute='#uname' operation='defined'/>"
+            "</rule></rsc_location>",
+            id, resource, id, id);
+    } else if (!kmr_xml_findf(constraints, "*[@rsc='%s'][@node='%s']", resource,
+                              node)) {
+        kmr_ctl_cib_put(constraints,
+                        "<rsc_location id='%s' rsc='%s' node='%s' score='0'/>",
+                        id, resource, node);
+    }
 }

@@ -24,7 +24,7 @@ int kmr_ctl_constraints_check_promotable(const xmlNode *config, const char *id,
  * Makes all that refers to the resource `from` refer to `to`, except for the
  * pins of Kemari's commands. If `to` is a clone, the constraints apply to its
  * promoted role. Only bans and dependencies on cloned services also apply to
- * the standby.
+ * the standby, and so do the locations of an opt-in cluster.
  */
 void kmr_ctl_constraints_move(xmlNode *config, const char *from,
                               const char *to);
@@ -32,5 +32,12 @@ void kmr_ctl_constraints_move(xmlNode *config, const char *from,
 /* Bans `resource` from all nodes but `node`, and returns that constraint. */
 xmlNode *kmr_ctl_constraints_pin(xmlNode *config, const char *id,
                                  const char *resource, const char *node);
+
+/*
+ * With symmetric-cluster=false, allows `resource` on `node`, or on all nodes if
+ * that is NULL. This replaces the constraint of an earlier call.
+ */
+void kmr_ctl_constraints_opt_in(xmlNode *config, const char *resource,
+                                const char *node);
 
 #endif

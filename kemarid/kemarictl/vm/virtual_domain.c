@@ -22,18 +22,20 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
+#include "kemarictl/vm/placeholder.h"
 
 #define RECORD_ID "kemari-former-%s"
 #define RECORD "resources/template[@id='" RECORD_ID "']"
-#define PLACEHOLDER_ID "kemari-placeholder-%s"
-#define PLACEHOLDER_NODE \
-    "//expression[@id='" PLACEHOLDER_ID "-pin-node']/@value"
 #define VIRTUAL_DOMAIN                              \
     "primitive[@type='VirtualDomain' or @template=" \
     "//template[@type='VirtualDomain']/@id]"
 #define CONFIG_FILE "instance_attributes/nvpair[@name='config']/@value"
 #define ONLINE "status/node_state[@crmd='online']"
 #define HISTORY "lrm/*/lrm_resource[@id='%s']/lrm_rsc_op"
+#define IN_MAINTENANCE                                      \
+    "(crm_config//nvpair[@name='maintenance-mode'] | "      \
+    "nodes/node[@uname='%s']//nvpair[@name='maintenance'])" \
+    "[" KMR_CTL_CIB_TRUE "]"
 #define REFRESH_TIMEOUT_MS 90000u
 
 /* ---- The record ---- */
@@ -133,6 +135,13 @@ int kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id,
                                  id, second ? second : vm->resource.id,
                                  vm->name);
     }
+    if (kmr_xml_findf(cib.config, IN_MAINTENANCE, vm->node)) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "Pacemaker starts nothing on %s in maintenance mode; "
+            "end that first",
+            vm->node);
+    }
     if (present) {
         err = kmr_ctl_constraints_check_promotable(cib.config, id, ret_error);
     } else if (id) {
@@ -147,7 +156,7 @@ int kmr_ctl_virtual_domain_check(const struct kmr_ctl_vm *vm, char **ret_id,
 int kmr_ctl_virtual_domain_is_moving(const char *vm, char **ret_error)
 {
     g_autofree char *condition =
-        g_strdup_printf(ONLINE "/@uname=" PLACEHOLDER_NODE, vm);
+        g_strdup_printf(ONLINE "/@uname=" KMR_CTL_PLACEHOLDER_NODE, vm);
 
     return kmr_ctl_cib_test(condition, ret_error);
 }
@@ -160,27 +169,6 @@ static int refresh(const char *id, char **ret_error)
     return kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh",
                                         "--resource", id),
                                NULL, REFRESH_TIMEOUT_MS, NULL, ret_error);
-}
-
-static int start_placeholder(struct kmr_ctl_cib *cib, const char *id,
-                             const char *node, bool running, char **ret_error)
-{
-    g_autofree char *pin = g_strconcat(id, "-pin", NULL);
-    xmlNode *dummy = kmr_ctl_cib_put(
-        kmr_xml_child(cib->config, "resources"),
-        "<primitive id='%s' class='ocf' provider='pacemaker' type='Dummy'/>",
-        id);
-    int err;
-
-    kmr_ctl_cib_set_meta(dummy, "target-role", running ? "Started" : "Stopped");
-    kmr_ctl_constraints_pin(cib->config, pin, id, node);
-    err = kmr_ctl_cib_commit(cib, ret_error);
-    return err || !running
-               ? err
-               : kmr_ctl_cib_wait("start", id, ret_error,
-                                  ONLINE "/" HISTORY "[@operation='start']"
-                                         "[@op-status=0][@rc-code=0]",
-                                  id);
 }
 
 /*
@@ -216,7 +204,8 @@ int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
                                  const char *xml, char **ret_error)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autofree char *placeholder = g_strdup_printf(PLACEHOLDER_ID, vm->name);
+    g_autofree char *placeholder =
+        g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm->name);
     g_autofree char *sum = checksum(xml);
     int err = kmr_ctl_cib_read(&cib, ret_error);
     g_autoptr(xmlDoc) record = read_record(cib.config, vm->name);
@@ -225,7 +214,8 @@ int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
     if (!present && !record) {
         return err;
     }
-    if (present && !kmr_xml_findf(cib.config, PLACEHOLDER_NODE, vm->name)) {
+    if (present &&
+        !kmr_xml_findf(cib.config, KMR_CTL_PLACEHOLDER_NODE, vm->name)) {
         xmlFreeDoc(record);
         record = kmr_xml_parse("<former/>", strlen("<former/>"));
         root = xmlDocGetRootElement(record);
@@ -235,8 +225,8 @@ int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
         write_record(cib.config, vm->name, record);
         kmr_ctl_cib_set_meta(present, "is-managed", "false");
     }
-    if ((err = start_placeholder(&cib, placeholder, vm->node, transfer->running,
-                                 ret_error))) {
+    if ((err = kmr_ctl_placeholder_start(&cib, vm->name, vm->node,
+                                         transfer->running, ret_error))) {
         return err;
     }
     if (present) {
@@ -244,6 +234,9 @@ int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
         return delete_running(&cib, present, placeholder, ret_error);
     }
     kmr_ctl_constraints_move(cib.config, vm->resource.clone, placeholder);
+    if (vm->resource.clone[0]) {
+        kmr_ctl_constraints_opt_in(cib.config, vm->resource.clone, vm->node);
+    }
     return kmr_ctl_cib_commit(&cib, ret_error);
 }
 
@@ -287,16 +280,6 @@ int kmr_ctl_virtual_domain_prepare(const struct kmr_ctl_vm *vm,
                : kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
 }
 
-/* Deletes the placeholder's constraint with this suffix, or itself for "". */
-static void drop_placeholder(xmlNode *config, const char *vm,
-                             const char *suffix)
-{
-    g_autofree char *path =
-        g_strdup_printf("*/*[@id='" PLACEHOLDER_ID "%s']", vm, suffix);
-
-    kmr_xml_drop_all(config, path);
-}
-
 /* A needless refresh would restart the dependents that it may still have. */
 static int refresh_if_stale(const char *id, char **ret_error)
 {
@@ -317,6 +300,8 @@ static int restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record,
     xmlNode *resources = kmr_xml_child(cib->config, "resources");
     g_autofree char *id = id_of(former(record));
     g_autofree char *pin = g_strconcat("kemari-released-", vm, NULL);
+    g_autofree char *ban =
+        g_strdup_printf("*/*[@id='" KMR_CTL_PLACEHOLDER_ID "-ban']", vm);
     g_autofree char *node =
         kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(record), "@pin"));
     int err;
@@ -324,14 +309,15 @@ static int restore(struct kmr_ctl_cib *cib, const char *vm, xmlDoc *record,
     printf("Restoring the VirtualDomain resource %s\n", id);
     kmr_ctl_cib_set_meta(kmr_ctl_cib_put_copy(resources, former(record)),
                          "is-managed", "false");
-    drop_placeholder(cib->config, vm, "-ban");
+    kmr_xml_drop_all(cib->config, ban);
     if ((err = kmr_ctl_cib_commit(cib, ret_error)) ||
         (err = refresh_if_stale(id, ret_error)) ||
-        (err = kmr_ctl_cib_wait("probe", id, ret_error,
-                                "not(" ONLINE "[@uname=" PLACEHOLDER_NODE
-                                "][not(" HISTORY "[@op-status!=-1]"
-                                "[../@type='VirtualDomain'])])",
-                                vm, id))) {
+        (err =
+             kmr_ctl_cib_wait("probe", id, ret_error,
+                              "not(" ONLINE "[@uname=" KMR_CTL_PLACEHOLDER_NODE
+                              "][not(" HISTORY "[@op-status!=-1]"
+                              "[../@type='VirtualDomain'])])",
+                              vm, id))) {
         return err;
     }
     kmr_ctl_cib_put_copy(resources, former(record));
@@ -366,7 +352,6 @@ static void inherit(xmlNode *clone, const xmlNode *former, const char *vm)
 int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autofree char *placeholder = g_strdup_printf(PLACEHOLDER_ID, vm);
     int err = kmr_ctl_cib_read(&cib, ret_error);
     g_autoptr(xmlDoc) record = read_record(cib.config, vm);
     xmlNode *clone =
@@ -374,7 +359,7 @@ int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error)
                       "resources/clone[" KMR_CTL_CIB_VM "/@id='%s']", vm);
     g_autofree char *heir = id_of(clone ? clone : former(record));
 
-    if (!heir || !kmr_xml_findf(cib.config, PLACEHOLDER_NODE, vm)) {
+    if (!heir || !kmr_xml_findf(cib.config, KMR_CTL_PLACEHOLDER_NODE, vm)) {
         return err;
     }
     if (clone) {
@@ -382,8 +367,6 @@ int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error)
     } else if ((err = restore(&cib, vm, record, ret_error))) {
         return err;
     }
-    kmr_ctl_constraints_move(cib.config, placeholder, heir);
-    drop_placeholder(cib.config, vm, "-pin");
-    drop_placeholder(cib.config, vm, "");
+    kmr_ctl_placeholder_end(cib.config, vm, heir);
     return kmr_ctl_cib_commit(&cib, ret_error);
 }

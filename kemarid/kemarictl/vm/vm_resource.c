@@ -305,6 +305,7 @@ int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
 int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    g_autofree char *clone = g_strconcat(vm, "-clone", NULL);
     xmlNode *primitive;
     struct kmr_ctl_vm_resource resource;
     int err;
@@ -321,6 +322,7 @@ int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
         "<primitive id='%s' class='ocf' provider='kemari' type='vm'/>", vm);
     kmr_ctl_cib_set_meta(add_clone(primitive, vm, vm), "target-role",
                          "Stopped");
+    kmr_ctl_constraints_opt_in(cib.config, clone, NULL);
     return kmr_ctl_cib_commit(&cib, ret_error);
 }
 

@@ -59,6 +59,9 @@ def configure_absent_devices(crm):
         crm(f"configure {start}", prefix=copy)
     shown = crm("configure show", prefix=copy)
     assert "node1: fence-kemari ipmi1" in shown and "group booth" in shown
+    crm("configure modgroup", ("web", "booth"), ("vm0", "booth-ip"),
+        prefix=copy)
+    assert "group booth booth-site" in crm("configure show", prefix=copy)
 
 
 def protect(crm):

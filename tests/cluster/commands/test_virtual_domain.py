@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A running VM moves between VirtualDomain and Kemari, with its constraints."""
 
+import re
 from xml.etree import ElementTree
 
 import pytest
@@ -36,6 +37,19 @@ SITE = """<configuration><resources>
 <rsc_colocation id='on-vm' rsc='app' with-rsc='{id}' score='INFINITY'/>
 <rsc_order id='after-vm' first='{id}' first-action='start' then='app'
  then-action='start'/>
+</constraints></configuration>"""
+# Each resource may run only where a constraint says so.
+OPT_IN = """<configuration><crm_config><cluster_property_set id='opt-in'>
+<nvpair id='oi' name='symmetric-cluster' value='false'/>
+</cluster_property_set></crm_config><constraints>
+<rsc_location id='all' rsc-pattern='^(app|fs|fence)'><rule id='ar' score='0'>
+<expression id='ae' attribute='#uname' operation='defined'/></rule>
+</rsc_location>
+<rsc_location id='second' rsc='old' node='node3' score='0'/>
+<rsc_order id='in-sets'>
+<resource_set id='s1'><resource_ref id='fs-clone'/></resource_set>
+<resource_set id='s2' sequential='false'>
+<resource_ref id='old'/><resource_ref id='app'/></resource_set></rsc_order>
 </constraints></configuration>"""
 # These are the changes that only such a VM needs, in their order.
 ADOPT_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch never*",
@@ -144,8 +158,9 @@ def test_release_after_a_takeover_and_an_edit(domain, guest):
     for name, xml, text in [
             ("c", "<rsc_colocation id='c' rsc='{}' with-rsc='app' "
              "score='INFINITY'/>", "it would stop the guest"),
-            ("s", "<rsc_order id='s' kind='Optional'><resource_set id='t'>"
-             "<resource_ref id='{}'/></resource_set></rsc_order>", "a set")]:
+            ("s", "<rsc_order id='s'><resource_set id='t'>"
+             "<resource_ref id='{}'/><resource_ref id='app'/>"
+             "</resource_set></rsc_order>", "a set")]:
         merge(f"<constraints>{xml.format(guest.name)}</constraints>",
               "constraints")
         domain.run("adopt", 1, text)
@@ -165,3 +180,54 @@ def test_release_after_a_takeover_and_an_edit(domain, guest):
     assert plain.domains(standby) == [guest.name]
     assert guest.qemu_nodes() == [standby]
     guest.wait("to boot", lambda: guest.written(standby) == len(guest.ledger))
+
+
+@pytest.mark.parametrize("domain", ["old"], indirect=True)
+def test_opt_in_cluster_with_resource_sets(domain, guest):
+    merge(OPT_IN)
+    domain.constraints = constraints()
+    domain.run("adopt")
+    domain.assert_undisturbed()
+    assert guest.wait_protected() == ("node1", "node3")
+    assert "node2" not in admin.run(f"crm_resource -W -r {guest.resource}")
+    domain.run("release")
+    domain.assert_returned()
+    assert not [name for name in constraints() if "kemari-allow" in str(name)]
+
+    other = Domain(ledger.LedgerVM("plain"))
+    other.run("adopt", 0, "is protected")
+    other.assert_runs()
+
+
+@pytest.mark.parametrize("domain", ["old"], indirect=True)
+def test_refusals_leave_the_guest_running(domain, guest):
+    admin.run("crm_attribute -n maintenance-mode -v true")
+    domain.run("adopt", 1, "maintenance mode")
+    admin.run("""
+        crm_attribute -n maintenance-mode -D
+        pcs resource create drbd ocf:pacemaker:Stateful promotable --disabled
+        pcs constraint location drbd-clone avoids node2 node3
+        pcs resource enable drbd-clone drbd --wait
+        pcs constraint colocation add old with Promoted drbd-clone id=on-drbd
+        """)
+    domain.run("adopt", 1, "colocation on-drbd")
+    admin.run("""
+        pcs constraint delete on-drbd
+        pcs resource group add web old
+        pcs resource create address ocf:pacemaker:Dummy --group web --wait""")
+    advice = re.findall("^  (pcs .*)", domain.run("adopt", 1, "group web"),
+                        re.MULTILINE)
+    admin.run("\n".join(advice))
+    admin.pcs("constraint delete home")
+    domain.assert_undisturbed()
+
+    # Earlier moves have left these constraints behind.
+    pacemaker.ban("old", "node2")
+    merge("<constraints><rsc_location id='cli-prefer-old' rsc='old' "
+          "role='Started' node='node1' score='INFINITY'/></constraints>",
+          "constraints")
+    domain.run("adopt")
+    domain.assert_undisturbed()
+    assert guest.wait_protected() == ("node1", "node3")
+    pacemaker.clear(guest.resource)
+    assert "cli-" not in admin.run("cibadmin -Q -o constraints")

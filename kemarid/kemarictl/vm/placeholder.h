@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_PLACEHOLDER_H
+#define KMR_KEMARICTL_VM_PLACEHOLDER_H
+
+/*
+ * While a VM's resource is replaced, a Dummy resource on the guest's node has
+ * its constraints. So Pacemaker does not stop the resources that depend on it.
+ */
+
+#include <stdbool.h>
+
+#include "kemarictl/vm/cib.h"
+
+/* These formats take the VM's name. The second yields an XPath. */
+#define KMR_CTL_PLACEHOLDER_ID "kemari-placeholder-%s"
+#define KMR_CTL_PLACEHOLDER_NODE \
+    "//expression[@id='" KMR_CTL_PLACEHOLDER_ID "-pin-node']/@value"
+
+/*
+ * Adds the placeholder on `node`, and commits `cib`. If the guest is `running`,
+ * this waits for the placeholder's start. It follows error.h.
+ */
+int kmr_ctl_placeholder_start(struct kmr_ctl_cib *cib, const char *vm,
+                              const char *node, bool running, char **ret_error);
+
+/* Gives its constraints to the resource `heir`, and deletes it in `config`. */
+void kmr_ctl_placeholder_end(xmlNode *config, const char *vm, const char *heir);
+
+#endif
