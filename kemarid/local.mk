@@ -104,6 +104,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
 	kemarid/daemon/node_load.c kemarid/daemon/node_load.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
+	kemarid/daemon/overdue_fencing.c kemarid/daemon/overdue_fencing.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
 	kemarid/daemon/peer_messages.c kemarid/daemon/peer_messages.h \
 	kemarid/daemon/pending_request.c kemarid/daemon/pending_request.h \

@@ -108,6 +108,7 @@ struct kmr_daemon {
     struct kmr_timer network_timer;             /* network_watch.c */
     int probe_fd;                               /* network_watch.c */
     struct kmr_timer purge_timer;               /* node_attrs.c */
+    struct kmr_timer fencing_timer;             /* overdue_fencing.c */
     struct kmr_peer_fence *peer_fences;         /* peer_fence.c */
     struct kmr_pending_request *pending;        /* pending_request.c */
     struct kmr_releases releases;               /* qemu_binary.c */

@@ -42,6 +42,7 @@
 #include "daemon/host_health.h"
 #include "daemon/membership.h"
 #include "daemon/network_watch.h"
+#include "daemon/overdue_fencing.h"
 #include "daemon/peer_fence.h"
 #include "daemon/peer_messages.h"
 #include "daemon/persist.h"
@@ -216,6 +217,7 @@ static int start(struct kmr_daemon *daemon)
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
     kmr_network_watch_start(daemon);
+    kmr_overdue_fencing_start(daemon);
     kmr_dbus_policy_start(daemon);
     /*
      * 2. Connect to libvirt, adopt the running QEMUs, and continue a self-fence

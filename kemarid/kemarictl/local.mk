@@ -126,6 +126,7 @@ kemarictl_SOURCES = \
 	%D%/helper/prepare_tpm.c %D%/helper/prepare_tpm.h \
 	%D%/helper/qualify.c %D%/helper/qualify.h \
 	%D%/helper/replica_store.c \
+	%D%/helper/request_fencing.c \
 	%D%/helper/requests.c \
 	%D%/main.c
 kemarictl_CFLAGS = $(AM_CFLAGS) -DKMR_PKGLIBEXECDIR='"$(pkglibexecdir)"'
