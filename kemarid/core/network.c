@@ -64,6 +64,13 @@ struct endpoint {
     const char *node;
 };
 
+/* An Open vSwitch bridge counts as up unless it is known to be down. */
+static bool is_up(const struct kmr_nic *nic)
+{
+    return nic->link == KMR_LINK_UP ||
+           (nic->link == KMR_LINK_NO_BRIDGE && nic->bridge[0] != '\0');
+}
+
 /*
  * Returns true if the link of `nic` is faulty. A routed network has no bridge
  * or no uplink, so that is a fault only if the other node has one.
@@ -72,7 +79,7 @@ static bool is_faulty(const struct kmr_nic *nic, const struct kmr_nic *other)
 {
     if (nic->link == KMR_LINK_NO_BRIDGE || nic->link == KMR_LINK_NO_UPLINK) {
         /* All higher values of enum kmr_link imply an uplink. */
-        return other && other->link > KMR_LINK_NO_UPLINK;
+        return !is_up(nic) && other && other->link > KMR_LINK_NO_UPLINK;
     }
     return nic->link != KMR_LINK_UP;
 }
@@ -161,7 +168,7 @@ static void evaluate_nic(const struct endpoint *primary,
          * and a TAP device is detached on purpose. A bridge without an uplink
          * may be host-only, with a container attached on the peer.
          */
-        if (standby->nic && standby->nic->link == KMR_LINK_UP &&
+        if (standby->nic && is_up(standby->nic) &&
             primary->nic->link == KMR_LINK_DOWN) {
             verdict->move = KMR_NETWORK_MOVE_WANTED;
         }

@@ -38,6 +38,7 @@
 #include "hypervisor/bridge.h"
 #include "hypervisor/live_domain.h"
 #include "hypervisor/macvtap.h"
+#include "hypervisor/ovs.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/taps.h"
 
@@ -56,7 +57,6 @@ struct kmr_network_watch {
     /* for each NIC, the TAP device for its probes, or "" to use its bridge */
     char ports[KMR_NICS_MAX][KMR_IFNAME_MAX];
     struct kmr_live_domain live;
-    uint64_t invited;    /* `live.settings` of the last invitation, or 0 */
     uint64_t replace_ms; /* time of the next attempt, or 0 before the first */
     enum kmr_network_state reported; /* the state that was logged last */
     uint64_t announce_ms;            /* time of the next announce-self, or 0 */
@@ -258,6 +258,10 @@ static void identify(const struct kmr_vm *vm, const struct kmr_live_nic *live,
     }
     if (live->ovs_bridge[0]) {
         strcpy(nic->bridge, live->ovs_bridge);
+        if (kmr_bridge_uplinks_are_down(KMR_SYS_NET,
+                                        kmr_ovs_interfaces(nic->bridge))) {
+            nic->link = KMR_LINK_DOWN;
+        }
     }
 }
 
@@ -344,12 +348,12 @@ static void replace_outdated_standby(struct kmr_vm *vm)
                                "so it needs a new standby";
     struct kmr_network_watch *watch = vm->network;
 
-    if (watch->invited == 0) {
-        watch->invited = watch->live.settings;
+    if (vm->invited_settings == 0) {
+        vm->invited_settings = watch->live.settings;
     }
     if (vm->pair.phase != KMR_PHASE_PROTECTED || vm->pair.nonpromotable ||
         vm->pair.suspended_until_ms != 0 ||
-        watch->invited == watch->live.settings ||
+        vm->invited_settings == watch->live.settings ||
         kmr_now_ms() < watch->replace_ms) {
         return;
     }
@@ -450,11 +454,12 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 
         check_links(vm, scan);
         kmr_bridge_scan_free(scan);
-        vm->network->invited = vm->network->live.settings;
+        vm->invited_settings = vm->network->live.settings;
         vm->network->replace_ms = 0;
         update(vm, false);
     } else if (!kmr_phase_has_qemu(phase)) {
         memset(vm->network, 0, sizeof(*vm->network));
+        vm->invited_settings = 0;
         kmr_status_set_network(vm, &vm->network->session.report);
     }
 }

@@ -105,6 +105,10 @@ static void write_pid_file(struct kmr_vm *vm)
         kmr_stateformat_add(text, "suspended=%" PRIu64 "\n",
                             pair->suspended_until_ms);
     }
+    if (vm->proc.pid && vm->invited_settings) {
+        kmr_stateformat_add(text, "settings=%" PRIu64 "\n",
+                            vm->invited_settings);
+    }
     if (vm->lifecycle.unsaved) { /* See kmr_process_restore(). */
         kmr_stateformat_add(text, "writes=%" PRIu64 "\n",
                             pair->consensus.writes);
@@ -389,6 +393,7 @@ static bool adopt_from_pid_file(struct kmr_vm *vm, const char *saved_instance)
             kmr_process_restore(&vm->lifecycle, &unsaved,
                                 vm->pair.consensus.writes, saved_instance);
         }
+        kmr_stateformat_number(text, "", "settings", &vm->invited_settings);
         adopt_from_text(vm, text);
         free(text);
     }

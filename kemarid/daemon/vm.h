@@ -46,11 +46,14 @@ struct kmr_vm {
     bool used_marks;      /* It did so after a crash, by the bitmap files. */
     uint64_t peer_boot;   /* boot ID of the last peer node, or 0 */
     uint8_t sync_channels; /* from the last INVITE or READY; 0 means 1 */
+    /* the hash of live_domain.h at the last invitation, or 0 */
+    uint64_t invited_settings;
 
     /* Each of these members is managed by the module named. */
     struct kmr_qmp_client *monitor; /* qemu_monitor.c */
     char *primary_xml;              /* domain_config.c */
     bool health_attr_cleared;       /* host_health.c */
+    unsigned used_percent;          /* local_replica.c */
     bool first_monitor;             /* resource_action.c */
 
     /*

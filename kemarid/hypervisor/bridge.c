@@ -179,6 +179,32 @@ int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
     return 0;
 }
 
+bool kmr_bridge_uplinks_are_down(const char *net_dir, char *const *ports)
+{
+    enum kmr_link physical = KMR_LINK_NO_UPLINK, any = KMR_LINK_NO_UPLINK;
+
+    for (; ports && *ports; ports++) {
+        enum kmr_link link;
+        char state[32];
+
+        /* libvirt's ports outlive their TAP devices, as after a power cut. */
+        if (g_str_has_prefix(*ports, "vnet") ||
+            read_number(net_dir, *ports, "tun_flags") >= 0) {
+            continue;
+        }
+        if (!kmr_file_line(state, sizeof(state), "%s/%s/operstate", net_dir,
+                           *ports)) {
+            return false;
+        }
+        link = g_str_has_suffix(state, "down") ? KMR_LINK_DOWN : KMR_LINK_UP;
+        any = MAX(any, link);
+        if (is_physical(net_dir, *ports, 0)) {
+            physical = MAX(physical, link);
+        }
+    }
+    return (physical != KMR_LINK_NO_UPLINK ? physical : any) == KMR_LINK_DOWN;
+}
+
 unsigned kmr_bridge_stp_delay_s(const char *bridge)
 {
     long ticks = read_number(KMR_SYS_NET, bridge, "bridge/forward_delay");

@@ -37,6 +37,12 @@ void kmr_bridge_scan_free(struct kmr_bridge_scan *scan);
 int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
                        bool has_guest, struct kmr_nic *ret_nic);
 
+/*
+ * Judges an Open vSwitch bridge by its `ports` (ovs.h). One that is no network
+ * device, such as a patch port or a tunnel, counts as an uplink that works.
+ */
+bool kmr_bridge_uplinks_are_down(const char *net_dir, char *const *ports);
+
 /* Returns for how many seconds STP blocks a new port; 0 without STP. */
 unsigned kmr_bridge_stp_delay_s(const char *bridge);
 

@@ -5,8 +5,7 @@ import re
 
 import pytest
 
-from kmrtest.component import unpacked_packages
-from kmrtest.lab import base, ledger, net, pacemaker, pair
+from kmrtest.lab import faults, ledger, net, ovs, pacemaker, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import now_us
@@ -17,15 +16,6 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 HOSTS = ledger.NODES[:2]
 NIC = ("<interface type='{}'><mac address='52:54:00:00:77:01'/>{}"
        "<model type='virtio'/><driver name='qemu'/></interface>")
-# The datapath is in user space, which needs no kernel module.
-START_OVS = """
-mkdir -p /run/openvswitch /etc/openvswitch
-ovsdb-tool create
-ovsdb-server --remote=punix:/run/openvswitch/db.sock --detach 2>/dev/null
-/usr/lib/openvswitch-switch/ovs-vswitchd --detach 2>/dev/null
-ip link set guest nomaster
-ovs-vsctl add-br ovs0 -- set bridge ovs0 datapath_type=netdev -- \\
-    add-port ovs0 guest trunks=5,7"""
 
 
 def prepare(guest, kind, source):
@@ -69,6 +59,19 @@ def test_live_change_survives_a_takeover(guest):
     assert len(pair.transitions(0, "changed", vm=guest.name)) == 2
 
 
+def test_change_while_kemarid_is_stopped(guest):
+    guest.deploy()
+    faults.systemctl("node1", "restart", "kemarid")
+    guest.write()
+    assert not pair.transitions(0, "changed", vm=guest.name)
+    pair.shell("node1", f"""
+        systemctl stop kemarid
+        virsh blkdeviotune {guest.name} vda --total-iops-sec 777
+        systemctl start kemarid""")
+    pair.wait_for_output("node2", f"virsh dumpxml {guest.name}", ">777<", 60)
+    guest.write()
+
+
 def test_network_that_ends_at_the_host_needs_consent(guest):
     def run(command, status, text=""):
         return assert_kemarictl("node1", f"{command} {guest.name}", status,
@@ -107,13 +110,9 @@ def test_precreated_tap_is_probed(guest):
 
 def test_open_vswitch_trunk_lacks_the_vlan(guest, lab):
     lab.discard()
-    tree = unpacked_packages("openvswitch-switch", "openvswitch-common",
-                             "libxdp1")
     for node in HOSTS:
-        base.run(["cp", "-an", tree / "usr", live_path(node, "/")])
-        pair.shell(node, START_OVS)
-    deploy(guest, "bridge", "<source bridge='ovs0'/><vlan><tag id='7'/></vlan>"
-           "<virtualport type='openvswitch'/>")
+        ovs.start(node, "trunks=5,7")
+    deploy(guest, "bridge", ovs.SOURCE)
     pair.shell("node2", "ovs-vsctl set port guest trunks=5")
     wait_network(guest, "separate")
     assert_kemarictl("node3", f"handover {guest.name}", 1,
@@ -123,3 +122,7 @@ def test_open_vswitch_trunk_lacks_the_vlan(guest, lab):
     guest.kemarictl("node1", "drill")
     guest.write()
     wait_network(guest, "ok")
+    assert "PortData" not in pair.output("node2", "kemarictl doctor")
+    pair.shell("node2", "ovs-vsctl set interface $(ovs-vsctl list-ports ovs0 | "
+               "grep vnet) external_ids:PortData=x")
+    assert "PortData of vnet" in pair.output("node2", "kemarictl doctor")

@@ -26,6 +26,7 @@ static void set_links(unsigned end, enum kmr_link first, enum kmr_link second)
     for (unsigned i = 0; i < 2; i++) {
         if (nics[i].link == KMR_LINK_NO_BRIDGE) {
             memset(nics[i].bridge_mac, 0, sizeof(nics[i].bridge_mac));
+            nics[i].bridge[0] = '\0';
         }
     }
     kmr_network_set_links(&ends[end], nics, 2);
@@ -110,6 +111,18 @@ static void test_new_session_voids_results(void **state)
     send_probes(PRIMARY, 100, "");
     set_links(STANDBY, KMR_LINK_UP, KMR_LINK_UP);
     expect(KMR_NETWORK_PROBING, KMR_NETWORK_MOVE_DEFERRED);
+}
+
+/* Such a bridge has a name, but is no Linux bridge. */
+static void test_dead_uplink_of_open_vswitch(void **state)
+{
+    (void)state;
+    ends[PRIMARY].report.nics[1].link = KMR_LINK_NO_BRIDGE;
+    ends[STANDBY].report.nics[1].link = KMR_LINK_DOWN;
+    expect(KMR_NETWORK_STANDBY_DOWN, KMR_NETWORK_MOVE_REFUSED);
+    ends[PRIMARY].report.nics[1].link = KMR_LINK_DOWN;
+    ends[STANDBY].report.nics[1].link = KMR_LINK_NO_BRIDGE;
+    expect(KMR_NETWORK_PRIMARY_DOWN, KMR_NETWORK_MOVE_WANTED);
 }
 
 static void test_links(void **state)
@@ -314,6 +327,7 @@ int main(void)
         cmocka_unit_test_setup(test_stalled_peer_is_no_fault, connected),
         cmocka_unit_test_setup(test_new_session_voids_results, connected),
         cmocka_unit_test_setup(test_links, connected),
+        cmocka_unit_test_setup(test_dead_uplink_of_open_vswitch, connected),
         cmocka_unit_test_setup(test_older_peer_is_not_refused, connected),
         cmocka_unit_test_setup(test_short_outage_moves_nothing, connected),
         cmocka_unit_test_setup(test_handover_is_dropped_or_deferred, refused),

@@ -78,6 +78,8 @@ def test_takeover_with_virtlockd(vm1_on_image_file):
         echo 'lock_manager = "lockd"' >>/etc/libvirt/qemu.conf
         setsid virtlockd -d
         systemctl restart libvirtd""")
+    pair.assert_kemarictl("node1", "check /etc/kemari/vm1.xml", None,
+                          "lock manager does not lock")
     # `kemarictl define` would take the lab's shared directory for a local one.
     ProtectedVM("shared", name="vm1", config_file=True)
     primary, standby = pair.sides("vm1")
