@@ -43,6 +43,15 @@ groups:
           summary: "one replica of {{ $labels.vm }} is damaged"
           description: "For the affected blocks and the repair, run: kemarictl status {{ $labels.vm }}"
 
+      - alert: KemariLowSpace
+        expr: max by (instance) (kemari_vm_filesystem_used_ratio or kemari_state_filesystem_used_ratio) >= 0.9
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a file system on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          description: "A full one stops guests. For its path, run: kemarictl doctor"
+
       # Remove "> 0" to include the VMs that were never backed up.
       - alert: KemariBackupOld
         expr: time() - (max by (vm) (kemari_vm_backup_timestamp_seconds) > 0) > 36 * 3600

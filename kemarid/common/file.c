@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 G_GNUC_PRINTF(3, 0)
@@ -130,4 +131,18 @@ int kmr_file_lock(const char *directory, const char *name)
 
     /* The descriptor stays open, because closing it would release the lock. */
     return fd >= 0 && fcntl(fd, F_SETLK, &lock) == 0 ? 0 : -errno;
+}
+
+unsigned kmr_file_used_percent(const char *path, uint64_t *ret_free_bytes)
+{
+    struct statvfs fs;
+
+    if (statvfs(path, &fs) != 0 || fs.f_blocks == fs.f_bfree) {
+        return 0;
+    }
+    if (ret_free_bytes) {
+        *ret_free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
+    }
+    return 100 - (unsigned)(100 * fs.f_bavail /
+                            (fs.f_blocks - fs.f_bfree + fs.f_bavail));
 }

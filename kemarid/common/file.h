@@ -6,6 +6,7 @@
  * `format` is a printf(3) format that yields the path. All calls may block. */
 
 #include <stdbool.h>
+#include <stdint.h>
 #include <sys/types.h>
 
 #include <glib.h>
@@ -23,6 +24,10 @@ bool kmr_file_line(char *ret_text, size_t size, const char *format, ...)
 /* Lists a directory, except for names that begin with a dot. An unreadable
  * directory gives an empty list. Free the result with g_strfreev(). */
 GStrv kmr_file_list(const char *format, ...) G_GNUC_PRINTF(1, 2);
+
+/* Returns how full the file system of `path` is, as df(1) does, and gets its
+ * optional `ret_free_bytes`. Returns 0 if it has no known size. */
+unsigned kmr_file_used_percent(const char *path, uint64_t *ret_free_bytes);
 
 /* Replaces a file atomically and syncs it to disk. Returns 0 or -errno. */
 int kmr_file_replace(const char *directory, const char *name, const char *text);

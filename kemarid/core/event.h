@@ -141,7 +141,8 @@ struct kmr_event_peer {
     bool has_qemu;  /* An instance of the VM exists there. */
     bool unmanaged; /* An unmanaged domain with the VM's name runs there. */
     bool draining;  /* Pacemaker is about to stop the resource there. */
-    bool full; /* The node lacks the memory for a further QEMU of the VM. */
+    bool full;     /* The node lacks the memory for a further QEMU of the VM. */
+    bool no_space; /* A file system of its replica is full. */
     struct kmr_replica replica;
 };
 
@@ -309,6 +310,7 @@ struct kmr_event_engine {
 /* The guest's run state has changed. `reason` may name a failed disk. */
 struct kmr_event_guest {
     enum kmr_run_state state;
+    bool no_space; /* The I/O error is ENOSPC. */
 };
 
 /* I/O on the local disk replica's metadata (KMR_EFFECT_STORE) has completed. */

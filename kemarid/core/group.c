@@ -452,6 +452,7 @@ static bool peer_event(const struct kmr_group *group,
         event->peer.draining = view->draining;
         event->peer.full =
             kmr_load_lacks_mib(&member->load, pair->demand.memory_mib) != 0;
+        event->peer.no_space = view->no_space;
         event->peer.replica = view->replica;
     }
     return true;

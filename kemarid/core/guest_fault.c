@@ -149,6 +149,7 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
         return;
     }
     fault->run = event->guest.state;
+    fault->no_space = event->guest.no_space;
     if (is_fault(event->guest.state)) {
         /* After a long healthy run, the backoff starts over. */
         if (fault->ran_ms != 0 &&
@@ -267,6 +268,14 @@ void kmr_guest_fault_on_done(struct kmr_step *step)
     }
 }
 
+/* Replicas grow together, so equal hosts fill up together. */
+static bool standby_may_have_space(const struct kmr_pair *pair)
+{
+    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
+
+    return pair->consensus.record.replicated && standby && !standby->no_space;
+}
+
 /*
  * Starts a handover after an I/O error, and returns true if it did. The failed
  * request is in the last checkpoint, so the standby retries it on its own
@@ -275,7 +284,13 @@ void kmr_guest_fault_on_done(struct kmr_step *step)
 static bool try_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
+    uint64_t interval_ms = pair->fault.no_space
+                               ? KMR_NO_SPACE_HANDOVER_INTERVAL_MS
+                               : KMR_IO_HANDOVER_INTERVAL_MS;
 
+    if (pair->fault.no_space && !standby_may_have_space(pair)) {
+        return false;
+    }
     /*
      * The guest needs a permanent standby that is in sync. No vote (`claim`) or
      * retry may be pending, and the last such handover must not be recent.
@@ -283,8 +298,7 @@ static bool try_handover(struct kmr_step *step)
     if (pair->phase != KMR_PHASE_PROTECTED || pair->nonpromotable ||
         pair->claim != KMR_CLAIM_NONE || step->event->now_ms < pair->retry_ms ||
         (pair->io_moved_ms != 0 &&
-         step->event->now_ms <
-             pair->io_moved_ms + KMR_IO_HANDOVER_INTERVAL_MS)) {
+         step->event->now_ms < pair->io_moved_ms + interval_ms)) {
         return false;
     }
     kmr_owner_hand_over(step, pair->fault_text);

@@ -18,6 +18,8 @@
 
 /* I/O errors cause at most one handover from a node in this time. */
 #define KMR_IO_HANDOVER_INTERVAL_MS 30000u
+/* Likewise for ENOSPC: a standby does not report a full thin pool or quota. */
+#define KMR_NO_SPACE_HANDOVER_INTERVAL_MS 600000u
 /* This is the longest backoff between retries of failed I/O. */
 #define KMR_IO_RETRY_MAX_MS 30000u
 /* The REPORT action passes I/O errors to the guest for this long. */
@@ -80,6 +82,7 @@ static inline struct kmr_guest_policy kmr_guest_policy_default(void)
 /* The recovery state of the local guest. Times are monotonic, or 0 for none. */
 struct kmr_guest_fault {
     enum kmr_run_state run;
+    bool no_space;      /* The I/O error is ENOSPC. */
     uint64_t act_ms;    /* when the recovery action is due */
     uint64_t ran_ms;    /* since when the guest has been running */
     unsigned tries;     /* consecutive recovery attempts */

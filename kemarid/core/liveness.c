@@ -125,6 +125,7 @@ void kmr_liveness_on_peer(struct kmr_step *step)
     peer->was_started =
         event->peer.present ? event->peer.started : peer->was_started;
     peer->idle = event->peer.idle;
+    peer->no_space = event->peer.no_space;
     peer->draining = event->peer.draining;
     peer->full = event->peer.full;
     peer->has_qemu = event->peer.has_qemu;

@@ -45,6 +45,7 @@ struct kmr_demand {
     uint32_t disk_mib;   /* the data in the local replica */
     uint32_t rank;       /* The VM with the lowest rank gets a standby first. */
     bool keeps_memory;   /* The guest's memory outlives its QEMU. */
+    bool no_space;       /* A file system of the local replica is full. */
 };
 
 /* Returns how many MiB the node lacks for a further QEMU of `memory_mib`. */

@@ -79,6 +79,7 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     ret_status->draining = pair->drain_ms != 0;
     ret_status->memory_mib = pair->demand.memory_mib;
     ret_status->disk_mib = pair->demand.disk_mib;
+    ret_status->no_space = pair->demand.no_space;
     ret_status->replica = pair->disks.replica;
 }
 

@@ -92,7 +92,10 @@ enum kmr_reason_code kmr_pair_reason_code(const struct kmr_pair *pair)
 {
     const char *shown = kmr_pair_reason(pair);
 
-    /* The pointer tells which text was chosen. Only two have a code. */
+    /* The pointer tells which text was chosen. Only three have a code. */
+    if (shown == pair->fault_text) {
+        return KMR_REASON_GUEST_FAULT;
+    }
     if (shown == pair->reason) {
         return pair->reason_code;
     }

@@ -75,7 +75,7 @@ struct kmr_peer {
     uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
     bool present, up, started, idle, has_qemu, reported, unmanaged, draining,
-        full;
+        full, no_space;
     bool was_started; /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;

@@ -33,7 +33,9 @@
     /* The guest runs on its target, and fetches memory from the source. */ \
     X(POSTCOPY, "postcopy")                                                 \
     /* The connection of that post-copy migration is broken. */             \
-    X(POSTCOPY_PAUSED, "postcopy-paused")
+    X(POSTCOPY_PAUSED, "postcopy-paused")                                   \
+    /* QEMU has stopped the guest, as for an I/O error or a panic. */       \
+    X(GUEST_FAULT, "guest-fault")
 
 enum kmr_reason_code {
 #define X(name, text) KMR_REASON_##name,

@@ -304,6 +304,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     }
     if (walk->version >= 19) {
         walk_bool(walk, &pair->network.host_only);
+        walk_bool(walk, &pair->no_space);
     }
     end_part(walk, part);
 }

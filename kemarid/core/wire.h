@@ -157,6 +157,7 @@ struct kmr_pair_status {
     struct kmr_binary binary;      /* of its QEMU */
     bool draining;                 /* A stop is planned. */
     uint32_t memory_mib, disk_mib; /* see struct kmr_demand */
+    bool no_space;                 /* likewise */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */

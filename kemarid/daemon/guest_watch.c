@@ -17,9 +17,11 @@
 #include "core/guest_fault.h"
 #include "core/process.h"
 #include "core/text.h"
+#include "daemon/broadcast.h"
 #include "daemon/guest_agent.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
+#include "hypervisor/live_domain.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/virt.h"
@@ -33,7 +35,11 @@ struct kmr_guest_watch {
     bool querying;    /* A query-status is in flight. */
     bool query_again; /* Its reply will be out of date. */
     bool crashed;     /* libvirt shows the domain as crashed. */
-    char disk[KMR_GUEST_WATCH_DISK_MAX]; /* the disk with the last I/O error */
+
+    /* These describe the last I/O error. */
+    char disk[KMR_REASON_MAX]; /* its name, and the cause if known */
+    bool no_space;
+    uint64_t error_ms;
 
     struct kmr_guest_agent agent;
 
@@ -106,6 +112,7 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
     }
     if (event.guest.state == KMR_RUN_IO_ERROR) {
         kmr_text_set(event.reason, sizeof(event.reason), guest->disk);
+        event.guest.no_space = guest->no_space;
     } else if (event.guest.state == KMR_RUN_RUNNING && guest->crashed) {
         /* libvirt shows "crashed" until it has resumed the domain itself. */
         guest->crashed = false;
@@ -136,13 +143,32 @@ void kmr_guest_watch_query(struct kmr_vm *vm)
 }
 
 void kmr_guest_watch_on_io_error(struct kmr_vm *vm, const char *disk,
-                                 bool stopped)
+                                 bool stopped, bool no_space)
 {
-    if (strcmp(vm->guest->disk, disk) != 0 || !stopped) {
-        qb_log(LOG_ERR, "pair %s: I/O error on %s%s", vm->pair.vm, disk,
+    struct kmr_guest_watch *guest = vm->guest;
+    char text[KMR_REASON_MAX];
+    bool is_new;
+
+    kmr_text_set(text, sizeof(text), disk);
+    if (no_space) {
+        g_autofree char *path = kmr_live_domain_disk_source(vm->pair.vm, disk);
+
+        g_snprintf(text, sizeof(text),
+                   "%s: %s has no space left (ENOSPC) for %s", disk,
+                   vm->pair.node, path ? path : "its image");
+    }
+    is_new = strcmp(guest->disk, text) != 0 ||
+             kmr_now_ms() >= guest->error_ms + KMR_FAULT_RESET_MS;
+    if (is_new || !stopped) {
+        qb_log(LOG_ERR, "pair %s: I/O error on %s%s", vm->pair.vm, text,
                stopped ? "" : ", reported to the guest");
     }
-    kmr_text_set(vm->guest->disk, sizeof(vm->guest->disk), disk);
+    if (is_new && no_space) {
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage", "full", text);
+    }
+    strcpy(guest->disk, text);
+    guest->no_space = no_space;
+    guest->error_ms = kmr_now_ms();
     kmr_guest_watch_query(vm);
 }
 

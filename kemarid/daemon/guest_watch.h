@@ -33,7 +33,7 @@ void kmr_guest_watch_on_panic(struct kmr_vm *vm);
  * guest, and false if it passed the error on to the guest.
  */
 void kmr_guest_watch_on_io_error(struct kmr_vm *vm, const char *disk,
-                                 bool stopped);
+                                 bool stopped, bool no_space);
 
 /* Queries the run state if the completed `command` may have changed it. */
 void kmr_guest_watch_on_command_done(struct kmr_vm *vm,

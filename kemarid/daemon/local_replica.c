@@ -16,6 +16,7 @@
 #include <qb/qblog.h>
 
 #include "common/child.h"
+#include "common/file.h"
 #include "common/loop.h"
 #include "core/disks.h"
 #include "core/replica.h"
@@ -24,12 +25,15 @@
 #include "daemon/domain_config.h"
 #include "daemon/json_text.h"
 #include "daemon/replica_mismatch.h"
+#include "daemon/status.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
 #define WATCH_INTERVAL_MS 1000u
+/* A standby lacks the write that has failed, so it may have a little left. */
+#define FREE_MIN_BYTES (8u << 20)
 #define STORE_RETRY_MS 100u /* the delay if too many stores are running */
 #define BASE_CHANGES_MAX 3u /* A base that keeps changing is never hashed. */
 
@@ -327,11 +331,35 @@ void kmr_local_replica_check(struct kmr_vm *vm)
     check_paths(vm, false);
 }
 
+/* Finds the fullest of the file systems on which the images grow. */
+static void check_space(struct kmr_vm *vm)
+{
+    bool no_space = false;
+
+    vm->used_percent = 0;
+    for (size_t i = 0; i < vm->replica->count; i++) {
+        const struct image *image = &vm->replica->images[i];
+        uint64_t free_bytes = UINT64_MAX;
+
+        if (!image->base && g_file_test(image->path, G_FILE_TEST_IS_REGULAR)) {
+            unsigned percent = kmr_file_used_percent(image->path, &free_bytes);
+
+            vm->used_percent = MAX(vm->used_percent, percent);
+            no_space |= free_bytes < FREE_MIN_BYTES;
+        }
+    }
+    if (no_space != vm->pair.demand.no_space) {
+        vm->pair.demand.no_space = no_space;
+        kmr_status_schedule(vm->daemon);
+    }
+}
+
 static void on_watch(void *data)
 {
     struct kmr_vm *vm = data;
 
     kmr_timer_start(&vm->replica->watch_timer, WATCH_INTERVAL_MS, on_watch, vm);
+    check_space(vm);
     kmr_local_replica_check(vm);
 }
 

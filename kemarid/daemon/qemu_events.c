@@ -87,7 +87,8 @@ static void on_io_error(struct kmr_vm *vm, const char *data)
     bool stopped;
 
     if (kmr_qmp_event_parse_io_error(data, disk, sizeof(disk), &stopped) == 0) {
-        kmr_guest_watch_on_io_error(vm, disk, stopped);
+        kmr_guest_watch_on_io_error(vm, disk, stopped,
+                                    kmr_qmp_event_is_no_space(data));
     }
 }
 

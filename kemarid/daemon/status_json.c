@@ -275,6 +275,8 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
             json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
             json_object_set_new(pair, "unprotected_ms",
                                 json_integer((json_int_t)unprotected_ms));
+            json_object_set_new(pair, "used_percent",
+                                json_integer(daemon->vms[i]->used_percent));
             json_array_append_new(pairs, pair);
         }
     }

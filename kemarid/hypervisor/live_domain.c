@@ -93,3 +93,17 @@ const struct kmr_live_nic *kmr_live_domain_nic(
     }
     return NULL;
 }
+
+char *kmr_live_domain_disk_source(const char *vm, const char *alias)
+{
+    g_autofree char *path = g_strdup_printf(STATUS_FILE, vm);
+    g_autoptr(xmlDoc) doc = kmr_xml_read_file(path);
+    const xmlNode *source =
+        strchr(alias, '\'')
+            ? NULL
+            : kmr_xml_findf(xmlDocGetRootElement(doc),
+                            "domain/devices/disk[alias/@name='%s']/source",
+                            alias);
+
+    return kmr_xml_text(kmr_xml_find(source, "@file | @dev | @name"));
+}

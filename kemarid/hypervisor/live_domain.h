@@ -37,4 +37,7 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm);
 const struct kmr_live_nic *kmr_live_domain_nic(
     const struct kmr_live_domain *live, const char *tap);
 
+/* Returns the path or name of the disk `alias`, to free(), or NULL. */
+char *kmr_live_domain_disk_source(const char *vm, const char *alias);
+
 #endif

@@ -46,6 +46,13 @@ int kmr_qmp_event_parse_io_error(const char *json, char *ret_disk, size_t size,
     return -EBADMSG;
 }
 
+bool kmr_qmp_event_is_no_space(const char *json)
+{
+    json_auto_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
+
+    return json_is_true(json_object_get(root, "nospace"));
+}
+
 int kmr_qmp_event_parse_memory_failure(const char *json, bool *ret_guest,
                                        char *ret_action, size_t action_size,
                                        char *ret_text, size_t text_size)

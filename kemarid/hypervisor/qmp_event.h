@@ -18,6 +18,9 @@ bool kmr_qmp_event_is_guest_shutdown(const char *json);
 int kmr_qmp_event_parse_io_error(const char *json, char *ret_disk, size_t size,
                                  bool *ret_stopped);
 
+/* Returns true if the error of a BLOCK_IO_ERROR event is ENOSPC. */
+bool kmr_qmp_event_is_no_space(const char *json);
+
 /*
  * Parses a MEMORY_FAILURE event. `ret_guest` is false if QEMU's own memory
  * failed. `ret_action` is QEMU's MemoryFailureAction, and `ret_text` is a

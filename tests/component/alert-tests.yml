@@ -157,3 +157,19 @@ tests:
             exp_annotations:
               summary: "the restore of vm0 is unfinished"
               description: "For the command that finishes it, run on a cluster node: kemarictl status"
+  - interval: 1m
+    input_series:
+      - series: 'kemari_vm_filesystem_used_ratio{instance="node1",vm="vm0"}'
+        values: 0.95x5
+      - series: 'kemari_state_filesystem_used_ratio{instance="node2"}'
+        values: 0.89x5
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KemariLowSpace
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              instance: node1
+            exp_annotations:
+              summary: "a file system on node1 is 95% full"
+              description: "A full one stops guests. For its path, run: kemarictl doctor"

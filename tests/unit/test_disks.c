@@ -203,6 +203,42 @@ static void test_no_wait_after_io_error(void **state)
     assert_non_null(strstr(scenario_log(), "starting a standby on node3"));
 }
 
+static void run_out_of_space(unsigned node)
+{
+    sim.faults.guest_faults = sim.node[node].script.retry_fails = true;
+    scenario_qemu(node)->run = KMR_RUN_IO_ERROR;
+    scenario_qemu(node)->running = false;
+    scenario_clear_log();
+    scenario_step(node,
+                  &(struct kmr_event){ .type = KMR_EVENT_GUEST,
+                                       .guest = { KMR_RUN_IO_ERROR, true } });
+    scenario_run(2 * KMR_IO_HANDOVER_INTERVAL_MS);
+}
+
+static void test_no_handover_to_a_full_standby(void **state)
+{
+    (void)state;
+    scenario_pair(1)->demand.no_space = true;
+    scenario_run(10000);
+    run_out_of_space(0);
+    assert_null(strstr(scenario_log(), "HANDING_OVER"));
+    scenario_pair(1)->demand.no_space = false;
+    scenario_run(10000);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+}
+
+/* Neither standby knows that its thin pool is full. */
+static void test_guest_tries_each_full_node_once(void **state)
+{
+    (void)state;
+    run_out_of_space(0);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+    run_out_of_space(1);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_PROTECTED);
+    run_out_of_space(0);
+    assert_null(strstr(scenario_log(), "HANDING_OVER"));
+}
+
 /* The forced record and the boot's claim then become possible in one step. */
 static void test_force_boot_while_promote_waits(void **state)
 {
@@ -233,6 +269,8 @@ int main(void)
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
         cmocka_unit_test_setup(test_waits_only_if_resync_is_slower, paired),
         cmocka_unit_test_setup(test_no_wait_after_io_error, paired),
+        cmocka_unit_test_setup(test_no_handover_to_a_full_standby, paired),
+        cmocka_unit_test_setup(test_guest_tries_each_full_node_once, paired),
         cmocka_unit_test_setup(test_force_boot_while_promote_waits, paired),
     };
 

@@ -5,8 +5,8 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 
+#include "common/file.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/lvm.h"
@@ -66,17 +66,13 @@ static void check_pool(json_t *findings, GHashTable *seen, const char *path)
 static void check_space(json_t *findings, GHashTable *seen, const char *path)
 {
     struct stat file;
-    struct statvfs fs;
     unsigned percent;
 
     if (stat(path, &file) != 0 || S_ISBLK(file.st_mode) ||
-        !g_hash_table_add(seen, GSIZE_TO_POINTER(file.st_dev)) ||
-        statvfs(path, &fs) != 0 || fs.f_blocks == fs.f_bfree) {
+        !g_hash_table_add(seen, GSIZE_TO_POINTER(file.st_dev))) {
         return;
     }
-    /* This is the percentage that df(1) shows. */
-    percent = 100 - (unsigned)(100 * fs.f_bavail /
-                               (fs.f_blocks - fs.f_bfree + fs.f_bavail));
+    percent = kmr_file_used_percent(path, NULL);
     if (percent >= FULL_PERCENT) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "storage",
                               "the file system of %s is %u %% full, and a full "

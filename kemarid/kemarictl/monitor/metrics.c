@@ -9,6 +9,7 @@
  */
 #include <stdio.h>
 
+#include "common/file.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -194,6 +195,12 @@ static void print_vms(const json_t *pairs)
                      (double)kmr_ctl_json_int(kmr_ctl_pair_status_disks(pair),
                                               "kept"));
     }
+    print_family("kemari_vm_filesystem_used_ratio", "gauge",
+                 "Usage of the fullest file system of this node's replica.");
+    json_array_foreach(pairs, i, pair) {
+        print_sample("kemari_vm_filesystem_used_ratio", pair, NULL, NULL,
+                     (double)kmr_ctl_json_int(pair, "used_percent") / 100);
+    }
     print_family("kemari_vm_unreadable_bytes", "gauge",
                  "Size of the sectors that the last resync could not read.");
     json_array_foreach(pairs, i, pair) {
@@ -309,6 +316,11 @@ static int metrics_main(const struct kmr_ctl_args *args)
             print_flag("kemari_libvirt_up", status, "libvirt",
                        "Whether libvirtd responds on this node.");
         }
+        print_family("kemari_state_filesystem_used_ratio", "gauge",
+                     "Usage of the file system with kemarid's state.");
+        printf("kemari_state_filesystem_used_ratio %g\n",
+               kmr_file_used_percent(KMR_LOCALSTATEDIR "/lib/kemari", NULL) /
+                   100.0);
         print_vms(pairs);
         print_sites(kmr_ctl_site_record_cached());
         print_operations(kmr_ctl_unfinished_cached());

@@ -95,8 +95,9 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
 {
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
-    /* Clients cannot reach a guest whose node has lost the guest's network. */
-    if (kmr_ctl_pair_status_network_is(pair, "primary-down")) {
+    /* Clients cannot reach a guest that is stopped, or has no network. */
+    if (kmr_ctl_json_is(pair, "reason_code", "guest-fault") ||
+        kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         return KMR_CTL_CRITICAL;
     }
     if (kmr_ctl_pair_status_is(pair, "protected")) {
