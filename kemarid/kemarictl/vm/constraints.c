@@ -19,9 +19,9 @@
     "*/nvpair[@name='promoted-max' or @name='master-max']/@value>1]/@id"
 #define OPT_IN \
     "//crm_config//nvpair[@name='symmetric-cluster'][not(" KMR_CTL_CIB_TRUE ")]"
-#define IS_PIN                                 \
-    "starts-with(@id, 'kemari-transfer-') or " \
-    "starts-with(@id, 'kemari-placeholder-')"
+#define IS_PIN                                                    \
+    "self::rsc_location[starts-with(@id, 'kemari-transfer-') or " \
+    "starts-with(@id, 'kemari-placeholder-')]"
 
 /* ---- What cannot be translated ---- */
 

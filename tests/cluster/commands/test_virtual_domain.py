@@ -50,7 +50,8 @@ OPT_IN = """<configuration><crm_config><cluster_property_set id='opt-in'>
 <resource_set id='s1'><resource_ref id='fs-clone'/></resource_set>
 <resource_set id='s2' sequential='false'>
 <resource_ref id='old'/><resource_ref id='app'/></resource_set></rsc_order>
-</constraints></configuration>"""
+</constraints><tags><tag id='vms'><obj_ref id='old'/></tag></tags>
+</configuration>"""
 # These are the changes that only such a VM needs, in their order.
 ADOPT_STEPS = ["cibadmin --patch Dummy*", "cibadmin --patch never*",
                "crm_resource --refresh", "cibadmin --patch <clone",
