@@ -16,8 +16,10 @@ STALE = re.compile(r"on (the other nodes|node\d) are stale.*can be deleted")
 MOVED = re.compile(r"Disk (\w+) has moved. You can delete its old image")
 OPTION = re.compile(r"anyway, add (--from=\S+)")
 PCS = re.compile(r"pcs resource (enable|disable)")
-# These commands need an editor or a further argument, or change nothing.
-UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor)|\b[A-Z]{3,}\b")
+# These commands need an editor or a further argument, or change nothing. A
+# trial copy is removed at once.
+UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor|start trial)"
+                      r"|\b[A-Z]{3,}\b")
 REPAIRS = ("move-aside", "empty-image")
 DESTRUCTIVE = ("discard", "force-boot", "restore", "site promote")
 
