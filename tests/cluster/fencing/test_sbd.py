@@ -16,17 +16,6 @@ pytestmark = [pytest.mark.timeout(1200), pytest.mark.lab(
     nodes=2, vm_nodes=("node1",), qdevice=True, sbd=True, mced=False,
     settings=nested.SETTINGS)]
 
-WATCHDOG_FENCING = """<configuration><crm_config>
-<cluster_property_set id='cib-bootstrap-options'>
-<nvpair id='timeout' name='stonith-watchdog-timeout' value='30'/>
-</cluster_property_set></crm_config><resources>
-<primitive id='fence-lab'><instance_attributes id='fence-lab-attributes'>
-<nvpair id='fence-lab-hosts' value='node2'/></instance_attributes></primitive>
-<primitive id='watchdog' class='stonith' type='fence_watchdog'>
-<instance_attributes id='watchdog-attributes'>
-<nvpair id='watchdog-hosts' name='pcmk_host_list' value='node1'/>
-</instance_attributes></primitive></resources></configuration>"""
-
 
 class Guest(ledger.VMNodeLedgerVM):
     def deploy(self):
@@ -42,10 +31,7 @@ class Guest(ledger.VMNodeLedgerVM):
 
 
 def test_isolated_primary_resets_before_the_takeover(lab, record_property):
-    # The fencer of Pacemaker 2.1.5 misses the exit of a running agent while it
-    # reads the metadata of a new device.
-    pair.on("node2", "crm_resource", "--wait")
-    pair.on("node2", "cibadmin", "--modify", "--xml-text", WATCHDOG_FENCING)
+    nested.use_watchdog(["node1"], "node2", 30)
     faults.install_wrapper("node1", "attrd_updater",
                            nested.SERIAL_ATTRD_UPDATER)
     guest = Guest("ledger")

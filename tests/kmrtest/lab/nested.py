@@ -40,6 +40,16 @@ exec 9>/run/attrd_updater.lock
 flock 9
 setsid /usr/sbin/attrd_updater "$@" >/dev/null 2>&1
 """
+WATCHDOG_FENCING = """<configuration><crm_config>
+<cluster_property_set id='cib-bootstrap-options'>
+<nvpair id='timeout' name='stonith-watchdog-timeout' value='{timeout_s}'/>
+</cluster_property_set></crm_config><resources>
+<primitive id='fence-lab'><instance_attributes id='fence-lab-attributes'>
+<nvpair id='fence-lab-hosts' value='{other}'/></instance_attributes></primitive>
+<primitive id='watchdog' class='stonith' type='fence_watchdog'>
+<instance_attributes id='watchdog-attributes'>
+<nvpair id='watchdog-hosts' name='pcmk_host_list' value='{nodes}'/>
+</instance_attributes></primitive></resources></configuration>"""
 
 
 def wait(what, condition):
@@ -59,7 +69,9 @@ def edit_domain(script):
 
 
 def use_kvm():
+    """The kernel's self-tests of its ciphers would prolong the boot."""
     edit_domain("s/domain type='qemu'/domain type='kvm'/\n"
+                "s/ quiet / cryptomgr.notests&/\n"
                 "/<vcpu>/a <cpu mode='host-passthrough'/>")
 
 
@@ -68,6 +80,16 @@ def use_block_device(device):
     edit_domain("s/ workload.port/ workload.writers=1&/\n"
                 "s/<disk type='network'/<disk type='block'/\n"
                 f"/<source protocol/,/<.source>/c <source dev='{device}'/>")
+
+
+def use_watchdog(nodes, other, timeout_s):
+    """SBD fences these VM nodes, and the PDU only the node `other`."""
+    # The fencer of Pacemaker 2.1.5 misses the exit of a running agent while it
+    # reads the metadata of a new device.
+    pair.on(other, "crm_resource", "--wait")
+    pair.on(other, "cibadmin", "--modify", "--xml-text",
+            WATCHDOG_FENCING.format(nodes=" ".join(nodes), other=other,
+                                    timeout_s=timeout_s))
 
 
 def configure(commands):

@@ -16,8 +16,9 @@ from kmrtest.wait import now_us, wait_for
 CONNECTIONS = 2
 # These are the magic, connection, seq and check of struct workload_record.
 RECORD = struct.Struct("<4sI8xQ24xI4044x")
-# Each of 32 connections has a ring of records in the first half of the disk.
-RINGS_PER_DISK = 64
+# Each of 32 connections has a ring of records in the first half of the disk,
+# which has 64 MiB at the boot.
+RING_BYTES = 1 << 20
 
 
 def at_each_boot(node, script):
@@ -35,13 +36,13 @@ class Scenario:
     nodes as the last step left them. See Client for `client_options`.
     """
 
-    def __init__(self, node="node1", **client_options):
+    def __init__(self, node="node1", interval_ms=200, **client_options):
         self.timeout = nested.TIMEOUT_S if base.settings()["vm_nodes"] else 180
         self.primary, self.standby = node, None
         self.first_node, self.since_us = node, now_us()
         self.outages_ms = {}
         self._backup = None
-        self.client = Client(connections=CONNECTIONS, interval_ms=200,
+        self.client = Client(connections=CONNECTIONS, interval_ms=interval_ms,
                              first_s=self.timeout, last_s=60, **client_options)
         self.client.start()
 
@@ -55,7 +56,7 @@ class Scenario:
         self.primary = now["primary"]["node"]
         self.standby = now["standby"]["node"]
 
-    def _wait_served(self, step, began_us):
+    def wait_served(self, step, began_us):
         self.client.wait_for_answers(timeout=self.timeout)
         self.outages_ms[step] = self.client.longest_gap_ms(began_us)
         print(f"{step}: the client waited {self.outages_ms[step]} ms")
@@ -66,7 +67,7 @@ class Scenario:
         printed = admin.run(f"kemarictl adopt vm0 {options} 2>&1", self.primary)
         print(printed)
         self.wait_protected()
-        self._wait_served("adopt", began_us)
+        self.wait_served("adopt", began_us)
         return printed
 
     def pull_cable(self, node, link, noticed):
@@ -74,7 +75,7 @@ class Scenario:
         began_us = now_us()
         net.cut(node, link)
         self.wait(f"the effect of cutting {link} on {node}", noticed)
-        self._wait_served("cable", began_us)
+        self.wait_served("cable", began_us)
         net.heal(node, link)
         self.wait_protected()
 
@@ -84,7 +85,7 @@ class Scenario:
         fault(self.primary)
         nested.wait_primary(self.standby, self.timeout)
         self.primary, self.standby = self.standby, None
-        self._wait_served("power", began_us)
+        self.wait_served("power", began_us)
 
     def restore_power(self):
         """Waits until the lost node is back, and the VM is protected."""
@@ -109,12 +110,12 @@ class Scenario:
         image.write_bytes(gzip.decompress(base64.b64decode(packed)))
         base.run(["qemu-img", "convert", image, raw])
         self._backup = raw, began_us
-        self._wait_served("backup", began_us)
+        self.wait_served("backup", began_us)
 
     def _verify_backup(self):
         """Each ring must be whole, and not older than the backup's start."""
         raw, began_us = self._backup
-        ring = raw.stat().st_size // RECORD.size // RINGS_PER_DISK
+        ring = RING_BYTES // RECORD.size
         stored = collections.defaultdict(dict)
         for magic, number, seq, check in RECORD.iter_unpack(raw.read_bytes()):
             if magic == b"WTK1":
