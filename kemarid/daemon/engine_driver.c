@@ -370,7 +370,8 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
     int err = 0;
 
     if (retries_io(sequence->command)) {
-        kmr_storage_fence_cancel(vm); /* A renewal must not outlast its retry. */
+        /* A renewal must not outlast its retry. */
+        kmr_storage_fence_cancel(vm);
     }
     sequence->command = effect->command;
     sequence->tag = effect->tag;

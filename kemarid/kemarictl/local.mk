@@ -106,6 +106,7 @@ kemarictl_SOURCES = \
 	%D%/adopt/release.c %D%/adopt/release.h \
 	%D%/adopt/transfer_live.c %D%/adopt/transfer_live.h \
 	%D%/adopt/transfer_roms.c %D%/adopt/transfer_roms.h \
+	%D%/adopt/transfer_reserved.c %D%/adopt/transfer_reserved.h \
 	%D%/adopt/transfer_save.c %D%/adopt/transfer_save.h \
 	%D%/adopt/transfer_tpm.c %D%/adopt/transfer_tpm.h \
 	%D%/adopt/transfer_xml.c %D%/adopt/transfer_xml.h \

@@ -432,6 +432,7 @@ static const struct kmr_ctl_option adopt_options[] = {
     { "--disks=replicated", NULL,
       "Replicate the disks (default if one is local)", false },
     { "--disks=shared", NULL, "Use the same disks on all nodes", false },
+    { "--disks=reserved", NULL, "Also reserve them (default for Ceph)", false },
     { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
       false },
     { "--allow-host-network", NULL, "Allow a network that ends at the host",

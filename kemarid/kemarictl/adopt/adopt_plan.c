@@ -18,6 +18,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
+#include "kemarictl/adopt/transfer_reserved.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/checksum.h"
@@ -268,6 +269,7 @@ static int build_definition(const struct kmr_ctl_args *args,
         transfer->replicated =
             kmr_ctl_command_flag(args, "--disks=replicated") ||
             (!kmr_ctl_command_flag(args, "--disks=shared") &&
+             !kmr_ctl_command_flag(args, "--disks=reserved") &&
              has_local_disk(live ? live : next));
         plan->definition = g_new0(struct kmr_ctl_definition, 1);
         plan->definition->vm = g_strdup(vm);
@@ -340,6 +342,15 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     if (transfer->replicated) {
         plan->definition->storage = KMR_CTL_STORAGE_REPLICATED;
         plan->definition->origin = g_strdup(node);
+    } else if (kmr_ctl_command_flag(op->args, "--disks=reserved") ||
+               (!kmr_ctl_command_flag(op->args, "--disks=shared") &&
+                kmr_ctl_transfer_reserved_is_default(plan->definition->xml))) {
+        plan->definition->storage = KMR_CTL_STORAGE_RESERVED;
+        transfer->reserved = true;
+        if ((err = kmr_ctl_transfer_reserved_check(plan->definition->xml,
+                                                   ret_error))) {
+            return err;
+        }
     }
     if ((err = kmr_ctl_definition_pin(plan->definition, NULL, ret_error)) ||
         (err = kmr_ctl_definition_validate(plan->definition, ret_error)) ||
@@ -365,7 +376,10 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     }
     printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
            "libvirt's definition%s is removed.\n",
-           vm, vm, transfer->replicated ? "replicated" : "shared",
+           vm, vm,
+           transfer->replicated ? "replicated"
+           : transfer->reserved ? "reserved"
+                                : "shared",
            transfer->autostart ? ", with its autostart," : "");
     if ((transfer->virtual_domain = replaced)) {
         printf("The clone replaces the VirtualDomain resource %s, and gets its "

@@ -15,6 +15,7 @@
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/adopt/transfer_reserved.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/adopt/transfer_xml.h"
@@ -150,6 +151,7 @@ int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
     }
     puts("Stopping the resource");
     if ((err = stop_resource(vm, ret_error)) ||
+        (err = kmr_ctl_transfer_reserved_release(transfer, ret_error)) ||
         (err = start_in_libvirt(&op->vm, transfer, ret_error))) {
         return err;
     }
@@ -232,12 +234,6 @@ static int check_domain(const struct kmr_ctl_definition *definition,
                      g_str_has_prefix(definition->file, "/etc/libvirt/qemu/");
     int saved;
 
-    if (definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        return kmr_ctl_error_set(ret_error, -ENOTSUP,
-                                 "%s has reserved disks, to which plain "
-                                 "libvirt cannot write; see kemari-reserve(8)",
-                                 vm);
-    }
     if (domain->persistent && !is_config) {
         return kmr_ctl_error_set(ret_error, -EEXIST,
                                  "libvirt has another definition of %s; run: "
@@ -349,6 +345,7 @@ static int plan(struct kmr_ctl_operation *op,
     kmr_ctl_transfer_clear(transfer);
     transfer->replicated =
         vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    transfer->reserved = vm->definition->storage == KMR_CTL_STORAGE_RESERVED;
     transfer->to_libvirt = true;
     transfer->virtual_domain = transfer->transient = former;
     transfer->running = domain->managed;
@@ -398,6 +395,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                "kemarictl adopt %s%s%s", vm->name,
                release->done                  ? ""
                : release->transfer.replicated ? " --disks=replicated"
+               : release->transfer.reserved   ? " --disks=reserved"
                                               : " --disks=shared",
                kmr_ctl_pair_status_network_is(vm->pair, "host-only")
                    ? " --allow-host-network"

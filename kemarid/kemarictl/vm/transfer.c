@@ -27,7 +27,8 @@
 #define FLAGS(X)      \
     X(to_libvirt)     \
     X(virtual_domain) \
-    X(running) X(transient) X(autostart) X(replicated) X(pinned) X(accepted)
+    X(running)        \
+    X(transient) X(autostart) X(replicated) X(reserved) X(pinned) X(accepted)
 
 static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
 {

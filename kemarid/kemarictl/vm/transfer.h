@@ -28,6 +28,7 @@ struct kmr_ctl_transfer {
     bool virtual_domain; /* In libvirt, VirtualDomain manages the guest. */
     bool autostart;      /* libvirt started the adopted domain at its start. */
     bool replicated;     /* The VM has replicated disks in the cluster. */
+    bool reserved;       /* It has reserved disks there. */
     bool pinned;         /* The pin must exist. */
     bool accepted;       /* kemarid may boot from this node's images. */
     json_t *evidence;    /* the proof for a saved state (transfer_save.c) */

@@ -98,6 +98,7 @@ def test_adoption_failover_backup_and_release(ceph):
     define_secret("node2")
     pair.assert_kemarictl("node1", "adopt vm0", 0)
     standby = pair.wait_protected()["standby"]["node"]
+    assert pair.status()["reserved"]
 
     faults.signal_qemu("node1")
     wait_for("the takeover", lambda: pair.primary() == standby, 120)

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.lab import base, disks, faults, net, pacemaker, pair, power
+from kmrtest.lab import (base, cluster, disks, faults, net, pacemaker, pair,
+                         plain, power)
+from kmrtest.lab.client import Client
 from kmrtest.lab.protected import create_command
 from kmrtest.wait import wait_for
 
@@ -95,3 +97,23 @@ def test_takeover_waits_for_the_storage(vm):
     net.heal(vm.standby, "storage")
     assert_standby_serves(vm)
     pair.wait_protected()
+
+
+@pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+def test_adoption_and_release(lab):
+    show = f"kemari-reserve show nbd://storage:{disks.PORT}/vm0"
+    pair.on("node1", "virsh", "define", "/etc/kemari/vm1.xml")
+    pair.assert_kemarictl("node1", "adopt vm1 --disks=reserved", 1,
+                          "nbdkit-kemari-plugin")
+    disks.serve_reserved()
+    plain.start(kind="reserved")
+    client = Client()
+    client.start()
+    pair.assert_kemarictl("node1", "adopt vm0 --disks=reserved", 0)
+    assert "generation" in pair.shell("node1", show)
+    client.wait_for_answers()
+    pair.assert_kemarictl("node1", "release vm0", 0)
+    assert "not reserved" in pair.shell("node1", show)
+    client.wait_for_answers()
+    client.verify()
+    assert not disks.refused_writes()

@@ -114,5 +114,6 @@ argument_specs:
             choices:
               - --allow-guest-changes
               - --disks=replicated
+              - --disks=reserved
               - --disks=shared
               - --reboot
