@@ -195,7 +195,8 @@ def test_full_thin_pool():
     guest.ledger = "x"
     guest.monitor(NODE, "sendkey x 1")
     guest.wait("to move", lambda: guest.ledger_on(PEER) == "x")
-    print(pair.wait_for_output(PEER, "kemarictl status thin", "No space", 300))
+    guest.wait("to name the cause",
+               lambda: "no space" in guest.output(PEER, "status").lower())
     assert guest.status()["state"] != "protected"
     guest.write(protected=False)
 
