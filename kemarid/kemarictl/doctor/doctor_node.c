@@ -460,7 +460,7 @@ json_t *kmr_ctl_doctor_node_report(void)
      * This gives kemarid's network probes some time, counted from `start_ms`.
      */
     kmr_ctl_doctor_network_check(json_object_get(report, "findings"), health,
-                                 start_ms);
+                                 &config, start_ms);
     /* The time is read last, because the receiver compares it to its own. */
     json_object_set_new(report, "time_s", json_integer(time(NULL)));
     json_decref(health);
