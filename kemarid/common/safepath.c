@@ -6,6 +6,8 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
+#include <sys/fsuid.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -71,18 +73,46 @@ static int resolve(int from, const char *path, unsigned *links)
     return fd;
 }
 
+/* The descriptor keeps these credentials for all of its I/O. */
+static int open_as(uid_t user, gid_t group, const char *path, int flags)
+{
+    int dumpable = prctl(PR_GET_DUMPABLE), death_signal = 0, fd;
+
+    prctl(PR_GET_PDEATHSIG, &death_signal);
+    setfsgid(group);
+    setfsuid(user);
+    fd = open_at(AT_FDCWD, path, flags);
+    setfsuid(geteuid());
+    setfsgid(getegid());
+    /* Each change of credentials resets these two. */
+    prctl(PR_SET_PDEATHSIG, (long)death_signal);
+    prctl(PR_SET_DUMPABLE, (long)dumpable);
+    return fd;
+}
+
+int kmr_safepath_reopen(int fd, int flags)
+{
+    struct stat file;
+    char path[32];
+    int copy;
+
+    snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+    copy = open_at(AT_FDCWD, path, flags);
+    return copy == -EACCES && geteuid() == 0 && fstat(fd, &file) == 0
+               ? open_as(file.st_uid, file.st_gid, path, flags)
+               : copy;
+}
+
 int kmr_safepath_open(const char *path, int flags)
 {
     unsigned links = 0;
     int found = resolve(AT_FDCWD, path, &links), fd;
-    char fd_path[32];
 
     if (found < 0 || flags == O_PATH) {
         return found;
     }
     /* Reopen the same file with `flags`, without resolving `path` again. */
-    snprintf(fd_path, sizeof(fd_path), "/proc/self/fd/%d", found);
-    fd = open_at(AT_FDCWD, fd_path, flags);
+    fd = kmr_safepath_reopen(found, flags);
     close(found);
     return fd;
 }

@@ -19,4 +19,11 @@
  */
 int kmr_safepath_open(const char *path, int flags);
 
+/*
+ * Opens the file of `fd` again, with O_CLOEXEC. If an NFS server refuses root
+ * (root_squash), root opens it as its owner, as libvirt does. Returns a
+ * descriptor, or -errno.
+ */
+int kmr_safepath_reopen(int fd, int flags);
+
 #endif

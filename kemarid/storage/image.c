@@ -19,6 +19,8 @@
 
 #include "common/safepath.h"
 
+#define QEMU_HOME "/var/lib/libvirt/qemu" /* libvirtd gives it to QEMU. */
+
 #define HEADER_MS 10000u
 #define HEADER_CACHE_BYTES (2 << 20) /* the largest unit of the page cache */
 #define NOBODY 65534
@@ -262,6 +264,45 @@ int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header)
     return err;
 }
 
+/* The pattern matches a whole line of libvirt's qemu.conf. */
+static bool has_setting(const char *text, const char *pattern)
+{
+    g_autofree char *line =
+        g_strconcat("^\\s*(", pattern, ")\\s*(#.*)?$", NULL);
+
+    return g_regex_match_simple(line, text, G_REGEX_MULTILINE | G_REGEX_RAW, 0);
+}
+
+enum kmr_image_ownership kmr_image_ownership(void)
+{
+    g_autofree char *text = NULL;
+
+    /* Only root can read the file, and only root can adopt or boot a VM. */
+    if (!g_file_get_contents(KMR_IMAGE_QEMU_CONF, &text, NULL, NULL) ||
+        has_setting(text, "user\\s*=\\s*\"(root|\\+0)\"")) {
+        return KMR_IMAGE_OWNER_ANY;
+    }
+    return has_setting(text, "dynamic_ownership\\s*=\\s*0")
+               ? KMR_IMAGE_OWNER_STATIC
+               : KMR_IMAGE_OWNER_DYNAMIC;
+}
+
+int kmr_image_create_file(int directory, const char *name)
+{
+    struct stat qemu;
+    int fd;
+
+    unlinkat(directory, name, 0);
+    fd = openat(directory, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd >= 0 && kmr_image_ownership() == KMR_IMAGE_OWNER_STATIC &&
+        (stat(QEMU_HOME, &qemu) != 0 ||
+         fchown(fd, qemu.st_uid, qemu.st_gid) != 0)) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
 int kmr_image_ensure_raw(const char *path, uint64_t bytes)
 {
     g_autofree char *parent = g_path_get_dirname(path);
@@ -277,8 +318,7 @@ int kmr_image_ensure_raw(const char *path, uint64_t bytes)
         return directory;
     }
     /* The image gets its name only when it has its size. */
-    unlinkat(directory, draft, 0);
-    fd = openat(directory, draft, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    fd = kmr_image_create_file(directory, draft);
     if (fd < 0 || ftruncate(fd, (off_t)bytes) != 0 || fsync(fd) != 0 ||
         linkat(directory, draft, directory, name, 0) != 0 ||
         unlinkat(directory, draft, 0) != 0 || fsync(directory) != 0) {

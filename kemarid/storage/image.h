@@ -56,6 +56,23 @@ int kmr_image_inspect(const char *path, const char *format, uint32_t scan_ms,
  * image is not qcow2, or another -errno as above. */
 int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header);
 
+/* Who makes QEMU's user the owner of an image, by libvirt's qemu.conf. */
+enum kmr_image_ownership {
+    KMR_IMAGE_OWNER_ANY,     /* QEMU runs as root, or the file is unreadable. */
+    KMR_IMAGE_OWNER_DYNAMIC, /* libvirt does, while QEMU runs. */
+    KMR_IMAGE_OWNER_STATIC,  /* Whoever creates the image must do it. */
+};
+
+#define KMR_IMAGE_QEMU_CONF "/etc/libvirt/qemu.conf"
+
+enum kmr_image_ownership kmr_image_ownership(void);
+
+/*
+ * Replaces `name` by an empty, private file that QEMU will be able to open.
+ * Returns a descriptor, or -1 with errno, as openat(2) does.
+ */
+int kmr_image_create_file(int directory, const char *name);
+
 /*
  * Creates an empty raw image that only its owner can read, unless `path`
  * exists. Returns 0 or -errno.

@@ -10,6 +10,7 @@
 #include "kemarictl/backup/backup_job.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -22,6 +23,7 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
+#include "kemarictl/disk/image_tool.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/free_space.h"
@@ -29,6 +31,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/wait.h"
+#include "storage/image.h"
 
 #define VIRSH_TIMEOUT_MS 60000u
 /* libvirtd would go on to start a job that nobody ends. */
@@ -46,6 +49,7 @@ struct job {
     const char *vm, *scratch, *path, *parent;
     struct kmr_domxml *dom; /* the live XML */
     char socket[128];
+    GPtrArray *own_scratch; /* the files that libvirt will not delete */
 };
 
 static int virsh(const char *const *args, char **ret_out, char **ret_error)
@@ -209,14 +213,49 @@ static xmlDoc *redefine_parent(const struct job *job)
     return kmr_xml_parse(xml, strlen(xml));
 }
 
+static char *scratch_path(const struct job *job, const char *target)
+{
+    return g_strdup_printf("%s/%s.%s.kemari-scratch", job->scratch, job->vm,
+                           target);
+}
+
+/* Without dynamic_ownership, QEMU cannot open a file that libvirt creates. */
+static int create_scratch(const struct job *job, const char *target,
+                          char **ret_error)
+{
+    KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image = NULL;
+    g_autofree char *path = scratch_path(job, target), *sizes = NULL;
+    int err = virsh(KMR_ARGV("domblkinfo", job->vm, target), &sizes, ret_error);
+    int fd;
+
+    if (err) {
+        return err;
+    }
+    g_ptr_array_add(job->own_scratch, g_strdup(path));
+    if ((fd = kmr_image_create_file(AT_FDCWD, path)) < 0) {
+        return kmr_ctl_error_file("create", path, -errno, ret_error);
+    }
+    image = kmr_ctl_chain_new(fd, path, "qcow2");
+    /* The first number is the capacity. */
+    return kmr_ctl_image_tool_create(
+        image,
+        g_ascii_strtoull(sizes + strcspn(sizes, G_CSET_DIGITS), NULL, 10),
+        ret_error);
+}
+
+static void delete_scratch(void *path)
+{
+    unlink(path);
+    g_free(path);
+}
+
 /* Adds a disk to the job's XML. `parent` is a <domaincheckpoint>, or NULL. */
 static void add_disk(GString *xml, const struct job *job, const char *target,
                      const xmlNode *parent)
 {
     g_autofree char *query = g_strdup_printf("disks/disk[@name='%s']", target);
     g_autofree char *since = kmr_xml_text(kmr_xml_child(parent, "name"));
-    g_autofree char *scratch = g_strdup_printf("%s/%s.%s.kemari-scratch",
-                                               job->scratch, job->vm, target);
+    g_autofree char *scratch = scratch_path(job, target);
     g_autofree char *escaped = g_markup_escape_text(scratch, -1);
 
     /* A crash of the host leaves this file behind. */
@@ -251,8 +290,12 @@ static int begin_frozen(const struct job *job, const char *xml,
     g_autofree char *freeze_error = NULL, *thaw_error = NULL;
     bool frozen = agent && virsh(KMR_ARGV("domfsfreeze", job->vm), NULL,
                                  &freeze_error) == 0;
-    int err = kmr_ctl_program_virsh(KMR_ARGV("backup-begin", job->vm,
-                                             "/dev/stdin", checkpoint),
+    int err = kmr_ctl_program_virsh(job->own_scratch->len > 0
+                                        ? KMR_ARGV("backup-begin", job->vm,
+                                                   "--reuse-external",
+                                                   "/dev/stdin", checkpoint)
+                                        : KMR_ARGV("backup-begin", job->vm,
+                                                   "/dev/stdin", checkpoint),
                                     xml, BEGIN_TIMEOUT_MS, NULL, ret_error);
 
     if (frozen && !is_frozen(job->vm)) {
@@ -294,7 +337,7 @@ static int begin(const struct job *job, char **ret_error)
         g_build_filename(job->path, KMR_CTL_BACKUP_CHECKPOINT, NULL);
     g_autoptr(GString) xml = g_string_new("<domainbackup mode='pull'>");
     g_autoptr(GString) tracked = g_string_new("");
-    xmlDoc *parent = redefine_parent(job);
+    g_autoptr(xmlDoc) parent = redefine_parent(job);
     int err;
 
     g_string_append_printf(xml, "<server transport='unix' socket='%s'/><disks>",
@@ -306,6 +349,10 @@ static int begin(const struct job *job, char **ret_error)
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
                      sizeof(target));
         add_disk(xml, job, target, xmlDocGetRootElement(parent));
+        if (kmr_image_ownership() == KMR_IMAGE_OWNER_STATIC &&
+            (err = create_scratch(job, target, ret_error))) {
+            return err;
+        }
         /* libvirt creates bitmaps only for this format. */
         if (kmr_xml_prop_is(kmr_xml_child(disk, "driver"), "type", "qcow2")) {
             g_string_append_printf(
@@ -313,7 +360,6 @@ static int begin(const struct job *job, char **ret_error)
         }
     }
     g_string_append(xml, "</disks></domainbackup>");
-    xmlFreeDoc(parent);
     if (tracked->len == 0) {
         return begin_frozen(job, xml->str, NULL, ret_error);
     }
@@ -350,11 +396,13 @@ static int backup_job_main(const struct kmr_ctl_args *args)
     if (clear_earlier_job(job.vm, &error) != 0) {
         return kmr_ctl_error_exit_status(error);
     }
+    job.own_scratch = g_ptr_array_new_with_free_func(delete_scratch);
     if (read_domain(&job, &error) == 0 && begin(&job, &error) == 0) {
         dprintf(STDOUT_FILENO, "%s", job.socket);
         supervise(&job, &error);
     }
     abort_own_job(job.vm);
+    g_ptr_array_unref(job.own_scratch);
     forget_checkpoints(job.vm);
     remove_old_bitmaps(job.vm);
     kmr_domxml_free(job.dom);

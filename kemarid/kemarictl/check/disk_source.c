@@ -24,7 +24,6 @@
 #include "storage/shareddisk.h"
 #include "storage/sharedfs.h"
 
-#define QEMU_CONF "/etc/libvirt/qemu.conf"
 
 #define ISCSI_DEFAULT_PORT "3260"
 
@@ -99,25 +98,11 @@ static void check_sharing(struct kmr_check *check, const struct layer *layer,
     }
 }
 
-/* The pattern matches a whole line of libvirt's qemu.conf. */
-static bool has_setting(const char *text, const char *pattern)
-{
-    g_autofree char *line =
-        g_strconcat("^\\s*(", pattern, ")\\s*(#.*)?$", NULL);
-
-    return g_regex_match_simple(line, text, G_REGEX_MULTILINE | G_REGEX_RAW, 0);
-}
-
 /* An NFS server checks the owner at each write, and not only at the open. */
 static void check_nfs_owner(struct kmr_check *check, const struct layer *layer,
                             const char *path)
 {
-    g_autofree char *text = NULL;
-
-    /* Only root can read the file, and only root can adopt or boot a VM. */
-    if (!g_file_get_contents(QEMU_CONF, &text, NULL, NULL) ||
-        has_setting(text, "dynamic_ownership\\s*=\\s*0|"
-                          "user\\s*=\\s*\"(root|\\+0)\"") ||
+    if (kmr_image_ownership() != KMR_IMAGE_OWNER_DYNAMIC ||
         kmr_xml_find(layer->source,
                      "(seclabel | /*/seclabel)[@model='dac'][@relabel='no']")) {
         return;
@@ -127,7 +112,8 @@ static void check_nfs_owner(struct kmr_check *check, const struct layer *layer,
                         "when one QEMU exits, libvirt gives %s to root, and "
                         "the other loses its access",
                         path),
-        "set dynamic_ownership = 0 in " QEMU_CONF " on each host, restart "
+        "set dynamic_ownership = 0 in " KMR_IMAGE_QEMU_CONF
+        " on each host, restart "
         "libvirtd, and make QEMU's user the owner of all images");
 }
 

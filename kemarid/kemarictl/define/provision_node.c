@@ -265,8 +265,7 @@ static char *create_in(int directory, const struct image *image)
     char *error = NULL;
     int fd;
 
-    unlinkat(directory, draft, 0);
-    fd = openat(directory, draft, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    fd = kmr_image_create_file(directory, draft);
     if (fd < 0) {
         return g_strdup(strerror(errno));
     }

@@ -12,6 +12,7 @@
 
 #include <jansson.h>
 
+#include "common/safepath.h"
 #include "kemarictl/disk/sandbox.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
@@ -70,13 +71,13 @@ static int connect_to(GUri *uri)
 /* Each tool gets its own open file description, which holds its locks. */
 static int reopen(int fd, int flags)
 {
-    int copy = open(KMR_CTL_FD_PATH(fd), flags | O_CLOEXEC);
+    int copy = kmr_safepath_reopen(fd, flags);
 
     /* A file system without direct I/O, such as ramfs, cannot be shared. */
-    if (copy < 0 && errno == EINVAL && (flags & O_DIRECT)) {
+    if (copy == -EINVAL && (flags & O_DIRECT)) {
         return reopen(fd, flags & ~O_DIRECT);
     }
-    return copy < 0 ? -errno : copy;
+    return copy;
 }
 
 /* Adds a descriptor of one image. Returns its protocol's options, or NULL. */

@@ -233,11 +233,9 @@ static int create_beside(struct kmr_ctl_restore_image *image, char **ret_error)
     }
     image->name = g_path_get_basename(image->path);
     image->unpacked = g_strconcat(image->name, UNPACKED_SUFFIX, NULL);
-    unlinkat(image->directory, image->unpacked, 0);
     kmr_ctl_fd_close(&file->fd);
     file->direct = false;
-    file->fd = openat(image->directory, image->unpacked,
-                      O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    file->fd = kmr_image_create_file(image->directory, image->unpacked);
     return file->fd < 0 ? kmr_ctl_error_file("create a file in", parent, -errno,
                                              ret_error)
                         : 0;

@@ -5,7 +5,7 @@ import dataclasses
 
 import pytest
 
-from kmrtest.lab import base, cluster, disks, ledger, pacemaker, pair
+from kmrtest.lab import base, cluster, disks, ledger, nfs, pacemaker, pair
 from kmrtest.lab.backups import (Backup, assert_same, fill, intercept, outside,
                                  restore, snapshot)
 from kmrtest.lab.fixtures import options_of
@@ -112,3 +112,26 @@ def test_backup_fails_if_the_vm_starts_meanwhile(clone):
         f"{role} -p target-role -v Stopped >&2; crm_resource --wait")
     assert done.returncode == 1 and "started meanwhile" in done.stderr
     pacemaker.settle()
+
+
+def test_without_dynamic_ownership(guest, lab):
+    """Sites with NFS turn it off. Kemari then gives each new file to QEMU."""
+    lab.discard()
+    guest.define()
+    guest.install("node1")
+    pair.on("node1", "chown", nfs.QEMU_USER, guest.image("node1"))
+    for node in ledger.NODES:
+        # If only root can use KVM, libvirt probes QEMU again for each call.
+        pair.shell(node, "[ ! -e /dev/kvm ] || mount --bind $(mktemp) /dev/kvm"
+                   + nfs.UNPRIVILEGED_QEMU)
+    pair.shell("node1", f"""
+        kemarictl define {guest.xml} --disks=replicated
+        kemarictl provision {guest.name}
+        kemarictl start {guest.name}""")
+    guest.write()
+    guest.kemarictl("node1", "backup", base.SHARED)
+    assert "scratch" not in pair.on("node1", "ls", "/var/lib/libvirt/images")
+    guest.kemarictl("node1", "recover", base.SHARED, "--as=owned")
+    copy = RecoveredVM("owned", guest.ledger)
+    copy.kemarictl("node1", "start")
+    copy.write()
