@@ -125,6 +125,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/status.c kemarid/daemon/status.h \
 	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
 	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \
+	kemarid/daemon/storage_watch.c kemarid/daemon/storage_watch.h \
 	kemarid/daemon/stream_setup.c kemarid/daemon/stream_setup.h \
 	kemarid/daemon/vm.c kemarid/daemon/vm.h
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)

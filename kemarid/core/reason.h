@@ -35,7 +35,11 @@
     /* The connection of that post-copy migration is broken. */             \
     X(POSTCOPY_PAUSED, "postcopy-paused")                                   \
     /* QEMU has stopped the guest, as for an I/O error or a panic. */       \
-    X(GUEST_FAULT, "guest-fault")
+    X(GUEST_FAULT, "guest-fault")                                           \
+    /* The file server of an image does not answer the guest's node. */     \
+    X(STORAGE, "storage")                                                   \
+    /* It does not answer the standby's node. */                            \
+    X(STANDBY_STORAGE, "standby-storage")
 
 enum kmr_reason_code {
 #define X(name, text) KMR_REASON_##name,

@@ -105,6 +105,7 @@ static void move_vm(const struct request *req, enum kmr_msg_type type,
 
     kmr_status_get_view(vm, &view);
     kmr_status_evaluate_network(&view, &network);
+    kmr_status_require_storage(view.standby, &network);
     /*
      * A move needs quorum and a standby in the ownership record (PAIRED). A
      * handover is also refused if the guest would lose its network. The request

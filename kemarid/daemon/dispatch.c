@@ -53,6 +53,7 @@
 #include "daemon/standby_queue.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
+#include "daemon/storage_watch.h"
 #include "daemon/vm.h"
 #include "state/recorder.h"
 
@@ -369,6 +370,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_standby_invite_attach(vm);
     kmr_status_attach(vm);
     kmr_storage_fence_attach(vm);
+    kmr_storage_watch_attach(vm);
 }
 
 static void detach_modules(struct kmr_vm *vm)
@@ -391,6 +393,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_standby_invite_detach(vm);
     kmr_status_detach(vm);
     kmr_storage_fence_detach(vm);
+    kmr_storage_watch_detach(vm);
     kmr_timer_stop(&vm->dispatch->tick);
     g_clear_pointer(&vm->dispatch, g_free);
 }

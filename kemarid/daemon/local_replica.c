@@ -29,6 +29,7 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "state/replicajson.h"
+#include "storage/filepoll.h"
 #include "storage/imagewatch.h"
 
 #define WATCH_INTERVAL_MS 1000u
@@ -45,6 +46,7 @@ struct image {
     struct kmr_imagewatch *writers;
     uint64_t seen;    /* a base's stamp at the last check */
     unsigned changes; /* of that stamp, since the content was last right */
+    struct kmr_filepoll *remote; /* NULL unless it is on a file server */
 };
 
 struct kmr_local_replica {
@@ -138,6 +140,17 @@ bool kmr_local_replica_has_disks(const struct kmr_vm *vm,
     const xmlNode *disk = NULL;
     char target[64];
 
+    /* The invitation would block, because it has each image's allocation. */
+    for (size_t i = 0; i < vm->replica->count; i++) {
+        const struct image *image = &vm->replica->images[i];
+
+        if (!image->base && image->remote &&
+            kmr_filepoll_is_unreachable(image->remote)) {
+            snprintf(ret_reason, KMR_REASON_MAX,
+                     "the file server of %.150s does not answer", image->path);
+            return false;
+        }
+    }
     while (kmr_pair_replica_is_open(&vm->pair) &&
            (disk = kmr_domxml_next_writable(live, disk))) {
         kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", target,
@@ -177,16 +190,23 @@ static void report_damage(struct kmr_vm *vm, enum kmr_damage damage,
     kmr_vm_step(vm, &event);
 }
 
+static struct kmr_imagestat stat_image(const struct image *image)
+{
+    return image->remote ? kmr_filepoll_next(image->remote)
+                         : kmr_imagewatch_stat(image->path);
+}
+
 /*
  * Starts an fanotify watch on an image that QEMU has open, or on a block
  * device. A closed regular file needs none, because its mtime shows any write.
+ * On a file server, the watch could block, and would miss the other clients.
  */
 static void watch_writers(struct kmr_vm *vm, struct image *image)
 {
-    struct kmr_imagestat status = kmr_imagewatch_stat(image->path);
+    struct kmr_imagestat status = stat_image(image);
     int err;
 
-    if (image->tried ||
+    if (image->tried || image->remote ||
         (image->base && (status.device || status.id != image->id)) ||
         status.id == 0 || !(vm->replica->instance || status.device)) {
         return;
@@ -294,7 +314,7 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
         struct kmr_imagestat status;
 
         watch_writers(vm, image);
-        status = kmr_imagewatch_stat(image->path);
+        status = stat_image(image);
         bytes += status.bytes;
         if (image->base && status.id != 0 && !status.device &&
             base_is_right(vm, image, status.stamp) && vm->replica->instance &&
@@ -369,6 +389,7 @@ static void unwatch_images(struct kmr_vm *vm)
 
     for (size_t i = 0; i < replica->count; i++) {
         kmr_imagewatch_free(replica->images[i].writers);
+        kmr_filepoll_free(replica->images[i].remote);
         g_free(replica->images[i].name);
         g_free(replica->images[i].path);
     }
@@ -414,6 +435,12 @@ static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
             .stamp = kmr_json_u64(item, "stamp"),
             .base = strcmp(kmr_json_string(item, "kind"), "base") == 0,
         };
+        if (json_is_true(json_object_get(item, "remote"))) {
+            struct kmr_imagestat known = { .id = image->id,
+                                           .stamp = image->stamp };
+
+            image->remote = kmr_filepoll_new(image->path, known);
+        }
         watch_writers(vm, image);
         kmr_timer_start(&replica->watch_timer, WATCH_INTERVAL_MS, on_watch, vm);
     }

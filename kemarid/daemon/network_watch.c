@@ -63,14 +63,14 @@ struct kmr_network_watch {
     bool announcing;                 /* An announce-self is in flight. */
 };
 
-/* Returns the report from the node of the peer QEMU (`pair.peer`), or NULL. */
-static const struct kmr_network_report *peer_report(const struct kmr_vm *vm)
+/* Returns the status from the node of the peer QEMU (`pair.peer`), or NULL. */
+static const struct kmr_pair_status *peer_status(const struct kmr_vm *vm)
 {
     for (unsigned i = 0; vm->pair.peer[0] && i < KMR_GROUP_MAX; i++) {
         const struct kmr_pair_status *status = kmr_status_of_member(vm, i);
 
         if (status && strcmp(status->instance, vm->pair.peer) == 0) {
-            return &status->network;
+            return status;
         }
     }
     return NULL;
@@ -180,6 +180,7 @@ static void notify_pair(struct kmr_vm *vm,
     kmr_network_evaluate(&vm->network->session.report, pair->node, peer,
                          pair->peer_node, &verdict);
     report_change(vm, &verdict);
+    kmr_status_require_storage(peer_status(vm), &verdict);
     /*
      * `move` says whether a handover is refused, allowed or wanted. It is
      * wanted only once the fault has lasted for `hold_ms`.
@@ -202,7 +203,8 @@ static void notify_pair(struct kmr_vm *vm,
 static void update(struct kmr_vm *vm, bool probes_due)
 {
     struct kmr_network_session *session = &vm->network->session;
-    const struct kmr_network_report *peer = peer_report(vm);
+    const struct kmr_pair_status *status = peer_status(vm);
+    const struct kmr_network_report *peer = status ? &status->network : NULL;
     /* `changed` is true if the other nodes need our new report. */
     bool changed = kmr_network_set_peer(session, peer);
 
@@ -458,6 +460,7 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
         vm->network->replace_ms = 0;
         update(vm, false);
     } else if (!kmr_phase_has_qemu(phase)) {
+        kmr_live_domain_clear(&vm->network->live);
         memset(vm->network, 0, sizeof(*vm->network));
         vm->invited_settings = 0;
         kmr_status_set_network(vm, &vm->network->session.report);
@@ -478,5 +481,6 @@ void kmr_network_watch_attach(struct kmr_vm *vm)
 
 void kmr_network_watch_detach(struct kmr_vm *vm)
 {
+    kmr_live_domain_clear(&vm->network->live);
     g_clear_pointer(&vm->network, g_free);
 }

@@ -33,6 +33,7 @@
 #include "daemon/persist.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/replica_mismatch.h"
+#include "daemon/storage_watch.h"
 #include "hypervisor/smc.h"
 
 #define COALESCE_MS 5u /* Changes within this time share a message. */
@@ -182,12 +183,30 @@ bool kmr_status_get_stream(const struct kmr_vm *vm,
     return true;
 }
 
+/* The fault replaces each reason that does not itself stop the guest. */
+static void add_storage_fault(const struct kmr_vm *vm,
+                              struct kmr_pair_status *status)
+{
+    const char *fault = kmr_storage_watch_fault(vm);
+
+    if (*fault && status->reason_code != KMR_REASON_BLOCKED &&
+        status->reason_code != KMR_REASON_GUEST_FAULT &&
+        status->reason_code != KMR_REASON_POSTCOPY &&
+        status->reason_code != KMR_REASON_POSTCOPY_PAUSED) {
+        kmr_text_set(status->reason, sizeof(status->reason), fault);
+        status->reason_code = kmr_pair_owns(&vm->pair)
+                                  ? KMR_REASON_STORAGE
+                                  : KMR_REASON_STANDBY_STORAGE;
+    }
+}
+
 static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 {
     struct kmr_status *status = vm->status;
     const struct kmr_pair *pair = &vm->pair;
 
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
+    add_storage_fault(vm, ret);
     ret->since_us = kmr_persist_since_us(vm);
     ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());
     ret->binary = kmr_qemu_binary_running(vm);
@@ -274,6 +293,15 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
         ret->state = ret->source->reason_code == KMR_REASON_POSTCOPY
                          ? KMR_VM_STATE_MIGRATING
                          : KMR_VM_STATE_HOLDING;
+    }
+}
+
+void kmr_status_require_storage(const struct kmr_pair_status *standby,
+                                struct kmr_network_verdict *verdict)
+{
+    if (standby && standby->reason_code == KMR_REASON_STANDBY_STORAGE) {
+        verdict->move = KMR_NETWORK_MOVE_REFUSED;
+        kmr_text_set(verdict->reason, sizeof(verdict->reason), standby->reason);
     }
 }
 

@@ -82,6 +82,10 @@ const struct kmr_pair_status *kmr_status_of_member(const struct kmr_vm *vm,
 /* Merges the reports of all nodes that are online into `ret`. */
 void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret);
 
+/* Also refuses a planned move if `standby`, which may be NULL, lacks a disk. */
+void kmr_status_require_storage(const struct kmr_pair_status *standby,
+                                struct kmr_network_verdict *verdict);
+
 /* Compares the guest's network on the owner's and the standby's node. */
 void kmr_status_evaluate_network(const struct kmr_status_view *view,
                                  struct kmr_network_verdict *ret_verdict);

@@ -156,7 +156,7 @@ static json_t *voters_json(const struct kmr_record *record)
 
 static json_t *pair_json(struct kmr_vm *vm)
 {
-    const struct kmr_pair_status *best, *standby, *sender;
+    const struct kmr_pair_status *best, *standby, *sender, *cause;
     struct kmr_status_view view;
     char since[64] = "";
 
@@ -164,6 +164,10 @@ static json_t *pair_json(struct kmr_vm *vm)
     best = view.best;
     standby = view.standby;
     sender = view.source ? view.source : best;
+    cause = standby && standby->reason_code == KMR_REASON_STANDBY_STORAGE &&
+                    sender->reason_code == KMR_REASON_OTHER
+                ? standby
+                : sender;
     /* `view.node` is the primary's node, or "" if there is no primary. */
     if (view.node[0] && best->since_us != 0) {
         kmr_eventlog_format_time(best->since_us, since, sizeof(since));
@@ -176,7 +180,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
         view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)sender->progress,
-        "reason", kmr_json_text(sender->reason), "generation",
+        "reason", kmr_json_text(cause->reason), "generation",
         (json_int_t)best->record.generation, "transport", transport_json(&view),
         "primary",
         view.node[0] ? instance_json(vm, view.node, best) : json_null(),
@@ -188,7 +192,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         "throttle", (int)best->throttle, "replicated_disks",
         kmr_disk_report_json(vm, best), "reserved", best->record.reserved,
         "network", network_json(&view), "reason_code",
-        kmr_reason_code_text(sender->reason_code), "suspended_s",
+        kmr_reason_code_text(cause->reason_code), "suspended_s",
         (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
         "stale", is_stale(vm->daemon, &view), "stream", stream_json(vm),
         "voters", voters_json(&best->record));

@@ -78,6 +78,7 @@ struct kmr_vm {
     struct kmr_standby_invite_state *invite;
     struct kmr_status *status;
     struct kmr_storage_fence *storage_fence;
+    struct kmr_storage_watch *storage;
 };
 
 /*

@@ -54,6 +54,29 @@ static bool read_nic(const xmlNode *interface, struct kmr_live_nic *nic)
                         sizeof(nic->tap));
 }
 
+static char **list_files(const xmlNode *domain)
+{
+    static const char files[] = "devices/disk[@device='disk']//source/@file";
+    g_autoptr(GStrvBuilder) list = g_strv_builder_new();
+    xmlNode *found;
+
+    for (int i = 1; (found = kmr_xml_findf(domain, "(%s)[%d]", files, i));
+         i++) {
+        g_autofree char *path = kmr_xml_text(found);
+
+        if (path) {
+            g_strv_builder_add(list, path);
+        }
+    }
+    return g_strv_builder_end(list);
+}
+
+void kmr_live_domain_clear(struct kmr_live_domain *live)
+{
+    g_strfreev(live->files);
+    *live = (struct kmr_live_domain){ 0 };
+}
+
 void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
 {
     g_autofree char *path = g_strdup_printf(STATUS_FILE, vm);
@@ -70,10 +93,12 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
     if (!(domain = kmr_xml_child(xmlDocGetRootElement(doc), "domain"))) {
         return;
     }
+    kmr_live_domain_clear(live);
     *live = (struct kmr_live_domain){
         .settings = hash_settings(domain),
         .host_only = kmr_xml_find(domain, "devices/interface[@type='user' or "
                                           "actual/@type='network']"),
+        .files = list_files(domain),
         .file = file,
     };
     for (const xmlNode *n = kmr_xml_find(domain, "devices/interface");

@@ -27,11 +27,15 @@ struct kmr_live_domain {
     bool host_only; /* A NIC's network ends at this host, as with NAT. */
     unsigned nic_count;
     struct kmr_live_nic nics[KMR_NICS_MAX];
+    char **files; /* the images of its hard disks, with their bases; or NULL */
     struct stat file; /* private */
 };
 
 /* Reads the domain again if it has changed. A failure keeps the old values. */
 void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm);
+
+/* Frees the members, and zeroes them. */
+void kmr_live_domain_clear(struct kmr_live_domain *live);
 
 /* Returns the NIC that has the device `tap`, or NULL. */
 const struct kmr_live_nic *kmr_live_domain_nic(

@@ -3,6 +3,7 @@
 noinst_LIBRARIES += kemarid/storage/libkmrstorage.a
 kemarid_storage_libkmrstorage_a_CFLAGS = $(AM_CFLAGS)
 kemarid_storage_libkmrstorage_a_SOURCES = \
+	kemarid/storage/filepoll.c kemarid/storage/filepoll.h \
 	kemarid/storage/image.c kemarid/storage/image.h \
 	kemarid/storage/imagewatch.c kemarid/storage/imagewatch.h \
 	kemarid/storage/qcow2.c kemarid/storage/qcow2.h \

@@ -39,6 +39,7 @@ int kmr_ctl_backup_check_store(const char *store, char **ret_error)
 {
     g_autofree char *parent = g_path_get_dirname(store);
 
+    kmr_ctl_backup_store_watch(store);
     if (!g_file_test(parent, G_FILE_TEST_IS_DIR)) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
                                  "%s is not a directory; create or mount it",

@@ -252,9 +252,10 @@ int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
                            char **ret_name, char **ret_error)
 {
     const char *from = kmr_ctl_command_value(args, "--from");
-    int err = kmr_ctl_root_dir_check(store, NULL, ret_error);
+    int err;
 
-    if (err) {
+    kmr_ctl_backup_store_watch(store);
+    if ((err = kmr_ctl_root_dir_check(store, NULL, ret_error))) {
         return err;
     }
     *ret_name = from ? g_strdup(from) : kmr_ctl_backup_store_newest(store);

@@ -10,9 +10,11 @@
 
 #include <gnutls/crypto.h>
 
+#include "common/loop.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/root_dir.h"
+#include "storage/filepoll.h"
 #include "storage/image.h"
 
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
@@ -36,6 +38,36 @@ char *kmr_ctl_backup_store_path(const char *directory, const char *vm)
     g_autofree char *path = g_build_filename(directory, vm, NULL);
 
     return g_canonicalize_filename(path, NULL);
+}
+
+static void *watch(void *directory)
+{
+    struct kmr_filepoll *poll =
+        kmr_filepoll_new(directory, (struct kmr_imagestat){ 0 });
+
+    for (bool told = false;; sleep(1)) {
+        bool hung = kmr_filepoll_is_unreachable(poll);
+
+        if (hung && !told) {
+            dprintf(
+                STDERR_FILENO,
+                "kemarictl: waiting for the file server of %s, which does not answer\n",
+                (char *)directory);
+        }
+        told = hung;
+        kmr_filepoll_next(poll);
+    }
+    return NULL;
+}
+
+void kmr_ctl_backup_store_watch(const char *store)
+{
+    static char *directory; /* The VMs of --all share it. */
+
+    if (!directory) {
+        directory = g_path_get_dirname(store);
+        kmr_loop_thread(watch, directory);
+    }
 }
 
 static GStrv list_matching(const char *directory, const char *pattern)

@@ -35,6 +35,12 @@
 char *kmr_ctl_backup_store_path(const char *directory, const char *vm);
 
 /*
+ * From now on, tells the user whenever the store's file server hangs. A hard
+ * mount makes the command wait without a limit, and then continue.
+ */
+void kmr_ctl_backup_store_watch(const char *store);
+
+/*
  * Opens the disk `target` of the backup `path`, with its images in the earlier
  * backups, and gets its virtual size.
  */

@@ -45,6 +45,7 @@
 #include "kemarictl/vm/definition_file.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
+#include "storage/sharedfs.h"
 #include "kemarictl/util/command.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
@@ -177,9 +178,14 @@ static void list_watched(struct store *store, json_t *images)
     const char *name;
 
     json_object_foreach(list, name, image) {
-        struct kmr_imagestat status =
-            kmr_imagewatch_stat(kmr_json_string(image, "path"));
+        const char *path = kmr_json_string(image, "path");
+        struct kmr_imagestat status = kmr_imagewatch_stat(path);
+        struct kmr_sharedfs fs;
 
+        if (kmr_sharedfs_find(path, NULL, &fs) == 0 &&
+            fs.shared == KMR_SHARED_YES) {
+            json_object_set_new(image, "remote", json_true());
+        }
         /* "id" identifies the inode or device. A recorded one is kept. */
         if (kmr_json_u64(image, "id") == 0) {
             kmr_json_set_u64(image, "id", status.id);

@@ -103,8 +103,10 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
     if (*kmr_ctl_pair_status_fencing_fault(pair)) {
         return WAITS;
     }
-    /* The guest would run, but its clients might not reach it. */
-    if (*kmr_ctl_pair_status_network_fault(pair)) {
+    /* The guest would run, but might lack its clients or its disks. */
+    if (*kmr_ctl_pair_status_network_fault(pair) ||
+        kmr_ctl_json_is(pair, "reason_code", "storage") ||
+        kmr_ctl_json_is(pair, "reason_code", "standby-storage")) {
         return MIN(delay, UNKNOWN);
     }
     /* Only fencing keeps the old primary from writing to shared disks (R6). */

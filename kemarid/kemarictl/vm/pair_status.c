@@ -100,8 +100,13 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
         kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         return KMR_CTL_CRITICAL;
     }
+    if (kmr_ctl_json_is(pair, "reason_code", "storage")) {
+        return KMR_CTL_CRITICAL;
+    }
     if (kmr_ctl_pair_status_is(pair, "protected")) {
         return *kmr_ctl_pair_status_network_fault(pair) ||
+                       kmr_ctl_json_is(pair, "reason_code",
+                                       "standby-storage") ||
                        *kmr_ctl_pair_status_fencing_fault(pair) ||
                        kmr_ctl_json_bool(pair, "stale")
                    ? KMR_CTL_WARNING

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Polls the image files of a VM's local QEMU; see storage_watch.h. */
+#include "daemon/storage_watch.h"
+
+#include <stdio.h>
+
+#include <glib.h>
+#include <qb/qblog.h>
+
+#include "common/loop.h"
+#include "daemon/broadcast.h"
+#include "daemon/status.h"
+#include "hypervisor/live_domain.h"
+#include "storage/filepoll.h"
+
+#define INTERVAL_MS 2000u
+
+struct kmr_storage_watch {
+    struct kmr_timer timer;
+    struct kmr_live_domain live;
+    GHashTable *polls; /* path -> struct kmr_filepoll */
+    char fault[KMR_REASON_MAX];
+};
+
+static gboolean is_unused(void *path, G_GNUC_UNUSED void *poll, void *files)
+{
+    return !files || !g_strv_contains(files, path);
+}
+
+/* Returns the first file that is unreachable, or NULL. */
+static const char *poll_files(GHashTable *polls, char **files)
+{
+    const char *unreachable = NULL;
+
+    g_hash_table_foreach_remove(polls, is_unused, files);
+    for (char **path = files; path && *path; path++) {
+        struct kmr_filepoll *poll = g_hash_table_lookup(polls, *path);
+
+        if (!poll) {
+            poll = kmr_filepoll_new(*path, (struct kmr_imagestat){ 0 });
+            g_hash_table_insert(polls, g_strdup(*path), poll);
+        }
+        kmr_filepoll_next(poll);
+        if (!unreachable && kmr_filepoll_is_unreachable(poll)) {
+            unreachable = *path;
+        }
+    }
+    return unreachable;
+}
+
+static void report(struct kmr_vm *vm, const char *path)
+{
+    char text[KMR_REASON_MAX] = "the file server answers again";
+
+    if (path) {
+        snprintf(text, sizeof(text),
+                 "%.63s cannot reach %.120s; check the file server and the "
+                 "mount",
+                 vm->pair.node, path);
+    }
+    if (strcmp(vm->storage->fault, path ? text : "") != 0) {
+        strcpy(vm->storage->fault, path ? text : "");
+        qb_log(path ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage",
+                            path ? "unreachable" : "ok", text);
+        kmr_status_schedule(vm->daemon);
+    }
+}
+
+static void on_timer(void *data)
+{
+    struct kmr_vm *vm = data;
+    struct kmr_storage_watch *watch = vm->storage;
+
+    kmr_timer_start(&watch->timer, INTERVAL_MS, on_timer, vm);
+    /* The polls outlast a QEMU, or each new one would add hung threads. */
+    if (kmr_phase_has_qemu(vm->pair.phase)) {
+        kmr_live_domain_update(&watch->live, vm->pair.vm);
+        report(vm, poll_files(watch->polls, watch->live.files));
+    }
+}
+
+const char *kmr_storage_watch_fault(const struct kmr_vm *vm)
+{
+    return kmr_phase_has_qemu(vm->pair.phase) ? vm->storage->fault : "";
+}
+
+static void free_poll(void *poll)
+{
+    kmr_filepoll_free(poll);
+}
+
+void kmr_storage_watch_attach(struct kmr_vm *vm)
+{
+    vm->storage = g_new0(struct kmr_storage_watch, 1);
+    vm->storage->polls =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, free_poll);
+    kmr_timer_start(&vm->storage->timer, INTERVAL_MS, on_timer, vm);
+}
+
+void kmr_storage_watch_detach(struct kmr_vm *vm)
+{
+    kmr_timer_stop(&vm->storage->timer);
+    g_hash_table_destroy(vm->storage->polls);
+    kmr_live_domain_clear(&vm->storage->live);
+    g_clear_pointer(&vm->storage, g_free);
+}

@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_STORAGE_WATCH_H
+#define KMR_DAEMON_STORAGE_WATCH_H
+
+/*
+ * Notices that the file server of an image hangs. QEMU reports no error then:
+ * a guest's requests just wait, and a standby makes none.
+ */
+
+#include "daemon/vm.h"
+
+/* These create and destroy `vm->storage`; see struct kmr_vm. */
+void kmr_storage_watch_attach(struct kmr_vm *vm);
+void kmr_storage_watch_detach(struct kmr_vm *vm);
+
+/* Says which image of the local QEMU is unreachable, or returns "". */
+const char *kmr_storage_watch_fault(const struct kmr_vm *vm);
+
+#endif

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_STORAGE_FILEPOLL_H
+#define KMR_STORAGE_FILEPOLL_H
+
+/*
+ * Examines a file in a thread. On a hung file server, even the lookup of a path
+ * blocks, so the main loop must not touch such a file.
+ */
+
+#include "storage/imagewatch.h"
+
+/* A file system that takes longer than this counts as hung. */
+#define KMR_FILEPOLL_TIMEOUT_MS 10000u
+
+struct kmr_filepoll;
+
+/* `known` is the file's status until the first examination has ended. */
+struct kmr_filepoll *kmr_filepoll_new(const char *path,
+                                      struct kmr_imagestat known);
+
+/* Does not wait for the thread. NULL is allowed. */
+void kmr_filepoll_free(struct kmr_filepoll *poll);
+
+/*
+ * Returns the latest status at once, and starts an examination if none runs. A
+ * file that has turned out to be local is not examined again.
+ */
+struct kmr_imagestat kmr_filepoll_next(struct kmr_filepoll *poll);
+
+/* Returns true if the file system hangs, or has lost its server or export. */
+bool kmr_filepoll_is_unreachable(const struct kmr_filepoll *poll);
+
+#endif
