@@ -18,6 +18,7 @@
 #include "kemarictl/util/tls_channel.h"
 #include "kemarictl/vm/client.h"
 #include "state/replicajson.h"
+#include "storage/image.h"
 #include "storage/imagewatch.h"
 
 #define BLOCK_BYTES (64 << 10) /* A block of zeroes becomes a hole. */
@@ -142,15 +143,10 @@ static int open_draft(const struct task *task, int directory, const char *draft,
                       char **ret_error)
 {
     uint64_t id, known = kmr_json_u64(task->request, "draft");
-    KMR_CTL_FD_AUTO int fd = -1;
+    KMR_CTL_FD_AUTO int fd =
+        known ? openat(directory, draft, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
+              : kmr_image_create_file(directory, draft);
 
-    if (!known) {
-        unlinkat(directory, draft, 0);
-    }
-    fd =
-        openat(directory, draft,
-               O_RDWR | O_NOFOLLOW | O_CLOEXEC | (known ? 0 : O_CREAT | O_EXCL),
-               0600);
     if (fd < 0) {
         return kmr_ctl_error_file("open", draft, -errno, ret_error);
     }
