@@ -287,6 +287,14 @@ enum kmr_image_ownership kmr_image_ownership(void)
                : KMR_IMAGE_OWNER_DYNAMIC;
 }
 
+bool kmr_image_has_lock_manager(void)
+{
+    g_autofree char *text = NULL;
+
+    return g_file_get_contents(KMR_IMAGE_QEMU_CONF, &text, NULL, NULL) &&
+           has_setting(text, "lock_manager\\s*=\\s*\"(lockd|sanlock)\"");
+}
+
 int kmr_image_create_file(int directory, const char *name)
 {
     struct stat qemu;

@@ -67,6 +67,9 @@ enum kmr_image_ownership {
 
 enum kmr_image_ownership kmr_image_ownership(void);
 
+/* Returns true if qemu.conf has libvirt lock the images. */
+bool kmr_image_has_lock_manager(void);
+
 /*
  * Replaces `name` by an empty, private file that QEMU will be able to open.
  * Returns a descriptor, or -1 with errno, as openat(2) does.

@@ -121,10 +121,7 @@ static void check_nfs_owner(struct kmr_check *check, const struct layer *layer,
 static void check_lock_manager(struct kmr_check *check,
                                const struct layer *layer, const char *path)
 {
-    g_autofree char *text = NULL;
-
-    if (layer->writable && g_file_get_contents(QEMU_CONF, &text, NULL, NULL) &&
-        has_setting(text, "lock_manager\\s*=\\s*\"(lockd|sanlock)\"")) {
+    if (layer->writable && kmr_image_has_lock_manager()) {
         kmr_edit_manual(
             kmr_check_warning(
                 check, layer->source, layer->label,

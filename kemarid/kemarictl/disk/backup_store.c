@@ -49,10 +49,10 @@ static void *watch(void *directory)
         bool hung = kmr_filepoll_is_unreachable(poll);
 
         if (hung && !told) {
-            dprintf(
-                STDERR_FILENO,
-                "kemarictl: waiting for the file server of %s, which does not answer\n",
-                (char *)directory);
+            dprintf(STDERR_FILENO,
+                    "kemarictl: waiting for the file server of %s, which "
+                    "does not answer\n",
+                    (char *)directory);
         }
         told = hung;
         kmr_filepoll_next(poll);

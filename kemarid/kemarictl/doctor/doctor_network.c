@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Checks this node's networks for `kemarictl doctor`: the path MTU to the other
- * nodes, the bonds on those paths, the guests' bridges, and the results of kemarid's probes of the
- * guests' networks (docs/design/network.md).
+ * nodes, the bonds on those paths, the guests' bridges, and the results of
+ * kemarid's probes of the guests' networks (docs/design/network.md).
  *
  * The probes are frames between the bridges of the node that runs a guest and
  * of its standby's node. They show whether clients would still reach the guest
@@ -115,7 +115,9 @@ static void check_bond(json_t *findings, const char *bond,
     } else if (needed_ms >= config->vm.timeouts.heartbeat_ms) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "bond",
-            "%s needs %u ms to notice a dead link, so one pulled cable can look like a dead node; lower its %s, or raise heartbeat_ms above %u",
+            "%s needs %u ms to notice a dead link, so one pulled cable "
+            "can look like a dead node; lower its %s, or raise "
+            "heartbeat_ms above %u",
             bond, delay_ms, miimon_ms ? "miimon and downdelay" : "arp_interval",
             needed_ms);
     } else {
