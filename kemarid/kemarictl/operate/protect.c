@@ -8,6 +8,7 @@
 
 #include "core/suspension.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/util/program.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
@@ -79,8 +80,15 @@ static int end_placeholder(const struct kmr_ctl_vm *vm, char **ret_error)
         g_strdup_printf("constraints/*[@id='" PIN_ID "']", vm->name);
     int err;
 
-    /* If the promotion fails, the VM needs its other hosts all the more. */
+    /*
+     * The running monitor has the primitive's options, so only a probe tells
+     * kemarid of the clone. After a failure, the VM needs its other hosts all
+     * the more.
+     */
     if (vm->primary[0]) {
+        kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh", "--resource",
+                                     clone, "--node", vm->primary),
+                            NULL, PROMOTE_TIMEOUT_MS, NULL, NULL);
         kmr_ctl_vm_resource_wait(vm->name, true, PROMOTE_TIMEOUT_MS, NULL);
     }
     if ((err = kmr_ctl_cib_read(&cib, ret_error))) {
