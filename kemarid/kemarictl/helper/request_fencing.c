@@ -18,10 +18,12 @@
     "configuration/crm_config//nvpair[@name='stonith-action' or " \
     "@name='fencing-action'][@value!='reboot']"
 
-/* crm_mon judges the nodes with the scheduler's own code. */
+/* crm_mon judges the nodes with the scheduler's own code. With two nodes, only the scheduler knows who must lose a fence race. */
 static const char overdue_node[] =
     "self::*[current_dc/@with_quorum='true']"
     "[cluster_options[@stonith-enabled='true'][@maintenance-mode='false']]"
+    "[not(cluster_options/@priority-fencing-delay-ms > 0 and "
+    "count(../nodes/node[@type='member']) = 2)]"
     "/../nodes/node[@type='member'][@unclean='true'][@online='false']"
     "[@maintenance='false']"
     "[not(@name=//fence_event[@status='pending']/@target)]/@name";
