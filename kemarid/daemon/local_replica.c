@@ -257,12 +257,13 @@ void kmr_local_replica_set_writer(struct kmr_vm *vm)
 /*
  * Returns true if a base file has its recorded content, or while that is being
  * found out. The guest is safe meanwhile: QEMU does not read a new file, and
- * check_writers() reports a write to the open one. The first call has the
+ * check_writers() reports a write to the open one, if it has a watch. The first call has the
  * recorded content hashed.
  */
 static bool base_is_right(struct kmr_vm *vm, struct image *image,
-                          uint64_t stamp)
+                          struct kmr_imagestat status)
 {
+    uint64_t stamp = status.stamp;
     const char *then =
         kmr_base_digest_get(vm->daemon, image->path, image->stamp);
     const char *now = kmr_base_digest_get(vm->daemon, image->path, stamp);
@@ -273,7 +274,9 @@ static bool base_is_right(struct kmr_vm *vm, struct image *image,
         image->changes = 0;
         return true;
     }
-    return (!then || (*then && !now)) && image->changes <= BASE_CHANGES_MAX &&
+    return (status.id != image->id || image->writers ||
+            !vm->replica->instance) &&
+           (!then || (*then && !now)) && image->changes <= BASE_CHANGES_MAX &&
            vm->pair.disks.damage == KMR_DAMAGE_NONE;
 }
 
@@ -317,7 +320,7 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
         status = stat_image(image);
         bytes += status.bytes;
         if (image->base && status.id != 0 && !status.device &&
-            base_is_right(vm, image, status.stamp) && vm->replica->instance &&
+            base_is_right(vm, image, status) && vm->replica->instance &&
             !unstarted) {
             continue;
         }
@@ -351,7 +354,7 @@ void kmr_local_replica_check(struct kmr_vm *vm)
     check_paths(vm, false);
 }
 
-/* Finds the fullest of the file systems on which the images grow. */
+/* Finds the fullest of the local file systems on which the images grow. */
 static void check_space(struct kmr_vm *vm)
 {
     bool no_space = false;
@@ -361,7 +364,8 @@ static void check_space(struct kmr_vm *vm)
         const struct image *image = &vm->replica->images[i];
         uint64_t free_bytes = UINT64_MAX;
 
-        if (!image->base && g_file_test(image->path, G_FILE_TEST_IS_REGULAR)) {
+        if (!image->base && !image->remote &&
+            g_file_test(image->path, G_FILE_TEST_IS_REGULAR)) {
             unsigned percent = kmr_file_used_percent(image->path, &free_bytes);
 
             vm->used_percent = MAX(vm->used_percent, percent);
