@@ -30,7 +30,8 @@ pcs resource create booth-ip ocf:heartbeat:IPaddr2 ip={}.100 cidr_netmask=24 \\
     nic=storage --group booth
 pcs resource create booth-site ocf:pacemaker:booth-site --group booth"""
 MODULES = ("backups", "base", "cluster", "disks", "evidence", "faults",
-           "ledger", "net", "pacemaker", "pair", "postgres", "protected")
+           "ledger", "net", "nfs", "pacemaker", "pair", "postgres",
+           "protected")
 
 
 class Site:
@@ -52,8 +53,8 @@ class Site:
                 setattr(self, name,
                         importlib.import_module(f"kmrtest.lab.{name}"))
 
-    def up(self):
-        options = dict(self.ledger.LAB_OPTIONS)
+    def up(self, options=None):
+        options = dict(options or self.ledger.LAB_OPTIONS)
         del options["why"]
         self.incoming.mkdir()
         with mock.patch.dict(os.environ, self.variables):
@@ -65,12 +66,12 @@ class Site:
                 self.faults.install_wrapper(
                     node, name,
                     f'#!/bin/sh\n{PRELOAD} exec /usr/sbin/{name} "$@"')
-        self.pair.shell("node1", BOOTH.format(self.subnet))
+        self.pair.shell("node2", BOOTH.format(self.subnet))
 
     def add_route(self, node):
-        self.net.ip_batch(node, [
-            f"address add {self.subnet}.1{base.number_of(node)}/24 dev storage",
-            f"route add 10.78.0.0/16 via {self.subnet}.1"])
+        self.pair.shell(node, f"""
+            ip address add {self.subnet}.1{base.number_of(node)}/24 dev storage
+            ip route add 10.78.0.0/16 via {self.subnet}.1""")
 
     def wait_for_booth(self):
         self.pair.wait_for_output("node1", "timeout 5 booth list", "ticket:")
@@ -127,6 +128,7 @@ class Site:
 class Sites:
     def __init__(self):
         self.first, self.second = Site(1), Site(2)
+        self.directory = None  # It is mounted at ROOT.
 
     def __iter__(self):
         return iter((self.first, self.second))
@@ -176,16 +178,17 @@ def _write_files(vms):
 
 
 @contextlib.contextmanager
-def running(*vms):
+def running(*vms, first_options=None):
     """Yields connected Sites, with a ticket for each of `vms`."""
     sites = Sites()
     with tempfile.TemporaryDirectory() as path, contextlib.ExitStack() as stack:
         base.run(["mount", "--bind", path, ROOT])
         stack.callback(base.run, ["umount", "--lazy", ROOT])
+        sites.directory = path
         _write_files(vms)
-        for site in sites:
+        for site, options in zip(sites, (first_options, None)):
             stack.callback(site.cluster.down)
-            site.up()
+            site.up(options)
         sites.start_router()
         sites.connect()
         for site in sites:
