@@ -24,6 +24,11 @@ def start_without_standby(name, node):
 
 
 def test_takeover_does_not_wait_for_a_shutdown(vm):
+    # A newly elected DC would not wait for the shutdown.
+    if vm.primary in admin.run("crmadmin --dc_lookup"):
+        admin.run("kemarictl drill vm0")
+        vm.verify()
+        vm.start_client()
     start_without_standby("vm1", vm.third)
     start_without_standby("vm2", vm.primary)
     admin.pcs("resource disable vm1")
