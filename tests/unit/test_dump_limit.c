@@ -5,6 +5,7 @@
 
 #include <glib.h>
 
+#include "daemon/broadcast.h"
 #include "daemon/guest_watch.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
@@ -14,6 +15,14 @@ static struct kmr_daemon context;
 static bool dumped, refused;
 
 /* These functions stand in for the rest of the daemon. */
+
+void kmr_broadcast_event(struct kmr_daemon *daemon G_GNUC_UNUSED,
+                         const char *vm G_GNUC_UNUSED,
+                         const char *from G_GNUC_UNUSED,
+                         const char *to G_GNUC_UNUSED,
+                         const char *reason G_GNUC_UNUSED)
+{
+}
 
 int kmr_qemu_call_libvirt(struct kmr_vm *vm G_GNUC_UNUSED,
                           enum kmr_virt_op op G_GNUC_UNUSED, const char *text,
