@@ -55,6 +55,8 @@ struct kmr_hooks {
     bool (*evict)(struct kmr_vm *vm);
     /* Reports that this node has left the process group on purpose. */
     void (*left_group)(struct kmr_daemon *daemon);
+    /* Sends this node's status soon, for the modules that it is made from. */
+    void (*status_changed)(struct kmr_daemon *daemon);
     /* These callbacks receive the events of each QMP connection. */
     const struct kmr_qmp_client_ops *monitor;
 };

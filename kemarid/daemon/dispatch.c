@@ -445,6 +445,7 @@ const struct kmr_hooks kmr_dispatch_hooks = {
     .discovered = on_discovered,
     .evict = evict,
     .left_group = on_left_group,
+    .status_changed = kmr_status_schedule,
     .monitor = &kmr_qemu_events_ops,
 };
 

@@ -25,7 +25,6 @@
 #include "daemon/domain_config.h"
 #include "daemon/json_text.h"
 #include "daemon/replica_mismatch.h"
-#include "daemon/status.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "state/replicajson.h"
@@ -257,8 +256,8 @@ void kmr_local_replica_set_writer(struct kmr_vm *vm)
 /*
  * Returns true if a base file has its recorded content, or while that is being
  * found out. The guest is safe meanwhile: QEMU does not read a new file, and
- * check_writers() reports a write to the open one, if it has a watch. The first call has the
- * recorded content hashed.
+ * check_writers() reports a write to the open one, if it has a watch. The first
+ * call has the recorded content hashed.
  */
 static bool base_is_right(struct kmr_vm *vm, struct image *image,
                           struct kmr_imagestat status)
@@ -374,7 +373,7 @@ static void check_space(struct kmr_vm *vm)
     }
     if (no_space != vm->pair.demand.no_space) {
         vm->pair.demand.no_space = no_space;
-        kmr_status_schedule(vm->daemon);
+        vm->daemon->hooks->status_changed(vm->daemon);
     }
 }
 

@@ -9,7 +9,6 @@
 
 #include "common/loop.h"
 #include "daemon/broadcast.h"
-#include "daemon/status.h"
 #include "hypervisor/live_domain.h"
 #include "storage/filepoll.h"
 
@@ -63,7 +62,7 @@ static void report(struct kmr_vm *vm, const char *path)
         qb_log(path ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
         kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage",
                             path ? "unreachable" : "ok", text);
-        kmr_status_schedule(vm->daemon);
+        vm->daemon->hooks->status_changed(vm->daemon);
     }
 }
 

@@ -2,8 +2,9 @@
 /*
  * Moves a domain of this node's libvirt into the cluster, as adopt_plan.c has
  * planned; see docs/design/adoption.md. All that can fail harmlessly comes
- * first. Then the guest leaves its QEMU, by a live migration, a save or a shutdown, and Pacemaker
- * promotes the resource. After a failure, release.c gives the guest back.
+ * first. Then the guest leaves its QEMU, by a live migration, a save or a
+ * shutdown, and Pacemaker promotes the resource. After a failure, release.c
+ * gives the guest back.
  */
 #include <errno.h>
 #include <stdio.h>

@@ -298,8 +298,8 @@ static int announce_method(const struct kmr_ctl_operation *op,
                saves ? "cannot be migrated live" : "has to reboot", reason);
     }
     if (plan->method == KMR_CTL_ADOPT_MIGRATE) {
-        puts(
-            "The guest pauses for a few seconds, after a live migration of its memory.");
+        puts("The guest pauses for a few seconds, after a live migration of "
+             "its memory.");
     } else if (saves) {
         printf("The guest pauses while its memory is saved and restored, for "
                "about %u s if all of it is in use.\n",

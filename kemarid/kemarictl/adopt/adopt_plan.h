@@ -25,8 +25,9 @@ struct kmr_ctl_adopt_plan {
 
 /*
  * Checks the domain on this node and all hosts, prints the plan, and asks for
- * consent if the guest has to be saved or to reboot. Fills in `transfer` and `plan`, and
- * changes nothing else. Returns 0, or -errno and a message to g_free().
+ * consent if the guest has to be saved or to reboot. Fills in `transfer` and
+ * `plan`, and changes nothing else. Returns 0, or -errno and a message to
+ * g_free().
  */
 int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                        struct kmr_ctl_transfer *transfer,

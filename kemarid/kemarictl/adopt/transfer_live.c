@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Receives a guest's live migration through a pipe; see transfer_live.h. libvirt
- * migrates only to another host, so the migration is started on QEMU's monitor.
+ * Receives a guest's live migration through a pipe; see transfer_live.h.
+ * libvirt migrates only to another host, so the migration is started on QEMU's
+ * monitor.
  *
  * The evidence "split" describes the holder of the RAM. It applies only to the
  * file with its "inode", so one rename replaces a split state by a joined one.
@@ -88,12 +89,11 @@ static int start_migration(const char *vm, bool one_pass, int pipe_fd,
                            char **ret_error)
 {
     const char *const commands[] = {
-        one_pass
-            ? "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
-              "{\"downtime-limit\": 0}}"
-            : "{\"execute\": \"migrate-set-capabilities\", \"arguments\": "
-              "{\"capabilities\": [{\"capability\": \"auto-converge\", \"state\": "
-              "true}]}}",
+        one_pass ? "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
+                   "{\"downtime-limit\": 0}}"
+                 : "{\"execute\": \"migrate-set-capabilities\", \"arguments\": "
+                   "{\"capabilities\": [{\"capability\": \"auto-converge\", "
+                   "\"state\": true}]}}",
         "{\"execute\": \"migrate-set-parameters\", \"arguments\": "
         "{\"max-bandwidth\": 1099511627776}}",
         "{\"execute\": \"migrate\", \"arguments\": {\"uri\": \"fd:kemari\"}}",

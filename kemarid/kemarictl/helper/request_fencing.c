@@ -18,7 +18,10 @@
     "configuration/crm_config//nvpair[@name='stonith-action' or " \
     "@name='fencing-action'][@value!='reboot']"
 
-/* crm_mon judges the nodes with the scheduler's own code. With two nodes, only the scheduler knows who must lose a fence race. */
+/*
+ * crm_mon judges the nodes with the scheduler's own code. With two nodes, only
+ * the scheduler knows who must lose a fence race.
+ */
 static const char overdue_node[] =
     "self::*[current_dc/@with_quorum='true']"
     "[cluster_options[@stonith-enabled='true'][@maintenance-mode='false']]"

@@ -126,7 +126,8 @@ int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
             access(empty, F_OK) != 0) {
             return kmr_ctl_error_set(
                 ret_error, -EEXIST,
-                "%s is a symbolic link, and there is no %s to replace it; choose an unused path",
+                "%s is a symbolic link, and there is no %s to replace it; "
+                "choose an unused path",
                 new, empty);
         }
         *ret_out = g_file_read_link(new, NULL);
