@@ -53,12 +53,13 @@ def release_stage():
     path = CACHE / f"kemari-{RELEASE_REVISION}"
     if not path.is_dir():
         with tempfile.TemporaryDirectory(dir=CACHE) as work:
-            subprocess.run(["bash", "-o", "pipefail", "-ec", f"""
+            script = f"""
                 git -c 'safe.directory=*' -C "$0" archive {RELEASE_REVISION} |
                     tar x
                 ./autogen.sh
                 ./configure --prefix=/usr --sysconfdir=/etc --localstatedir=/var
-                make -j{os.cpu_count()} install DESTDIR={work}/stage""", TOP],
-                cwd=work, check=True)
+                make -j{os.cpu_count()} install DESTDIR={work}/stage"""
+            subprocess.run(["bash", "-o", "pipefail", "-ec", script, TOP],
+                           cwd=work, check=True)
             Path(work, "stage").rename(path)
     return path
