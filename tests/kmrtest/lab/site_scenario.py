@@ -39,7 +39,7 @@ class Scenario:
     def __init__(self, node="node1", interval_ms=200, **client_options):
         self.timeout = nested.TIMEOUT_S if base.settings()["vm_nodes"] else 180
         self.primary, self.standby = node, None
-        self.first_node, self.since_us = node, now_us()
+        self.owners, self.since_us = [node], now_us()
         self.outages_ms = {}
         self._backup = None
         self.client = Client(connections=CONNECTIONS, interval_ms=interval_ms,
@@ -55,6 +55,8 @@ class Scenario:
         now = self.wait("vm0 to be protected", nested.settled)
         self.primary = now["primary"]["node"]
         self.standby = now["standby"]["node"]
+        if self.primary != self.owners[-1]:
+            self.owners.append(self.primary)
 
     def wait_served(self, step, began_us):
         self.client.wait_for_answers(timeout=self.timeout)
@@ -85,6 +87,7 @@ class Scenario:
         fault(self.primary)
         nested.wait_primary(self.standby, self.timeout)
         self.primary, self.standby = self.standby, None
+        self.owners.append(self.primary)
         self.wait_served("power", began_us)
 
     def restore_power(self):
@@ -135,8 +138,6 @@ class Scenario:
         """
         self.client.verify()
         self._verify_backup()
-        owners = [self.first_node]
-        pair.add_owners(owners, pair.events(), self.since_us)
-        detector.assert_no_double_run(detector.all_frames(mac("vm0")), owners,
-                                      self.since_us)
+        detector.assert_no_double_run(detector.all_frames(mac("vm0")),
+                                      self.owners, self.since_us)
         return self.outages_ms
