@@ -168,7 +168,7 @@ def test_thick_volume_loses_its_stale_data_and_grows():
     guest.qemu_io(NODE, "read -P 0xcd 1M 8M", "-r")
     guest.deploy()
     guest.write()
-    guest.kemarictl(PEER, "unprotect")
+    guest.kemarictl(PEER, "unprotect", "--for=10m")
     pair.shell(PEER, "virsh blockresize thick vda 80M")
     guest.kemarictl(PEER, "protect")
     guest.write()
