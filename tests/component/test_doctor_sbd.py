@@ -19,6 +19,7 @@ TUNED = QDEVICE | {"quorum.device.sync_timeout": 10000}
        manual=(TUNED, 15, "30", "fences a node in 30 s"),
        automatic=({}, 5, "-1", "fences a node in 10 s"),
        unit=(TUNED, 15, "1min", "fences a node in 60 s"),
+       slow=({}, 45, "90", "fences a node in 90 s, but Pacemaker gives up"),
        defaults=(QDEVICE, 5, "10", "SBD ignores a quorum device"),
        early=(TUNED, 10, "20s", "set stonith-watchdog-timeout=25"),
        two_node=({"quorum.two_node": 1}, 5, "10", "cannot choose"),

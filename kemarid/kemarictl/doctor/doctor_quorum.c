@@ -21,6 +21,7 @@
 #define SBD_DEFAULT_TIMEOUT_S 5
 /* After the loss of quorum, sbd feeds the watchdog for this long. */
 #define SBD_REACTION_S 4
+#define FENCER_DEFAULT_TIMEOUT_S 60
 #define QDEVICE_DEFAULT_SYNC_MS 30000
 
 void kmr_ctl_doctor_quorum_vote_only(json_t *findings, const char *node)
@@ -99,16 +100,16 @@ void kmr_ctl_doctor_quorum_two_nodes(json_t *findings)
     }
 }
 
-/* Returns the cluster property, or 0. A negative one means twice `sbd_s`. */
-static long pacemaker_watchdog_timeout_s(long sbd_s)
+/* Returns a cluster property in seconds, 0 if unset, or -1 if negative. */
+static long property_s(const char *name)
 {
+    g_autofree char *path =
+        g_strdup_printf("//crm_config//nvpair[@name='%s']", name);
     char text[32], *unit;
     xmlDoc *doc;
     long value;
 
-    if (kmr_ctl_cib_query(
-            "//crm_config//nvpair[@name='stonith-watchdog-timeout']", &doc,
-            NULL) != 0) {
+    if (kmr_ctl_cib_query(path, &doc, NULL) != 0) {
         return 0;
     }
     kmr_xml_prop(xmlFirstElementChild(xmlDocGetRootElement(doc)), "value", text,
@@ -116,13 +117,29 @@ static long pacemaker_watchdog_timeout_s(long sbd_s)
     xmlFreeDoc(doc);
     value = strtol(text, &unit, 10);
     if (value < 0) {
-        return 2 * sbd_s;
+        return -1;
     }
     value = MIN(value, G_MAXINT);
     if (g_str_has_prefix(unit, "ms")) {
         return value / 1000;
     }
     return value * (unit[0] == 'h' ? 3600 : unit[0] == 'm' ? 60 : 1);
+}
+
+/* Returns the cluster property, or 0. A negative one means twice `sbd_s`. */
+static long pacemaker_watchdog_timeout_s(long sbd_s)
+{
+    long value = property_s("stonith-watchdog-timeout");
+
+    return value < 0 ? 2 * sbd_s : value;
+}
+
+/* The fencer gives up after 1.2 times stonith-timeout, even for a watchdog. */
+static long fencer_limit_s(void)
+{
+    long value = property_s("stonith-timeout");
+
+    return (value > 0 ? value : FENCER_DEFAULT_TIMEOUT_S) * 6 / 5;
 }
 
 /* Returns SBD_WATCHDOG_TIMEOUT, or 0 if this node has no SBD. */
@@ -198,6 +215,12 @@ bool kmr_ctl_doctor_quorum_watchdog(json_t *findings)
     if (fault) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
                               "no VM boots, because %s", fault);
+    } else if (assumed_s >= fencer_limit_s()) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_ERROR, "fencing",
+            "SBD's watchdog fences a node in %ld s, but Pacemaker gives up "
+            "earlier; run: pcs property set stonith-timeout=%ld",
+            assumed_s, 2 * assumed_s);
     } else {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "fencing",
                               "SBD's watchdog fences a node in %ld s",

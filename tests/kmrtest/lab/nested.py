@@ -43,6 +43,7 @@ setsid /usr/sbin/attrd_updater "$@" >/dev/null 2>&1
 WATCHDOG_FENCING = """<configuration><crm_config>
 <cluster_property_set id='cib-bootstrap-options'>
 <nvpair id='timeout' name='stonith-watchdog-timeout' value='{timeout_s}'/>
+<nvpair id='limit' name='stonith-timeout' value='{limit_s}'/>
 </cluster_property_set></crm_config><resources>
 <primitive id='fence-lab'><instance_attributes id='fence-lab-attributes'>
 <nvpair id='fence-lab-hosts' value='{other}'/></instance_attributes></primitive>
@@ -89,7 +90,7 @@ def use_watchdog(nodes, other, timeout_s):
     pair.on(other, "crm_resource", "--wait")
     pair.on(other, "cibadmin", "--modify", "--xml-text",
             WATCHDOG_FENCING.format(nodes=" ".join(nodes), other=other,
-                                    timeout_s=timeout_s))
+                                    timeout_s=timeout_s, limit_s=2 * timeout_s))
 
 
 def configure(commands):
