@@ -13,8 +13,13 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/placeholder.h"
+#include "kemarictl/vm/vm_resource.h"
 
 #define TASK_WAIT_MS 65000 /* kemarid gives up first. */
+#define MEMBER "nodes/node[not(@type='remote')]"
+/* A node on which a VM is never probed only votes. */
+#define NO_PROBE "constraints/rsc_location[@resource-discovery='never']"
 
 static int broadcast(const char *wait_for, const char *task, json_t *request,
                      json_t **ret_results, char **ret_error)
@@ -81,31 +86,43 @@ int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
     return 0;
 }
 
+/* Before and during an adoption, another resource has the VM's constraints. */
+static bool applies_to(const xmlNode *location, const char *vm)
+{
+    g_autofree char *id = kmr_xml_text(kmr_xml_find(location, "@rsc"));
+    g_autofree char *placeholder = g_strdup_printf(KMR_CTL_PLACEHOLDER_ID, vm);
+    g_autofree char *managed = NULL;
+    struct kmr_ctl_vm_resource resource;
+
+    if (!id) {
+        return kmr_xml_prop_is(location, "rsc-pattern", ".*");
+    }
+    resource = kmr_ctl_vm_resource_parse(
+        kmr_xml_findf(location, "//primitive[(.|..)/@id='%s']", id));
+    managed = kmr_ctl_vm_resource_vm(&resource);
+    return strcmp(managed, vm) == 0 || strcmp(id, placeholder) == 0;
+}
+
 int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error)
 {
-    /* A node on which the VM is never probed only votes. */
-    g_autofree char *xpath = g_strdup_printf(
-        "/cib/configuration/nodes/node[not(@type='remote')]"
-        "[not(@uname=//rsc_location[@resource-discovery='never']"
-        "[@rsc='%s' or @rsc='%s-clone' or @rsc-pattern='.*']/@node)]",
-        vm, vm);
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    int err = kmr_ctl_cib_read(&cib, ret_error);
     char name[KMR_NODE_MAX];
-    json_t *hosts;
-    xmlDoc *doc;
-    int err = kmr_ctl_cib_query(xpath, &doc, ret_error);
+    const xmlNode *n;
 
     if (err) {
         return err;
     }
-    hosts = json_object();
-    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
-         n = xmlNextElementSibling(n)) {
-        if (kmr_xml_prop(n, "uname", name, sizeof(name))) {
-            json_object_set_new(hosts, name, json_true());
+    *ret_hosts = json_object();
+    for (int i = 1; (n = kmr_xml_findf(cib.config, MEMBER "[%d]", i)); i++) {
+        kmr_xml_prop(n, "uname", name, sizeof(name));
+        json_object_set_new(*ret_hosts, name, json_true());
+    }
+    for (int i = 1; (n = kmr_xml_findf(cib.config, NO_PROBE "[%d]", i)); i++) {
+        if (kmr_xml_prop(n, "node", name, sizeof(name)) && applies_to(n, vm)) {
+            json_object_del(*ret_hosts, name);
         }
     }
-    xmlFreeDoc(doc);
-    *ret_hosts = hosts;
     return 0;
 }
 

@@ -184,6 +184,16 @@ def test_release_after_a_takeover_and_an_edit(domain, guest):
 
 
 @pytest.mark.parametrize("domain", ["old"], indirect=True)
+def test_voter_gets_no_replica(domain, guest):
+    merge("<constraints><rsc_location id='voter' rsc='old' node='node2' "
+          "score='-INFINITY' resource-discovery='never'/></constraints>",
+          "constraints")
+    domain.run("adopt")
+    assert guest.wait_protected() == ("node1", "node3")
+    assert not guest.file("node2").exists()
+
+
+@pytest.mark.parametrize("domain", ["old"], indirect=True)
 def test_opt_in_cluster_with_resource_sets(domain, guest):
     merge(OPT_IN)
     domain.constraints = constraints()
