@@ -127,6 +127,8 @@ def test_protect_keeps_the_dependents_running(node, lab):
     killed = intercept(node, "protect vm0", "crm_mon", "xml", "cibadmin -Q | "
                        "grep -q '<clone' && kill -9 $KEMARICTL")
     assert "placeholder" in pair.shell(node, "crm_mon -1"), killed
+    pair.assert_kemarictl(node, "status", None, "protect of vm0 is unfinished")
+    pair.assert_kemarictl(node, "cancel vm0", 1, "kemarictl protect vm0")
     pair.assert_kemarictl(node, "protect vm0", 0)
     pacemaker.wait_promoted(node)
     assert pair.roles() and pair.shell(node, started) == before

@@ -15,16 +15,15 @@
 #include "kemarictl/vm/placeholder.h"
 #include "kemarictl/vm/protection.h"
 
-/* This pin exists while a placeholder stands in for the VM's resource. */
-#define PIN_ID "kemari-protect-%s"
+#define PIN_ID KMR_CTL_UNFINISHED_PROTECT_PIN "%s"
 #define PROMOTE_TIMEOUT_MS 180000u
 
 static bool was_interrupted(const char *vm)
 {
-    g_autofree char *pin =
-        g_strdup_printf("configuration/constraints/*[@id='" PIN_ID "']", vm);
+    struct kmr_ctl_unfinished unfinished;
 
-    return kmr_ctl_cib_test(pin, NULL) > 0;
+    return kmr_ctl_unfinished_get(vm, &unfinished, NULL) == 0 &&
+           unfinished.kind == KMR_CTL_UNFINISHED_PROTECT;
 }
 
 static int check_promotable(struct kmr_ctl_operation *op, char **ret_error)
@@ -34,10 +33,10 @@ static int check_promotable(struct kmr_ctl_operation *op, char **ret_error)
 
     if ((err = kmr_ctl_operation_lock(op, ret_error)) ||
         (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error)) ||
-        (vm->resource.clone[0] && !was_interrupted(vm->name))) {
+        (vm->resource.clone[0] && !op->resuming)) {
         return err;
     }
-    if (vm->unfinished.kind) {
+    if (vm->unfinished.kind && !op->resuming) {
         return kmr_ctl_operation_refuse(op, ret_error);
     }
     if (!vm->resource.clone[0] &&
@@ -105,7 +104,7 @@ static int end_placeholder(const struct kmr_ctl_vm *vm, char **ret_error)
  */
 static int make_promotable(struct kmr_ctl_vm *vm, char **ret_error)
 {
-    bool has_placeholder = was_interrupted(vm->name);
+    bool has_placeholder = vm->unfinished.kind == KMR_CTL_UNFINISHED_PROTECT;
     int err = 0;
 
     if (!has_placeholder && vm->resource.running &&
@@ -128,8 +127,7 @@ static int check_protect(struct kmr_ctl_operation *op, char **ret_error)
                       ? 0
                       : kmr_ctl_protection_check_resource(&op->vm, ret_error);
 
-        if (err != -ENOTSUP &&
-            (err || op->vm.is_protected || !was_interrupted(op->vm.name))) {
+        if (err != -ENOTSUP && !was_interrupted(op->vm.name)) {
             return err;
         }
         g_clear_pointer(ret_error, g_free);
@@ -167,6 +165,7 @@ KMR_CTL_COMMAND(protect) = {
                "resource promotable.",
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
+    .finishes = KMR_CTL_UNFINISHED_PROTECT,
     .tolerates = KMR_CTL_UNFINISHED_ANY,
     .state_size = sizeof(bool),
     .check = check_protect,

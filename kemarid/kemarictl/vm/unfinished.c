@@ -25,7 +25,8 @@
 static const char query[] = KMR_CTL_CIB_RESOURCES
     "/template[starts-with(@id, '" RECORD_ID "')] | " KMR_CTL_CIB_RESOURCES
     "//" KMR_CTL_CIB_VM "[*/nvpair/@name='restoring'] | "
-    "/cib/configuration/constraints/*[starts-with(@id, '" PIN_ID "')]";
+    "/cib/configuration/constraints/*[starts-with(@id, '" PIN_ID "') or "
+    "starts-with(@id, '" KMR_CTL_UNFINISHED_PROTECT_PIN "')]";
 
 /* ---- The record ---- */
 
@@ -88,6 +89,7 @@ static const struct marker {
     unsigned kind;
     const char *command, *operands, *undo;
 } pin = { KMR_CTL_UNFINISHED_TRANSFER, "adopt", "", "release" },
+  protecting = { KMR_CTL_UNFINISHED_PROTECT, "protect", "", NULL },
   promoting = { KMR_CTL_UNFINISHED_PROMOTE, "site promote", "", "site cancel" },
   restoring = { KMR_CTL_UNFINISHED_RESTORE, "restore", " DIRECTORY", NULL },
   demoting = { KMR_CTL_UNFINISHED_DEMOTE, "site demote", "", "site promote" };
@@ -172,7 +174,12 @@ static int read_all(GHashTable **ret_all, char **ret_error)
                    kmr_xml_prop(n, "id", id, sizeof(id))) {
             kmr_xml_prop(kmr_xml_find(n, "rule/expression"), "value", node,
                          sizeof(node));
-            add_marker(all, id + strlen(PIN_ID), node, &pin);
+            if (g_str_has_prefix(id, PIN_ID)) {
+                add_marker(all, id + strlen(PIN_ID), node, &pin);
+            } else {
+                add_marker(all, id + strlen(KMR_CTL_UNFINISHED_PROTECT_PIN), "",
+                           &protecting);
+            }
         }
     }
     xmlFreeDoc(doc);

@@ -25,8 +25,12 @@ enum kmr_ctl_unfinished_kind {
     KMR_CTL_UNFINISHED_RESTORE = 1 << 2, /* marker: the parameter `restoring` */
     KMR_CTL_UNFINISHED_DEMOTE = 1 << 3,  /* marker: the site's role */
     KMR_CTL_UNFINISHED_DEVICE = 1 << 4,  /* no marker */
-    KMR_CTL_UNFINISHED_ANY = (1 << 5) - 1,
+    KMR_CTL_UNFINISHED_PROTECT = 1 << 5, /* marker: the pin below */
+    KMR_CTL_UNFINISHED_ANY = (1 << 6) - 1,
 };
+
+/* The VM's name follows. The pin exists while `protect` uses a placeholder. */
+#define KMR_CTL_UNFINISHED_PROTECT_PIN "kemari-protect-"
 
 struct kmr_ctl_unfinished {
     unsigned kind; /* one of the above, or 0 if nothing is unfinished */
