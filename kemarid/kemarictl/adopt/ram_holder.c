@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Holds a guest's RAM in a detached process; see ram_holder.h. */
 #include "kemarictl/adopt/ram_holder.h"
+#include "kemarictl/util/program.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -20,6 +21,7 @@
 #define CLIENTS_MAX 64 /* Each further one replaces the oldest. */
 #define POLL_MS 500
 #define TIMEOUT_MS 30000
+#define SCOPE_TIMEOUT_MS 2000u /* The guest is paused meanwhile. */
 
 /* The holder has only these descriptors, and so no terminal and no lock. */
 #define RAM_FD 0
@@ -124,6 +126,24 @@ static _Noreturn void hold(const struct kmr_ctl_ram_holder *holder, int ram_fd,
     _exit(0);
 }
 
+/* systemd would kill the holder along with kemarictl's service or session. */
+static void move_to_own_scope(pid_t pid)
+{
+    g_autofree char *number = g_strdup_printf("%d", (int)pid);
+    g_autofree char *unit = g_strconcat("kemari-ram-", number, ".scope", NULL);
+
+    if (access("/run/systemd/system", F_OK) == 0) {
+        kmr_ctl_program_run(KMR_ARGV("busctl", "call",
+                                     "org.freedesktop.systemd1",
+                                     "/org/freedesktop/systemd1",
+                                     "org.freedesktop.systemd1.Manager",
+                                     "StartTransientUnit", "ssa(sv)a(sa(sv))",
+                                     unit, "fail", "1", "PIDs", "au", "1",
+                                     number, "0"),
+                            NULL, SCOPE_TIMEOUT_MS, NULL, NULL);
+    }
+}
+
 int kmr_ctl_ram_holder_start(const struct kmr_ctl_ram_holder *holder,
                              int ram_fd, const char *state,
                              const struct kmr_proc *qemu)
@@ -146,6 +166,9 @@ int kmr_ctl_ram_holder_start(const struct kmr_ctl_ram_holder *holder,
     if (pid == 0) {
         syscall(SYS_pidfd_send_signal, pidfd, SIGTERM, NULL, 0);
         hold(holder, ram_fd, listener, state);
+    }
+    if (!err) {
+        move_to_own_scope(pid);
     }
     close(listener);
     close(pidfd);
