@@ -2,15 +2,27 @@
 /* Keeps kemarid up to date with hotplug and CD changes. See device_change.h. */
 #include "daemon/device_change.h"
 
+#include <qb/qblog.h>
+
 #include "core/text.h"
 #include "daemon/frame_relay.h"
 #include "daemon/local_replica.h"
 #include "daemon/qemu_process.h"
+#include "daemon/storage_fence.h"
 
-static void on_xml(const struct kmr_virt_reply *reply, void *vm)
+static void on_xml(const struct kmr_virt_reply *reply, void *user)
 {
-    if (reply->err == 0) {
-        kmr_local_replica_follow(vm, reply->text);
+    struct kmr_vm *vm = user;
+    char error[KMR_REASON_MAX];
+
+    if (reply->err) {
+        return;
+    }
+    kmr_local_replica_follow(vm, reply->text);
+    if (vm->pair.consensus.record.reserved &&
+        kmr_storage_fence_save_disks(vm, reply->text, error) != 0) {
+        qb_log(LOG_WARNING, "pair %s: cannot list the reserved disks: %s",
+               vm->pair.vm, error);
     }
 }
 

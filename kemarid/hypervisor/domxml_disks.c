@@ -298,11 +298,7 @@ int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
     return 0;
 }
 
-/*
- * Appends the disk's device path or its URI to `list`. Returns false if the
- * disk is not of a kind that the storage can reserve for one writer.
- */
-static bool add_reservable(GString *list, const xmlNode *disk)
+char *kmr_domxml_reservable_disk(const xmlNode *disk)
 {
     const xmlNode *source = kmr_xml_child(disk, "source");
     const xmlNode *host = kmr_xml_child(source, "host");
@@ -310,29 +306,25 @@ static bool add_reservable(GString *list, const xmlNode *disk)
     g_autofree char *name = NULL;
 
     if (kmr_xml_child(disk, "shareable")) {
-        return false;
+        return NULL;
     }
     if (kmr_xml_prop(source, "dev", path, sizeof(path))) {
-        g_string_append_printf(list, "%s\n", path);
-        return true;
+        return g_strdup(path);
     }
     if (kmr_xml_prop_is(source, "protocol", "rbd") &&
         kmr_xml_prop(source, "name", path, sizeof(path))) {
         name = g_uri_escape_string(path, "/", false);
-        g_string_append_printf(list, "rbd:%s\n", name);
-        return true;
+        return g_strdup_printf("rbd:%s", name);
     }
     if (!kmr_xml_prop_is(source, "protocol", "nbd") ||
         !kmr_xml_prop(source, "name", path, sizeof(path)) ||
         !kmr_xml_prop(host, "name", server, sizeof(server))) {
-        return false;
+        return NULL;
     }
     name = g_uri_escape_string(path, "@", false);
-    g_string_append_printf(
-        list, strchr(server, ':') ? "nbd://[%s]:%s/%s\n" : "nbd://%s:%s/%s\n",
-        server, kmr_xml_prop(host, "port", port, sizeof(port)) ? port : "10809",
-        name);
-    return true;
+    return g_strdup_printf(
+        strchr(server, ':') ? "nbd://[%s]:%s/%s" : "nbd://%s:%s/%s", server,
+        kmr_xml_prop(host, "port", port, sizeof(port)) ? port : "10809", name);
 }
 
 int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
@@ -341,7 +333,7 @@ int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
     g_autoptr(GString) list = g_string_new("");
     struct kmr_domxml *dom;
     const xmlNode *disk;
-    char target[64];
+    char target[64], *name;
     int err = kmr_domxml_read_text(xml, strlen(xml), "XML", &dom, NULL);
 
     if (err) {
@@ -350,7 +342,9 @@ int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
         return err;
     }
     disk = kmr_domxml_next_writable(dom, NULL);
-    while (disk && add_reservable(list, disk)) {
+    while (disk && (name = kmr_domxml_reservable_disk(disk))) {
+        g_string_append_printf(list, "%s\n", name);
+        g_free(name);
         disk = kmr_domxml_next_writable(dom, disk);
     }
     if (disk) {

@@ -72,4 +72,10 @@ int kmr_domxml_use_local_disks(struct kmr_domxml *dom,
 int kmr_domxml_reservable(const char *xml, char **ret_list, char *ret_why,
                           size_t size);
 
+/*
+ * Returns one <disk>'s line of that list to g_free(), or NULL if the storage
+ * cannot reserve such a disk for one writer.
+ */
+char *kmr_domxml_reservable_disk(const struct _xmlNode *disk);
+
 #endif

@@ -87,14 +87,19 @@ static void on_file_error(const xmlNode *node, const char *text, void *errors)
 int kmr_ctl_device_change_prepare(struct kmr_ctl_device_change *change,
                                   char **ret_error)
 {
-    struct kmr_domxml_pair plain = { .replicated =
-                                         change->provision.replicated };
+    const struct kmr_ctl_vm *vm = &change->op->vm;
+    struct kmr_domxml_pair plain = {
+        .replicated = change->provision.replicated,
+        .reserved = vm->definition->storage == KMR_CTL_STORAGE_RESERVED,
+    };
     g_autoptr(GString) errors = g_string_new(NULL);
     g_autofree char *xml = NULL;
     struct kmr_domxml *dom;
     xmlNode *device;
-    int err = kmr_domxml_derive(change->defined, NULL, &plain, &xml);
+    int err;
 
+    g_strlcpy(plain.instance, vm->instance, sizeof(plain.instance));
+    err = kmr_domxml_derive(change->defined, NULL, &plain, &xml);
     if (err) {
         return kmr_ctl_error_set(ret_error, err,
                                  "cannot generate the domain XML: %s",

@@ -76,7 +76,8 @@ static int check_disk(const struct kmr_ctl_device_change *change,
             "%s has no writable disk %s; see: kemarictl dumpxml %s", change->vm,
             target, change->vm);
     }
-    if (kmr_xml_prop_is(disk, "type", "network")) {
+    /* NBD and iSCSI have no command for this. */
+    if (kmr_xml_find(disk, "source[@protocol!='rbd']")) {
         return kmr_ctl_error_set(ret_error, -EINVAL,
                                  "disk %s is on a storage server; "
                                  "enlarge it there while %s is stopped",

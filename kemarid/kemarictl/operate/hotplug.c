@@ -28,6 +28,7 @@
 
 #define UNPLUG_TIMEOUT_MS 30000
 #define STORE_TIMEOUT_MS 30000u
+#define SCSI_CONTROLLER "controller[@type='scsi']"
 
 /* QEMU otherwise refuses to hotplug a writable disk (x-kemari-pin-disks). */
 static int allow_disk_hotplug(const struct kmr_ctl_device_change *change,
@@ -57,14 +58,6 @@ static int check_bus(const struct kmr_ctl_device_change *change,
             "disk %s needs bus='virtio' or bus='scsi' for hotplug; "
             "or stop the VM, and run: kemarictl edit %s",
             change->name, change->vm);
-    }
-    /* libvirt would add a controller that cannot be protected. */
-    if (kmr_xml_find(device, "target[@bus='scsi']") &&
-        !kmr_xml_find(kmr_ctl_device_change_devices(change->live),
-                      "controller[@type='scsi']")) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s has no SCSI controller; use bus='virtio'",
-                                 change->vm);
     }
     return 0;
 }
@@ -182,23 +175,32 @@ static int check_unique(const struct kmr_domxml *dom, const xmlNode *device,
     return 0;
 }
 
-static int check_storage(const struct kmr_ctl_device_change *change,
-                         const xmlNode *disk, char **ret_error)
+/*
+ * The guest must not write to a reserved disk before its QEMU is the holder.
+ * Without `take`, this only tests that the storage has reservations.
+ */
+static int reserve(const struct kmr_ctl_device_change *change, bool take,
+                   char **ret_error)
 {
-    if (change->op->vm.definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "disks are reserved only at a boot; "
-                                 "stop the VM, and run: kemarictl edit %s",
-                                 change->vm);
+    const struct kmr_ctl_vm *vm = &change->op->vm;
+    g_autofree char *generation = g_strdup_printf("%lld", vm->generation);
+    g_autofree char *disk = NULL;
+
+    if (vm->definition->storage != KMR_CTL_STORAGE_RESERVED ||
+        !kmr_domxml_is_writable(change->device)) {
+        return 0;
     }
-    if (kmr_xml_find(disk, "source[@protocol='rbd']")) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "the fencing of an RBD image is set up only at a boot; "
-            "stop the VM, and run: kemarictl edit %s",
-            change->vm);
+    disk = kmr_domxml_reservable_disk(change->device);
+    if (!disk) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "disk %s cannot be reserved; use a SCSI disk, "
+                                 "an RBD image or a named NBD export",
+                                 change->name);
     }
-    return 0;
+    return kmr_ctl_program_run(take ? KMR_ARGV("kemari-reserve", "take",
+                                               generation, disk)
+                                    : KMR_ARGV("kemari-reserve", "show", disk),
+                               NULL, STORE_TIMEOUT_MS, NULL, ret_error);
 }
 
 /*
@@ -276,12 +278,27 @@ static int check_attachable(struct kmr_ctl_device_change *change,
          (err = check_node(change, name, ret_error))) ||
         (err = kmr_ctl_device_change_select(change, name, ret_error)) ||
         (err = check_unique(change->live, device, name, ret_error)) ||
-        (err = check_unique(change->defined, device, name, ret_error)) ||
-        (kmr_domxml_is_writable(device) &&
-         (err = check_storage(change, device, ret_error)))) {
+        (err = check_unique(change->defined, device, name, ret_error))) {
         return err;
     }
     return check_bus(change, device, ret_error);
+}
+
+static bool lacks_controller(const struct kmr_domxml *dom, const xmlNode *disk)
+{
+    return kmr_xml_find(disk, "target[@bus='scsi']") &&
+           !kmr_xml_find(kmr_ctl_device_change_devices(dom), SCSI_CONTROLLER);
+}
+
+/* libvirt would add a model that cannot be protected. */
+static xmlNode *add_controller(const struct kmr_domxml *dom)
+{
+    xmlNode *controller = xmlNewChild(kmr_ctl_device_change_devices(dom), NULL,
+                                      BAD_CAST "controller", NULL);
+
+    xmlSetProp(controller, BAD_CAST "type", BAD_CAST "scsi");
+    xmlSetProp(controller, BAD_CAST "model", BAD_CAST "virtio-scsi");
+    return controller;
 }
 
 /* Adds the device in the file `path` to `change->defined`. */
@@ -307,6 +324,9 @@ static int read_device(struct kmr_ctl_device_change *change, const char *path,
     if (!err && !kmr_ctl_device_change_find(change->defined, change->name)) {
         xmlAddChild(kmr_ctl_device_change_devices(change->defined),
                     xmlDocCopyNode(device, kmr_domxml_doc(change->defined), 1));
+    }
+    if (!err && lacks_controller(change->defined, device)) {
+        add_controller(change->defined);
     }
     xmlFreeDoc(doc);
     return err;
@@ -337,6 +357,7 @@ static int check_attach(struct kmr_ctl_operation *op, char **ret_error)
         change->provision.disk =
             kmr_domxml_is_writable(change->device) ? name : "";
         change->provision.only_online = kmr_xml_is(change->device, "interface");
+        err = reserve(change, false, ret_error);
     }
     if (err ||
         (err = kmr_ctl_device_change_provision(change, false, ret_error)) ||
@@ -364,6 +385,15 @@ static int undo_attach(struct kmr_ctl_device_change *change, int err,
         "%s is not attached, and the definition is unchanged: ", change->name);
 }
 
+static int attach_live(const struct kmr_ctl_device_change *change,
+                       xmlNode *device, char **ret_error)
+{
+    return kmr_ctl_device_change_virsh(change,
+                                       KMR_ARGV("attach-device", "--live",
+                                                change->vm, "/dev/stdin"),
+                                       device, NULL, ret_error);
+}
+
 /* Stores the definition, and plugs in the prepared device. */
 static int plug(struct kmr_ctl_device_change *change, char **ret_error)
 {
@@ -382,18 +412,19 @@ static int plug(struct kmr_ctl_device_change *change, char **ret_error)
     }
     if ((err = kmr_ctl_device_change_provision(change, true, ret_error)) ||
         (err = kmr_ctl_device_change_suspend(change, ret_error)) ||
+        (err = reserve(change, true, ret_error)) ||
         (writable && (err = forget_target(change, change->name, ret_error))) ||
         (err = kmr_ctl_device_change_store(change, true, ret_error))) {
         return err;
     }
     printf("Attaching %s\n", change->name);
-    if (writable && (err = allow_disk_hotplug(change, true, ret_error))) {
+    if ((lacks_controller(change->live, device) &&
+         (err =
+              attach_live(change, add_controller(change->live), ret_error))) ||
+        (writable && (err = allow_disk_hotplug(change, true, ret_error)))) {
         return undo_attach(change, err, ret_error);
     }
-    err = kmr_ctl_device_change_virsh(change,
-                                      KMR_ARGV("attach-device", "--live",
-                                               change->vm, "/dev/stdin"),
-                                      device, NULL, ret_error);
+    err = attach_live(change, device, ret_error);
     if (writable) {
         allow_disk_hotplug(change, false, NULL);
     }
@@ -437,10 +468,16 @@ static int check_detachable(const struct kmr_ctl_device_change *change,
     while (other == device || kmr_domxml_tpm_is_image(other)) {
         other = kmr_domxml_next_writable(change->live, other);
     }
-    if (kmr_domxml_is_writable(device) && !other) {
+    /*
+     * A reservation needs a disk. A replica without one counts as empty, so its
+     * UEFI variables could be overwritten.
+     */
+    if (kmr_domxml_is_writable(device) && !other &&
+        change->op->vm.definition->storage != KMR_CTL_STORAGE_SHARED) {
         return kmr_ctl_error_set(ret_error, -EINVAL,
-                                 "%s is the only writable disk of %s", name,
-                                 change->vm);
+                                 "%s is the only writable disk of %s; "
+                                 "attach its successor first",
+                                 name, change->vm);
     }
     return check_bus(change, device, ret_error);
 }

@@ -97,14 +97,31 @@ def test_removed_devices_stay_away(vm):
     assert not found.keys() & {SECOND, "vdc"} and not found["sda"]
 
 
-@pytest.mark.disks("shared")
+@pytest.mark.disks("replicated")
+def test_first_scsi_disk_gets_a_controller(vm):
+    image = f"{disks.IMAGE_DIR}/scsi.qcow2"
+    disk = devices.disk_file(vm.primary, image, "sdb", "scsi")
+    change(vm, f"attach vm0 {disk}")
+    assert assert_survives_takeover_and_boot(vm)["sdb"] == image
+
+
+@pytest.mark.disks("shared", "reserved")
 def test_changes_with_shared_disks(vm):
     pair.assert_kemarictl(vm.primary, "grow vm0 vda 1G", 1, "storage server")
+    port = disks.PORT if vm.kind == "reserved" else 10809
     disk = devices.xml_file(
         vm.primary, "<disk type='network'><source protocol='nbd' name='added'>"
-        "<host name='10.77.3.100' port='10809'/></source>"
+        f"<host name='10.77.3.100' port='{port}'/></source>"
         "<target dev='vdb' bus='virtio'/></disk>")
     change(vm, f"attach vm0 {disk}")
+    if vm.kind == "reserved":
+        assert pair.status()["primary"]["instance"] in pair.on(
+            vm.primary, "kemari-reserve", "show",
+            f"nbd://10.77.3.100:{port}/added")
     change(vm, f"detach vm0 {SECOND}")
     found = assert_survives_takeover_and_boot(vm)
     assert "vdb" in found and SECOND not in found
+    vm.verify()
+    change(vm, "detach vm0 vdb")
+    pair.assert_kemarictl(vm.primary, "detach vm0 vda",
+                          int(vm.kind == "reserved"))

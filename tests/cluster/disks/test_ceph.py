@@ -7,7 +7,8 @@ import uuid
 import pytest
 
 from kmrtest.ceph import KEY, POOL, PORT, Cluster
-from kmrtest.lab import base, disks, faults, net, pacemaker, pair, plain, power
+from kmrtest.lab import (base, devices, disks, faults, net, pacemaker, pair,
+                         plain, power)
 from kmrtest.lab.backups import Backup
 from kmrtest.lab.client import Client
 from kmrtest.lab.protected import ProtectedVM
@@ -90,6 +91,8 @@ def test_tpm_state_on_rbd(ceph, vm_class):
 
 
 def test_adoption_failover_backup_and_release(ceph):
+    edit_domain("</devices>", "<controller type='scsi' model='virtio-scsi'/>"
+                "</devices>")
     plain.start(kind="shared")
     client = Client()
     client.start()
@@ -97,13 +100,19 @@ def test_adoption_failover_backup_and_release(ceph):
     pair.assert_kemarictl("node1", "adopt vm0", 1, "virsh secret-define")
     define_secret("node2")
     pair.assert_kemarictl("node1", "adopt vm0", 0)
-    standby = pair.wait_protected()["standby"]["node"]
-    assert pair.status()["reserved"]
+    assert pair.wait_protected()["reserved"]
+    disk = devices.xml_file("node1", "<disk type='network'>"
+                            f"{new_source(ceph, 8)}"
+                            "<target dev='sda' bus='scsi'/></disk>")
+    for command in "grow vm0 vda 96M", f"attach vm0 {disk}":
+        pair.assert_kemarictl("node1", command, 0, "is protected")
+    standby = pair.sides()[1]
 
     faults.signal_qemu("node1")
     wait_for("the takeover", lambda: pair.primary() == standby, 120)
     client.wait_for_answers()
-    assert len(ceph.blocklist()) == 1
+    assert len(ceph.blocklist()) == 2
+    assert devices.capacity_mib(standby, "vm0") == 96
 
     pair.wait_protected()
     pacemaker.wait_promoted(standby)

@@ -10,12 +10,16 @@ import re
 
 import pytest
 
-from kmrtest.lab import admin, base, cluster, faults, lvm, nested, net, pair
+from kmrtest.lab import (admin, base, cluster, devices, faults, lvm, nested,
+                         net, pair)
 from kmrtest.lab.nested import HOSTS, QUORUM_NODE
 from kmrtest.lab.site_scenario import Scenario, at_each_boot
 
 WATCHDOG_S = 45
 DIRECT_LINKS = "repl", "storage"
+DATA_DISK = ("<disk type='block'><driver type='raw' cache='none'/>"
+             "<source dev='/dev/vg/data'/><target dev='vdb' bus='virtio'/>"
+             "</disk>")
 # This gives adopt's resource the timeouts and intervals of nested.configure().
 SLOW_OPERATIONS = r"""#!/bin/sh
 case $* in *--xml-pipe*) ;; *) exec /usr/sbin/cibadmin "$@" ;; esac
@@ -87,6 +91,15 @@ def test_small_site(lab, record_property):
     for node in HOSTS:
         size, allocated = lvm.size_mib(node, "vm0")
         assert size == 80 and 0 < allocated < 8
+
+    pair.shell(site.primary, f"""
+        lvcreate -V 8m -n data vg/pool
+        qemu-io -f raw -t none -c 'write {devices.DATA}' /dev/vg/data
+        echo "{DATA_DISK}" >/run/data.xml""")
+    admin.run("kemarictl attach vm0 /run/data.xml", site.primary)
+    site.wait_protected()
+    pair.shell(site.standby, "qemu-io -f raw -t none -rU "
+               f"-c 'read {devices.DATA}' /dev/vg/data")
 
     lost = site.primary
     site.cut_power(faults.vanish)

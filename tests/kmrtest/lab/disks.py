@@ -53,13 +53,13 @@ def add_replica(node, vm="vm0", form="qcow2", size=SIZE):
 
 
 def serve_reserved():
-    """Serves vm0's disk with storage fencing.
+    """Serves the disks "vm0" and "added" with storage fencing.
 
     See docs/design/storage-fencing.md.
     """
     directory = base.DATA + "/reserved"
     os.mkdir(directory)
-    base.run(["truncate", "-s", SIZE, directory + "/vm0"])
+    base.run(["truncate", "-s", SIZE, directory + "/vm0", directory + "/added"])
     # nbdkit ends with its parent, and the lab may outlive this program.
     base.start("reserved", net.namespace("storage") + [
         "sh", "-c", '"$@" & wait', "sh", "nbdkit", "-f",

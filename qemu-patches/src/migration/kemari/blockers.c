@@ -134,12 +134,17 @@ bool migration_check_device_unpinned(const DeviceState *dev, Error **errp)
 {
     BlockBackend *blk;
 
-    if (disk_hotplug) {
-        return true;
-    }
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        if (is_pinned(blk) && contains_device(dev, blk_get_attached_dev(blk))) {
+        if (!is_pinned(blk) ||
+            !contains_device(dev, blk_get_attached_dev(blk))) {
+            continue;
+        }
+        if (!disk_hotplug) {
             set_pinned_error(blk, errp);
+            return false;
+        }
+        /* A successor can fence only a writer that has registered itself. */
+        if (!dev->realized && !kemari_blk_init_rbd_fence(blk, errp)) {
             return false;
         }
     }

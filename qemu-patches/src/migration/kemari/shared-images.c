@@ -108,12 +108,16 @@ BlockDriverState *kemari_blk_rbd_node(BlockBackend *blk)
     return bs && bs->drv ? bs : NULL;
 }
 
-static bool init_rbd_image(BlockBackend *blk, BlockDriverState *rbd,
-                           Error **errp)
+bool kemari_blk_init_rbd_fence(BlockBackend *blk, Error **errp)
 {
+    BlockDriverState *rbd = kemari_blk_rbd_node(blk);
     g_autofree char *vm = qemu_uuid_unparse_strdup(&qemu_uuid);
-    const char *format = bdrv_get_format_name(blk_bs(blk));
+    const char *format;
 
+    if (!rbd || qemu_rbd_fence_identity(rbd)) {
+        return true;
+    }
+    format = bdrv_get_format_name(blk_bs(blk));
     /* The format's driver has read metadata that a late write may change. */
     if (blk_bs(blk) != rbd && strcmp(format, "raw")) {
         error_setg(errp, "the RBD image has format '%s': use raw", format);
@@ -131,10 +135,9 @@ static void init_rbd_images(Notifier *notifier, void *data)
         return;
     }
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        BlockDriverState *rbd = kemari_blk_rbd_node(blk);
         Error *err = NULL;
 
-        if (rbd && !init_rbd_image(blk, rbd, &err)) {
+        if (!kemari_blk_init_rbd_fence(blk, &err)) {
             error_reportf_err(err, "disk '%s': ", kemari_blk_name(blk));
             exit(1);
         }

@@ -31,6 +31,13 @@ const char *kemari_blk_name(BlockBackend *blk);
 BlockDriverState *kemari_blk_rbd_node(BlockBackend *blk);
 
 /**
+ * kemari_blk_init_rbd_fence:
+ *
+ * Enable the fencing of that node, if there is one.  This blocks.
+ */
+bool kemari_blk_init_rbd_fence(BlockBackend *blk, Error **errp);
+
+/**
  * kemari_shared_images_list:
  *
  * Returns a new array of the shared and the read-only images.  Freeing it
