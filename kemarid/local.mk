@@ -116,6 +116,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/rebalance_request.c kemarid/daemon/rebalance_request.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \
+	kemarid/daemon/replica_watch.c kemarid/daemon/replica_watch.h \
 	kemarid/daemon/resource_action.c kemarid/daemon/resource_action.h \
 	kemarid/daemon/room.c kemarid/daemon/room.h \
 	kemarid/daemon/self_fence.c kemarid/daemon/self_fence.h \

@@ -56,6 +56,7 @@
 #include "daemon/storage_watch.h"
 #include "daemon/vm.h"
 #include "state/recorder.h"
+#include "daemon/replica_watch.h"
 
 #define SHUTDOWN_TIMEOUT_MS 2000u /* time for giving up the votes */
 #define TICK_MIN_MS 5u /* A past deadline must not cause a busy loop. */
@@ -359,6 +360,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_frame_relay_attach(vm);
     kmr_guest_watch_attach(vm);
     kmr_local_replica_attach(vm);
+    kmr_replica_watch_attach(vm);
     kmr_memory_keeper_attach(vm);
     kmr_mismatch_attach(vm);
     kmr_network_watch_attach(vm);
@@ -383,6 +385,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_frame_relay_detach(vm);
     kmr_guest_watch_detach(vm);
     kmr_local_replica_detach(vm);
+    kmr_replica_watch_detach(vm);
     kmr_memory_keeper_detach(vm);
     kmr_mismatch_detach(vm);
     kmr_network_watch_detach(vm);

@@ -3,8 +3,8 @@
 #define KMR_DAEMON_LOCAL_REPLICA_H
 
 /*
- * This module manages this node's replica of a VM's disks: its metadata and its
- * image files. See docs/design/replicas.md.
+ * This module manages the metadata of this node's replica of a VM's disks.
+ * See docs/design/replicas.md.
  *
  * A replica is one node's copy of the disks, and its metadata tells which
  * version of the data it holds (core/replica.h). The VM's state machine, the
@@ -15,7 +15,6 @@
 #include <stdint.h>
 
 #include "daemon/vm.h"
-#include "hypervisor/domxml.h"
 
 typedef void (*kmr_local_replica_cb)(struct kmr_vm *vm, void *user);
 
@@ -45,15 +44,6 @@ bool kmr_local_replica_when_idle(struct kmr_vm *vm,
                                  kmr_local_replica_cb cb, void *user);
 
 /*
- * Checks the images for outside changes now, as a timer does every second. A
- * finding becomes an event for the pair.
- */
-void kmr_local_replica_check(struct kmr_vm *vm);
-
-/* Returns true until each changed base has proved to be an identical copy. */
-bool kmr_local_replica_is_hashing(const struct kmr_vm *vm);
-
-/*
  * Has the store record and measure the disks in `xml`, the primary's live XML,
  * which is copied. Disks may have been attached, detached or grown.
  */
@@ -61,19 +51,6 @@ void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml);
 
 /* Returns those sizes (kemarictl/disk/image_size.h) once known, or else "". */
 const char *kmr_local_replica_sizes(const struct kmr_vm *vm);
-
-/*
- * Returns false, and a message of up to KMR_REASON_MAX bytes, if the open
- * replica does not list each writable disk of `live`. No pair may form then:
- * after a takeover, an empty image of such a disk would pass for a new one, and
- * the write-intent bitmap would be trusted for it.
- */
-bool kmr_local_replica_has_disks(const struct kmr_vm *vm,
-                                 const struct kmr_domxml *live,
-                                 char *ret_reason);
-
-/* Records `vm->proc` as the only process that may write to the images. */
-void kmr_local_replica_set_writer(struct kmr_vm *vm);
 
 /*
  * Returns the operator's XML as it was when the replica was last opened, or "".

@@ -22,13 +22,13 @@
 #include "daemon/engine_driver.h"
 #include "daemon/frame_relay.h"
 #include "daemon/host_health.h"
-#include "daemon/local_replica.h"
 #include "daemon/membership.h"
 #include "daemon/node_load.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/vm.h"
+#include "daemon/replica_watch.h"
 
 #define IGNORED_LOG_INTERVAL_MS 60000u
 
@@ -88,7 +88,7 @@ static void route_vm_message(struct kmr_daemon *daemon,
      * that awaits its sync.
      */
     if (msg->type == KMR_MSG_FROZEN || msg->type == KMR_MSG_READY) {
-        kmr_local_replica_check(vm);
+        kmr_replica_watch_check(vm);
     }
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);

@@ -16,13 +16,13 @@
 #include "daemon/engine_driver.h"
 #include "daemon/guest_watch.h"
 #include "daemon/host_health.h"
-#include "daemon/local_replica.h"
 #include "daemon/memory_keeper.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_process.h"
 #include "daemon/vm.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_event.h"
+#include "daemon/replica_watch.h"
 
 /*
  * Handles a change of the replication state. `instance` is the UUID of the QEMU
@@ -40,7 +40,7 @@ static void on_state(struct kmr_vm *vm, const char *data)
                vm->pair.vm, kmr_engine_text(status.state), status.reason);
         if (status.state == KMR_ENGINE_IN_SYNC) {
             /* The resync may have copied damaged data. */
-            kmr_local_replica_check(vm);
+            kmr_replica_watch_check(vm);
         }
         /* The last argument marks the status as an event, and not a poll. */
         kmr_engine_driver_on_status(vm, &status, false);

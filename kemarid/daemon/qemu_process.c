@@ -32,6 +32,7 @@
 #include "daemon/storage_fence.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
+#include "daemon/replica_watch.h"
 
 struct kmr_qemu {
     struct kmr_virt_worker *worker; /* makes the blocking libvirt calls */
@@ -167,7 +168,7 @@ static void watch_process(struct kmr_vm *vm)
                (int)vm->proc.pid, strerror(-err));
     }
     kmr_frame_relay_open(vm);
-    kmr_local_replica_set_writer(vm);
+    kmr_replica_watch_set_writer(vm);
     kmr_qemu_monitor_open(vm); /* Events arrive only while connected. */
 }
 
@@ -370,7 +371,7 @@ static void on_created(const struct kmr_virt_reply *reply, void *user)
 
     if (reply->err == 0) {
         find_process(vm);
-        kmr_local_replica_check(vm);
+        kmr_replica_watch_check(vm);
     }
     on_libvirt_reply(reply, vm);
 }

@@ -26,6 +26,7 @@
 #include "daemon/json_text.h"
 #include "daemon/local_replica.h"
 #include "daemon/persist.h"
+#include "daemon/replica_watch.h"
 
 #define FAILED 1
 #define NOT_ACCEPTED 2 /* exit status without --accept-data-loss */
@@ -337,7 +338,7 @@ static void on_checked(struct kmr_vm *vm, void *client)
         blocker = pair->disks.damage == KMR_DAMAGE_NONE ? KMR_BLOCKER_NONE
                                                         : KMR_BLOCKER_UNUSABLE;
     }
-    if (blocker == KMR_BLOCKER_NONE && kmr_local_replica_is_hashing(vm)) {
+    if (blocker == KMR_BLOCKER_NONE && kmr_replica_watch_is_hashing(vm)) {
         reply(client, EX_TEMPFAIL, "a new base image is still being compared");
     } else if (blocker == KMR_BLOCKER_NONE) {
         kmr_ipc_reply(client, 0, "", "");
@@ -351,7 +352,7 @@ static void on_checked(struct kmr_vm *vm, void *client)
 
 void kmr_replica_admin_check(struct kmr_vm *vm, struct kmr_ipc_client *client)
 {
-    kmr_local_replica_check(vm);
+    kmr_replica_watch_check(vm);
     step_then(vm, inspect, on_checked, client);
 }
 

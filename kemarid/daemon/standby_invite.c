@@ -35,6 +35,7 @@
 #include "hypervisor/virt.h"
 #include "hypervisor/xmltree.h"
 #include "storage/shareddisk.h"
+#include "daemon/replica_watch.h"
 
 struct kmr_standby_invite_state {
     struct kmr_qomwalk *walk;  /* the running device check, or NULL */
@@ -92,7 +93,7 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
     if (!vm->invite->live || strcmp(vm->pair.peer, msg->id) != 0) {
         return; /* The invitation was withdrawn in the meantime. */
     }
-    if (!kmr_local_replica_has_disks(vm, vm->invite->live, reason)) {
+    if (!kmr_replica_watch_has_disks(vm, vm->invite->live, reason)) {
         refuse(vm, reason);
         return;
     }

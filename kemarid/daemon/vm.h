@@ -53,7 +53,7 @@ struct kmr_vm {
     struct kmr_qmp_client *monitor; /* qemu_monitor.c */
     char *primary_xml;              /* domain_config.c */
     bool health_attr_cleared;       /* host_health.c */
-    unsigned used_percent;          /* local_replica.c */
+    unsigned used_percent;          /* replica_watch.c */
     bool first_monitor;             /* resource_action.c */
 
     /*
@@ -67,6 +67,7 @@ struct kmr_vm {
     struct kmr_frame_relay *relay;
     struct kmr_guest_watch *guest;
     struct kmr_local_replica *replica;
+    struct kmr_replica_watch *replica_watch;
     struct kmr_memory_keeper *keeper;
     struct kmr_mismatch *mismatch;
     struct kmr_network_watch *network;
