@@ -105,23 +105,25 @@ def test_first_scsi_disk_gets_a_controller(vm):
     assert assert_survives_takeover_and_boot(vm)["sdb"] == image
 
 
-@pytest.mark.disks("shared", "reserved")
-def test_changes_with_shared_disks(vm):
+@pytest.mark.parametrize("reserved", [
+    pytest.param(False, id="shared", marks=pytest.mark.disks("shared")),
+    pytest.param(True, id="reserved", marks=pytest.mark.disks("reserved"))])
+def test_changes_with_shared_disks(vm, reserved):
     pair.assert_kemarictl(vm.primary, "grow vm0 vda 1G", 1, "storage server")
-    port = disks.PORT if vm.kind == "reserved" else 10809
+    port = disks.PORT if reserved else 10809
     disk = devices.xml_file(
         vm.primary, "<disk type='network'><source protocol='nbd' name='added'>"
         f"<host name='10.77.3.100' port='{port}'/></source>"
         "<target dev='vdb' bus='virtio'/></disk>")
     change(vm, f"attach vm0 {disk}")
-    if vm.kind == "reserved":
-        assert pair.status()["primary"]["instance"] in pair.on(
-            vm.primary, "kemari-reserve", "show",
-            f"nbd://10.77.3.100:{port}/added")
+    if reserved:
+        holder = "added@" + pair.status()["primary"]["instance"]
+        assert holder in pair.on(vm.primary, "virsh", "dumpxml", "vm0")
+        pair.on(vm.primary, "qemu-io", "-f", "raw", "-c", "write 0 4k",
+                f"nbd://10.77.3.100:{port}/{holder}")
     change(vm, f"detach vm0 {SECOND}")
     found = assert_survives_takeover_and_boot(vm)
     assert "vdb" in found and SECOND not in found
     vm.verify()
     change(vm, "detach vm0 vdb")
-    pair.assert_kemarictl(vm.primary, "detach vm0 vda",
-                          int(vm.kind == "reserved"))
+    pair.assert_kemarictl(vm.primary, "detach vm0 vda", int(reserved))
