@@ -68,8 +68,11 @@ static void on_overload(struct kmr_vm *vm, const char *data)
 
 static void on_shutdown(struct kmr_vm *vm, const char *data)
 {
-    /* With -no-shutdown QEMU only pauses. libvirtd or kemarid kills it. */
-    if (kmr_qmp_event_is_guest_shutdown(data)) {
+    /*
+     * With -no-shutdown QEMU only pauses. libvirtd or kemarid kills it. During
+     * a stop, `virsh destroy` is a power-off too, and must cause no takeover.
+     */
+    if (kmr_qmp_event_is_guest_shutdown(data) || vm->pair.shutting_down) {
         kmr_qemu_on_power_off(vm);
     }
 }

@@ -166,6 +166,21 @@ static char *describe(const struct kmr_pair *pair, const struct entry *entry)
     return g_string_free(text, false);
 }
 
+/* Returns true if the only current replica is missing or unusable. */
+static bool has_lost_images(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+    struct entry entry;
+
+    for (unsigned i = 0; !record->standby.node[0] && i <= KMR_PEERS_MAX; i++) {
+        if (entry_at(pair, i, &entry) &&
+            kmr_record_is_current(record, entry.node)) {
+            return entry.replica->images == KMR_IMAGES_UNUSABLE;
+        }
+    }
+    return false;
+}
+
 /*
  * Returns true if the VM cannot boot until the operator chooses a replica. A
  * node that merely lacks the data must not advise force-boot while another node
@@ -180,12 +195,12 @@ static bool needs_choice(const struct kmr_pair *pair)
      * Doubts about the data need a choice, unless the first boot belongs on
      * another node, or the local images cannot be used at all.
      */
-    if (pair->logged_blocker != KMR_BLOCKER_STALE) {
+    if (pair->logged_blocker != KMR_BLOCKER_STALE && !has_lost_images(pair)) {
         return kmr_blocker_is_data_error(pair->logged_blocker) &&
                pair->logged_blocker != KMR_BLOCKER_NOT_ORIGIN &&
                pair->logged_blocker != KMR_BLOCKER_UNUSABLE;
     }
-    /* The local replica is stale. Look for a node that can boot instead. */
+    /* Look for a node that can boot instead. */
     for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
         if (entry_at(pair, i, &entry) && kmr_replica_is_intact(entry.replica) &&
             kmr_record_is_current(&pair->consensus.record, entry.node)) {
@@ -227,7 +242,7 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
                          "kemarictl force-boot %s",
                          pair->vm));
     } else if (!is_running(&pair->consensus.record) && replica->stamp != 0 &&
-               !replica->empty &&
+               !replica->empty && replica->images != KMR_IMAGES_UNUSABLE &&
                (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
         json_array_append_new(
             choices, json_sprintf("to boot it, on %s: kemarictl force-boot %s",
@@ -250,8 +265,10 @@ void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks)
             kept += is_kept(&vm->pair, &entry);
             json_array_append_new(
                 list,
-                json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:I, s:o, s:o}",
+                json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:b, s:I, s:o, s:o}",
                           "node", entry.node, "open", entry.replica->meta.open,
+                          "unusable",
+                          entry.replica->images == KMR_IMAGES_UNUSABLE,
                           "intact", kmr_replica_is_intact(entry.replica),
                           "empty",
                           entry.replica->empty && !entry.replica->meta.open,

@@ -63,7 +63,8 @@ static int inspect_domain(struct kmr_ctl_transfer *transfer, const char *node,
     if (domain.state == KMR_CTL_RUN_OFF && !domain.persistent) {
         return kmr_ctl_error_set(
             ret_error, -ENOENT,
-            "libvirt on %s has no domain %s; run this command on its node",
+            "libvirt on %s has no domain %s; run this command on its node, "
+            "with the name that `virsh list` shows",
             node, vm);
     }
     if (domain.state != KMR_CTL_RUN_OFF &&

@@ -85,7 +85,9 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
         if (strcmp(other->node, vm->node) == 0 || other->empty) {
             continue;
         }
+        /* If the newest images are lost, a stale replica is the best one. */
         if (other->current && other->reported && !complete &&
+            !(other->unusable && own->intact && !own->empty) &&
             (!own->current || (!begun && (own->empty || other->intact)))) {
             return kmr_ctl_error_set(
                 ret_error, -ESTALE,
@@ -105,6 +107,11 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                       "may have data that this node lacks\n"
                     : "  the newest data stays on %s, which is offline, and "
                       "will NOT boot again\n",
+                other->node);
+        }
+        if (own->unusable && other->intact && !begun) {
+            g_string_append_printf(
+                losses, "  to keep that replica, restore on %s instead\n",
                 other->node);
         }
     }

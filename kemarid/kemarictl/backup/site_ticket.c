@@ -11,6 +11,8 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/cib.h"
+#include "hypervisor/xmltree.h"
 
 #define TOOL_TIMEOUT_MS 10000u
 /* booth may look at a manual ticket only once a minute. */
@@ -112,12 +114,15 @@ int kmr_ctl_site_ticket_revoke(const char *ticket, char **ret_error)
 int kmr_ctl_site_ticket_require(const char *ticket, const char *resource,
                                 char **ret_error)
 {
-    g_autofree char *xml = g_markup_printf_escaped(
-        "<rsc_ticket id='kemari-ticket-%s' rsc='%s' ticket='%s' "
-        "loss-policy='stop'/>",
-        resource, resource, ticket);
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    int err = kmr_ctl_cib_read(&cib, ret_error);
 
-    return run(KMR_ARGV("cibadmin", "--modify", "--allow-create", "--scope",
-                        "constraints", "--xml-text", xml),
-               NULL, ret_error);
+    if (err) {
+        return err;
+    }
+    kmr_ctl_cib_put(kmr_xml_child(cib.config, "constraints"),
+                    "<rsc_ticket id='kemari-ticket-%s' rsc='%s' ticket='%s' "
+                    "loss-policy='stop'/>",
+                    resource, resource, ticket);
+    return kmr_ctl_cib_commit(&cib, ret_error);
 }

@@ -166,6 +166,10 @@ static void print_next_step(const struct kmr_ctl_definition *new,
            new->origin ? " and the origin " : "",
            new->origin ? new->origin : "");
     if (!resource->id[0]) {
+        if (new->storage == KMR_CTL_STORAGE_REPLICATED) {
+            printf("To create its replicas, run: kemarictl provision %s\n",
+                   new->vm);
+        }
         printf("To start it, run: kemarictl start %s\n", new->vm);
     } else if (strcmp(resource->id, new->vm) != 0) {
         printf("The resource %s still uses %s. Replace it by a resource named "

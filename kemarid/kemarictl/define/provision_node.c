@@ -297,16 +297,21 @@ static void provide_file(struct task *task, const struct image *image)
     if (directory >= 0) {
         close(directory);
     }
-    if (error) {
+    if (directory == -ENOENT) {
+        add(task->errors,
+            "disk %s: there is no directory %s; create or mount it",
+            image->target, parent);
+    } else if (error) {
         KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = chain_of(image, -1);
         const struct kmr_ctl_chain *base = chain->backing;
         g_autofree char *options =
-            base ? g_strdup_printf(" -u -b %s -F %s", base->name, base->format)
-                 : g_strdup("");
+            base
+                ? g_strdup_printf(" -u -b '%s' -F %s", base->name, base->format)
+                : g_strdup("");
 
         add(task->errors,
             "disk %s: kemarid cannot create an image in %s: %s; run on that "
-            "node: qemu-img create -f %s%s %s %lld",
+            "node: qemu-img create -f %s%s '%s' %lld",
             image->target, parent, error, image->format, options, image->path,
             image->bytes);
     } else if (json_array_size(task->errors) == 0) {

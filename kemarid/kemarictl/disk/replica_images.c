@@ -456,11 +456,10 @@ bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
 
         /* Only the NVRAM file may be missing, because libvirt creates it. */
         if (empty && !is_kind(image, "nvram")) {
-            return fail(
-                ret_error,
-                "disk %s: %s: %s; a standby needs an empty image of the "
-                "primary's size there (qemu-img create)",
-                name, path, strerror(errno));
+            return fail(ret_error,
+                        "disk %s: %s: %s; to give a standby an empty image, "
+                        "run: kemarictl provision --all",
+                        name, path, strerror(errno));
         }
         take_stamp(image, status, exclusive);
         if (is_kind(image, "disk")) {

@@ -125,18 +125,33 @@ static void print_verify(const json_t *pair)
     }
 }
 
+static bool is_unusable(const json_t *disks, const char *node)
+{
+    const json_t *replica;
+    size_t i;
+
+    json_array_foreach(json_object_get(disks, "replicas"), i, replica) {
+        if (kmr_ctl_json_is(replica, "node", node)) {
+            return kmr_ctl_json_bool(replica, "unusable");
+        }
+    }
+    return false;
+}
+
 static void print_disks(const json_t *disks)
 {
     const json_t *item;
-    size_t i;
+    size_t i, count = 0;
 
     if (!json_is_object(disks)) {
         return;
     }
     printf("  %-9s replicated", "disks");
     json_array_foreach(json_object_get(disks, "current"), i, item) {
-        printf("%s %s", i ? " and" : "; up to date on",
-               json_string_value(item));
+        if (!is_unusable(disks, json_string_value(item))) {
+            printf("%s %s", count++ ? " and" : "; up to date on",
+                   json_string_value(item));
+        }
     }
     putchar('\n');
     json_array_foreach(json_object_get(disks, "disks"), i, item) {

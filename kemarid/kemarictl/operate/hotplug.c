@@ -132,6 +132,24 @@ static void complete_nic(xmlNode *nic, const char *uuid, const char *text)
     set_default(nic, "model", "type", "virtio");
 }
 
+/* From sdh on, libvirt would use a second controller, of its default model. */
+static void complete_scsi_disk(xmlNode *disk)
+{
+    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+    g_autofree char *unit = NULL;
+    int number = 0;
+
+    if (!g_regex_match_simple("^sd[a-z]{1,2}$", target, 0, 0)) {
+        return;
+    }
+    for (const char *letter = target + strlen("sd"); *letter; letter++) {
+        number = number * ('z' - 'a' + 1) + *letter - 'a' + 1;
+    }
+    unit = g_strdup_printf("%d", number - 1);
+    set_default(disk, "address", "type", "drive");
+    set_default(disk, "address", "unit", unit);
+}
+
 /* Returns true if `other` has each attribute of the <source> of `device`. */
 static bool has_source(const xmlNode *other, const xmlNode *device)
 {
@@ -319,6 +337,9 @@ static int read_device(struct kmr_ctl_device_change *change, const char *path,
     device = xmlDocGetRootElement(doc);
     if (kmr_xml_is(device, "interface")) {
         complete_nic(device, kmr_domxml_uuid(change->live), text);
+    } else if (kmr_xml_find(device,
+                            "self::*[not(address)]/target[@bus='scsi']/@dev")) {
+        complete_scsi_disk(device);
     }
     err = check_attachable(change, device, ret_error);
     if (!err && !kmr_ctl_device_change_find(change->defined, change->name)) {

@@ -23,6 +23,7 @@
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/placeholder.h"
+#include "hypervisor/domxml_tpm.h"
 
 #define RECORD_ID "kemari-former-%s"
 #define RECORD "resources/template[@id='" RECORD_ID "']"
@@ -30,6 +31,10 @@
     "primitive[@type='VirtualDomain' or @template=" \
     "//template[@type='VirtualDomain']/@id]"
 #define CONFIG_FILE "instance_attributes/nvpair[@name='config']/@value"
+#define GUEST_DISK                                                            \
+    "devices/disk[not(@device='cdrom' or target/@dev='" KMR_DOMXML_TPM_TARGET \
+    "')]"
+#define IMAGE "source/@file | source/@dev"
 #define ONLINE "status/node_state[@crmd='online']"
 #define HISTORY "lrm/*/lrm_resource[@id='%s']/lrm_rsc_op"
 #define IN_MAINTENANCE                                      \
@@ -199,6 +204,35 @@ static int delete_running(struct kmr_ctl_cib *cib, xmlNode *primitive,
     return kmr_ctl_cib_commit(cib, ret_error);
 }
 
+/*
+ * Returns true if the resource's file lacks a disk of the domain `xml`, or has
+ * another image for it. A snapshot or a hotplug does not update that file.
+ */
+static bool has_stale_disks(const xmlNode *primitive, const char *xml)
+{
+    g_autofree char *path = kmr_xml_text(kmr_xml_find(primitive, CONFIG_FILE));
+    g_autoptr(xmlDoc) live = kmr_xml_parse(xml, strlen(xml));
+    struct kmr_domxml *dom = NULL;
+    bool stale = kmr_domxml_read_file(path, &dom, NULL) != 0;
+    const xmlNode *disk;
+
+    for (int i = 1; !stale && (disk = kmr_xml_findf(xmlDocGetRootElement(live),
+                                                    GUEST_DISK "[%d]", i));
+         i++) {
+        g_autofree char *target =
+            kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+        const xmlNode *old =
+            kmr_xml_findf(xmlDocGetRootElement(kmr_domxml_doc(dom)),
+                          GUEST_DISK "[target/@dev='%s']", target);
+        g_autofree char *then = kmr_xml_text(kmr_xml_find(old, IMAGE));
+        g_autofree char *now = kmr_xml_text(kmr_xml_find(disk, IMAGE));
+
+        stale = !old || (then && g_strcmp0(then, now) != 0);
+    }
+    kmr_domxml_free(dom);
+    return stale;
+}
+
 int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
                                  const struct kmr_ctl_transfer *transfer,
                                  const char *xml, char **ret_error)
@@ -220,7 +254,8 @@ int kmr_ctl_virtual_domain_begin(const struct kmr_ctl_vm *vm,
         record = kmr_xml_parse("<former/>", strlen("<former/>"));
         root = xmlDocGetRootElement(record);
         xmlAddChild(root, xmlDocCopyNode(present, record, 1));
-        kmr_xml_set(root, "checksum", sum);
+        kmr_xml_set(root, "checksum",
+                    has_stale_disks(present, xml) ? NULL : sum);
         kmr_xml_set(root, "pin", transfer->replicated ? vm->node : NULL);
         write_record(cib.config, vm->name, record);
         kmr_ctl_cib_set_meta(present, "is-managed", "false");

@@ -24,6 +24,7 @@ struct kmr_ctl_replica {
     bool current;  /* The ownership record says that it has the newest data. */
     bool reported; /* Its node has inspected it. Otherwise the rest is unset. */
     bool intact;   /* Its images are as the guest has left them. */
+    bool unusable; /* One of them is missing, or cannot be opened. */
     bool empty;    /* None of them has data. */
     bool open;     /* A QEMU uses it. */
     bool diverged; /* It is stale, and has data that the local one never had. */

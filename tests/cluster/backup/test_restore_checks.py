@@ -6,12 +6,13 @@ import sys
 
 import pytest
 
-from kmrtest.lab import cluster, faults, ledger, pair
+from kmrtest.lab import admin, cluster, faults, ledger, pair
 from kmrtest.lab.backups import (Backup, assert_same, edit_xml, fill, intercept,
                                  outside, restore)
 from kmrtest.lab.base import SHARED
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.wait import now_us
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
@@ -72,6 +73,27 @@ def test_stale_node_does_not_replace_changed_replicas(guest):
     restore("node1", guest.name)
     for node in guest.wait_protected():
         guest.qemu_io(node, "read -P 7 1M 1M", "-rU", disk=1)
+
+
+def test_last_replica_is_kept_after_a_destroy_and_a_loss(guest):
+    """A guest that is destroyed during its stop leaves one current replica."""
+    guest.deploy()
+    Backup("node1", guest.name)
+    pair.on("node1", "virsh", "suspend", guest.name)
+    since_us = now_us()
+    with cluster.spawn("node1", "kemarictl", "stop", guest.name) as stop:
+        admin.wait_for_phase(since_us, "SHUTTING_DOWN", guest.name)
+        pair.output("node1", f"virsh destroy {guest.name}")
+        assert "is stopped" in stop.stdout.read()
+    admin.assert_never_entered(since_us, "TAKING_OVER", vm=guest.name)
+
+    guest.file("node1").unlink()
+    for node in HOSTS:
+        guest.wait_for_output(node, "status", "on node2: kemarictl force-boot")
+        assert "up to date on" not in guest.output(node, "status")
+    assert "restore on node2 instead" in preview(guest, "node1")
+    assert restore("node2", guest.name)
+    guest.write(protected=False)
 
 
 def test_replica_that_changes_after_the_preview_is_spared(guest):

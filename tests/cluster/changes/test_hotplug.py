@@ -100,9 +100,9 @@ def test_removed_devices_stay_away(vm):
 @pytest.mark.disks("replicated")
 def test_first_scsi_disk_gets_a_controller(vm):
     image = f"{disks.IMAGE_DIR}/scsi.qcow2"
-    disk = devices.disk_file(vm.primary, image, "sdb", "scsi")
+    disk = devices.disk_file(vm.primary, image, "sdh", "scsi")
     change(vm, f"attach vm0 {disk}")
-    assert assert_survives_takeover_and_boot(vm)["sdb"] == image
+    assert assert_survives_takeover_and_boot(vm)["sdh"] == image
 
 
 @pytest.mark.parametrize("reserved", [

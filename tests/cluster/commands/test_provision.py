@@ -25,6 +25,7 @@ def test_new_hosts_get_their_replicas(guest):
     guest.write(protected=False)
     advice = f"run: kemarictl provision {guest.name}"
     assert advice in doctor()
+    guest.wait_for_output("node1", "status", "run: kemarictl provision")
     assert_kemarictl("node3", "provision --all --dry-run", 0, "will get")
     assert not guest.file("node3").exists()
 

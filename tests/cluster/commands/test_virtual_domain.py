@@ -183,6 +183,14 @@ def test_release_after_a_takeover_and_an_edit(domain, guest):
     guest.wait("to boot", lambda: guest.written(standby) == len(guest.ledger))
 
 
+def test_release_updates_a_file_that_missed_a_snapshot(domain, guest):
+    pair.shell("node1", f"virsh snapshot-create-as {guest.name} s1 "
+               "--disk-only --no-metadata")
+    domain.run("adopt")
+    domain.run("release", 0, "Writing the present definition")
+    assert "disk0.s1" in live_path("node1", guest.xml).read_text()
+
+
 @pytest.mark.parametrize("domain", ["old"], indirect=True)
 def test_voter_gets_no_replica(domain, guest):
     merge("<constraints><rsc_location id='voter' rsc='old' node='node2' "
