@@ -44,6 +44,9 @@ byte phase;
 #define SETTING 2
 #define WRITABLE 3
 #define CLEARING 4
+#define REQUESTED 1
+#define MARKED 2
+byte ahead; /* the state of a mark ahead of the writer, or 0 */
 byte region;
 bool bitmap_valid; /* The bitmap covers all differences from S. */
 #define UNKNOWN 0
@@ -51,6 +54,7 @@ bool bitmap_valid; /* The bitmap covers all differences from S. */
 #define RESYNCED 2 /* The next resync of S skips the region. */
 byte map;
 bool cleaning; /* The flush before a CLEAR is in progress. */
+bool clear_due; /* The CLEAR waits for the standby's flush. */
 
 /* The primary's guest. */
 byte done; /* the last write that has completed */
@@ -62,6 +66,7 @@ byte flight; /* the state of write number done + 1 */
 
 /* The stream. A journal record is the number of a write, or one of these. */
 #define FLUSH 8
+#define OWN_FLUSH 9 /* No output waits for this one, unlike for a FLUSH. */
 #define MARK 16
 #define CLEAR 32
 #define FIRST 64 /* This tags the first resumable checkpoint. */
@@ -117,9 +122,19 @@ hidden byte x;
 #define DATA_FIRST (!data)
 #endif
 #ifdef ACK_EARLY
-#define APPLIED (len(backlog) == 0 || (len(backlog) == 1 && backlog?[FLUSH]))
+#define APPLIED (len(backlog) == 0 || (resumable && !(c_ack & FIRST)))
 #else
-#define APPLIED (len(backlog) == 0)
+#define APPLIED (len(backlog) == 0 || (resumable && !backlog??[FLUSH]))
+#endif
+#ifdef CLEAR_UNREPLAYED
+#define REPLAYED (len(backlog) < 2) /* This only bounds the backlog. */
+#else
+#define REPLAYED (standby && !journal??[OWN_FLUSH] && !backlog??[OWN_FLUSH])
+#endif
+#ifdef UNMARK_REQUESTED
+#define MAY_UNMARK ahead
+#else
+#define MAY_UNMARK (ahead == MARKED)
 #endif
 #ifdef UNWRITTEN
 #define WRITTEN true
@@ -174,14 +189,16 @@ hidden byte x;
 #define APPEND(l) WHEN(standby && phase >= COPYING, journal!l)
 #define RELEASE WHEN(phase != JOINED, seen = done; durable = synced)
 #define NEWEST (done + (flight != 0))
-#define CAN_COMMIT (!ack_due && len(backlog) == 0)
+#define CAN_COMMIT (!ack_due)
 
 /* Updates the region's state for a write. */
 inline touch()
 {
     if
     :: phase != JOINED -> region = DIRTY
-    :: phase == JOINED && region != WRITABLE && region != SETTING ->
+    :: phase == JOINED && ahead ->
+        region = (ahead == MARKED -> WRITABLE : SETTING); ahead = 0
+    :: phase == JOINED && !ahead && region != WRITABLE && region != SETTING ->
         region = SETTING; APPEND(MARK)
     :: else
     fi
@@ -191,8 +208,12 @@ inline touch()
 inline checkpoint()
 {
     do
-    :: journal?x -> backlog!x; c_ack = c_ack | (x & (MARK | CLEAR));
-        WHEN(x != FLUSH, SENT)
+    :: journal?x ->
+        if /* The bitmap's records overtake the backlog. */
+        :: x & (MARK | CLEAR) -> standby_bit = (x == MARK); c_ack = c_ack | x
+        :: else -> backlog!x
+        fi;
+        WHEN(x != FLUSH && x != OWN_FLUSH, SENT)
     :: empty(journal) -> break
     od;
     ack_due = true;
@@ -204,7 +225,7 @@ inline checkpoint()
 inline kill_primary()
 {
     done = NEWEST; flight = 0; phase = DEAD; region = CLEAN;
-    bitmap_valid = false; map = UNKNOWN;
+    bitmap_valid = false; map = UNKNOWN; ahead = 0; clear_due = false;
     cleaning = false; ack = 0; reads[P] = 0; wrote[P] = false; DROP(journal)
 }
 
@@ -222,7 +243,7 @@ inline swap_roles()
     assert(!partial); /* NO PARTIAL RESYNC */
     earlier = phase != DEAD &&
               (phase != JOINED || MAY_WRITE || flight >= ISSUED ||
-              (ack & MARK));
+              ahead == MARKED || (ack & MARK));
     kill_primary();
     x = on_disk[P]; on_disk[P] = on_disk[S]; on_disk[S] = x
 }
@@ -297,16 +318,14 @@ end:
     :: d_step {
         backlog?x ->
         if
-        :: x == FLUSH -> WHEN(FLUSHES(S), on_disk[S] = BIT(reads[S]));
-            partial = false
-        :: x == MARK -> standby_bit = true
-        :: x == CLEAR -> standby_bit = false
+        :: x == FLUSH || x == OWN_FLUSH ->
+            WHEN(FLUSHES(S), on_disk[S] = BIT(reads[S])); partial = false
         :: else -> PUT(S, x); partial = partial || !resumable
         fi
     }
     :: d_step { /* The standby acknowledges, so output may become visible. */
         ack_due && APPLIED && !(ack && c_ack) ->
-        WHEN(resumable,
+        WHEN(resumable && len(backlog) == 0,
              assert(reads[S] == c_done ||
                     reads[S] == c_done + c_flight)); /* EQUAL */
         WHEN(phase == JOINED && resumable, seen = c_done; durable = c_synced);
@@ -317,14 +336,23 @@ end:
         ack ->
         WHEN((ack & CLEAR) && region == CLEARING, region = CLEAN);
         WHEN((ack & MARK) && region == SETTING, region = WRITABLE);
+        WHEN((ack & MARK) && ahead == REQUESTED, ahead = MARKED);
         WHEN(ack & FIRST, bitmap_valid = true; map = UNKNOWN;
              claimed = (phase == JOINED));
         ack = 0
     }
 
+    /* ---- marks ahead of the writer ---- */
+    :: d_step {
+        phase == JOINED && region == CLEAN && !ahead && len(journal) < 2 ->
+        ahead = REQUESTED; APPEND(MARK)
+    }
+    :: d_step { phase == JOINED && MAY_UNMARK -> ahead = 0; APPEND(CLEAR) }
+
     /* ---- clearing the bitmap ---- */
     :: d_step { /* A flush covers only the writes before its start. */
-        phase == JOINED && region == WRITABLE && QUIET && !cleaning ->
+        phase == JOINED && region == WRITABLE && QUIET && !cleaning &&
+        !clear_due ->
         region = CLEARING; cleaning = true;
 #ifndef CLEAR_NO_LOCAL_FLUSH
         FLUSH_P
@@ -337,14 +365,17 @@ end:
     }
 #endif
     :: d_step {
-        cleaning -> cleaning = false;
+        cleaning -> cleaning = false; clear_due = true;
 #ifndef CLEAR_NO_PEER_FLUSH
-        WHEN(phase == JOINED, APPEND(FLUSH));
+        WHEN(phase == JOINED, APPEND(OWN_FLUSH));
 #endif
-        WHEN(STILL_JOINED && STILL_CLEARING, APPEND(CLEAR));
 #ifdef CLEAN_EARLY
         WHEN(phase == JOINED && region == CLEARING, region = CLEAN)
 #endif
+    }
+    :: d_step {
+        clear_due && REPLAYED -> clear_due = false;
+        WHEN(STILL_JOINED && STILL_CLEARING, APPEND(CLEAR))
     }
 
     /* ---- resync ---- */
@@ -396,7 +427,7 @@ end:
         WHEN(standby, c_ack = FIRST; checkpoint())
     }
     :: d_step { phase >= FLUSHED && !standby && IS_DEGRADED ->
-        phase = STANDALONE; RELEASE }
+        phase = STANDALONE; ahead = 0; RELEASE }
 
     /* ---- the record: a claim may be decided after its QEMU died ---- */
     :: d_step { claimed -> claimed = false; record = PAIRED }

@@ -110,6 +110,8 @@ BROKEN = [
     "replicated_disks CLEAR_BUSY",
     "replicated_disks CLEAR_NO_LOCAL_FLUSH",
     "replicated_disks CLEAR_NO_PEER_FLUSH",
+    "replicated_disks CLEAR_UNREPLAYED",
+    "replicated_disks UNMARK_REQUESTED",
     "replicated_disks CLEAR_ANY",
     "replicated_disks CLEAN_EARLY",
     "replicated_disks CLEAR_TWICE",
