@@ -5,12 +5,13 @@ import hashlib
 import os
 import random
 import shutil
-import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
+from kmrtest import build
+from kmrtest.engine import replicated
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BLOCK, GIB, MIB, OUT, REGION, ZEROES,
                                        Node, Vm, differing, fill)
@@ -29,11 +30,8 @@ USED = "the resync compares only the extents that the bitmap files mark"
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory):
-    path = tmp_path_factory.mktemp("bitmap") / "bitmap.so"
-    subprocess.run([os.environ.get("CC", "gcc"), "-shared", "-fPIC", "-O2",
-                    "-D_GNU_SOURCE", "-o", path,
-                    Path(__file__).with_name("bitmap.c")], check=True)
-    return path
+    return build.shared_library(Path(__file__).with_name("bitmap.c"),
+                                tmp_path_factory.mktemp("bitmap"))
 
 
 @pytest.fixture(autouse=True)
@@ -41,28 +39,11 @@ def bitmap_disk(library, monkeypatch):
     monkeypatch.setenv("LD_PRELOAD", str(library))
 
 
-class BitmapNode(Node):
-    """Passes a bitmap file to each QEMU, as kemarid does."""
+class BitmapNode(replicated.BitmapNode):
+    """Its bitmap file is on the storage of bitmap.c."""
 
     def __init__(self, qemu, name, size=SIZE, **more):
         super().__init__(qemu, name, size, **more)
-        self.bitmap = Path(qemu.path(f"{name}.bitmap"))
-        self.bitmap.touch()
-        self.previous = None
-        self.passes_file = True
-
-    def start(self, *more):
-        machine = super().start("-S", *more)
-        if self.passes_file:
-            with open(self.bitmap, "r+b") as file:
-                machine.pass_fd("bitmap", file)
-            machine.command(
-                "x-kemari-open-bitmap", fdname="bitmap", data_id=self.data_id,
-                writer=machine.instance,
-                **({"previous": self.previous} if self.previous else {}))
-        self.previous = machine.instance
-        machine.command("cont")
-        return machine
 
     def flag(self, name):
         """Returns the path of a file of bitmap.c."""

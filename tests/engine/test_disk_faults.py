@@ -6,10 +6,13 @@ After each resync, both images are compared with that, outside QEMU.
 """
 
 import random
+import subprocess
 import time
 
 import pytest
 
+from kmrtest import build
+from kmrtest.engine import latency
 from kmrtest.engine.replicated import (BLOCK, DISCARD, FLUSH, MIB, OUT, ZEROES,
                                        Node, Vm, apply, blocks, differing)
 
@@ -245,3 +248,41 @@ def test_twenty_random_faults(qemu, seed):
     campaign = Campaign(qemu, rng, volatile_cache)
     for _ in range(20):
         campaign.inject(rng.choice(faults))
+
+
+class BacklogCampaign(Campaign):
+    """The standby's disk is slow, so each fault finds a backlog."""
+
+    def load(self):
+        vm = self.vm
+        latency.set_ms(vm.standby.machine, 20)
+        self.work(3)
+        vm.complete((OUT, self.rng.randrange(48) * BLOCK, BLOCK))
+        vm.flush()
+        self.work(2)
+        vm.wait_committed()
+        self.note_seen()
+        vm.submit(*self.random_requests())
+
+    def swap_roles(self):
+        latency.set_ms(self.vm.standby.machine, 0)
+        super().swap_roles()
+
+
+@pytest.mark.seeds(ci=1, full=30)
+def test_ten_faults_with_a_backlog(qemu, seed):
+    rng = random.Random(seed)
+    with latency.preloaded():
+        campaign = BacklogCampaign(qemu, rng, volatile_cache=True)
+        for _ in range(5):
+            campaign.inject(Campaign.both_die)
+            campaign.inject(rng.choice(FAULTS[:4]))
+
+
+@pytest.mark.timeout(1800)
+def test_output_before_the_standbys_flush_is_noticed(qemu, seed, monkeypatch):
+    qemu.emulator = subprocess.check_output(
+        [build.TOP / "qemu-patches/build", "--switches"], text=True).strip()
+    monkeypatch.setenv("KEMARI_WITHOUT", "durability")
+    with pytest.raises(AssertionError, match="guest had flushed"):
+        test_ten_faults_with_a_backlog(qemu, seed)

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """With TLS, the primary sends full records, and a small checkpoint in one.
 
-GnuTLS makes one system call for each record, so the tests count the records.
+Each record costs a header, a tag and a call of the cipher.
 """
 
 import struct
 
 import pytest
 
+from kmrtest import build
 from kmrtest.engine import recording, tls
 from kmrtest.engine.replicated import BLOCK, KIB, MIB, OUT, Vm, two_nodes
 
@@ -57,3 +58,13 @@ def test_small_checkpoint_is_one_record(qemu, record_property):
     checkpoints = a.machine.kemari()["checkpoints"] - first
     record_property("records_per_checkpoint", records / checkpoints)
     assert records <= checkpoints + 1  # One may be in flight.
+
+
+def test_stream_survives_key_updates(qemu, workdir, monkeypatch):
+    """The next record is then in the engine's buffer, and not in the socket."""
+    monkeypatch.setenv("LD_PRELOAD", build.shared_library(
+        build.TESTS / "engine/key_update.c", workdir))
+    a, b = two_nodes(qemu)
+    protect(qemu, Vm(a), b)
+    a.machine.wait_checkpoints(120, timeout=30)
+    assert all("key updated" in n.machine.stderr_text() for n in (a, b))

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A primary with slow storage or a full TAP device is not taken for dead."""
 
-import os
-import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
+from kmrtest import build
 from kmrtest.engine.pair import KEMARID_TIMEOUT_MS
 from kmrtest.engine.vmconfig import VmConfig
 from kmrtest.wait import wait_for
@@ -80,10 +79,7 @@ def test_protection_starts_on_stalled_storage(serving_guest):
 @pytest.fixture
 def slow_env(workdir):
     """The environment that preloads slow.c into QEMU."""
-    library = workdir / "slow.so"
-    subprocess.run([os.environ.get("CC", "gcc"), "-shared", "-fPIC", "-O2",
-                    "-D_GNU_SOURCE", "-o", library,
-                    Path(__file__).with_name("slow.c")], check=True)
+    library = build.shared_library(build.TESTS / "engine/slow.c", workdir)
     return {"LD_PRELOAD": library, "SLOW_TAP": workdir / "tap-is-full"}
 
 

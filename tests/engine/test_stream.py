@@ -11,13 +11,15 @@ import struct
 import threading
 import time
 import uuid
+import zlib
 
 import pytest
 
 from kmrtest.engine import image, tls
 from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import BIOS_TICKS, FIRMWARE, INCOMING, QTEST, poll
-from kmrtest.engine.replicated import SIZE, Vm, fill, two_nodes
+from kmrtest.engine.replicated import (BUFFERS, IN, MIB, OUT, SIZE, Vm, fill,
+                                       two_nodes)
 
 pytestmark = pytest.mark.parallel
 
@@ -42,6 +44,7 @@ class Proxy:
 
     def __init__(self, port, edits, stall_at):
         self.stalled = False
+        self.insert = b""  # This goes before the primary's next bytes.
         self.resume = threading.Event()
         self._edits = edits
         self._stall_at = stall_at
@@ -80,6 +83,8 @@ class Proxy:
             if self.stalled:
                 sink.sendall(data[:FRAGMENT])
                 return
+            if self.insert and source is self._ends[0]:
+                data, self.insert = self.insert + data, b""
             sink.sendall(self._edit(data))
 
     def _edit(self, data):
@@ -102,6 +107,7 @@ class Peers:
         self.primary = qemu.start(*common, *primary)
         self.standby = qemu.start(*common, *standby, *INCOMING)
         self.proxy = None
+        self.compress = False
         self._generation = 0
         self._settings = {"timeout_ms": 10000, **settings}
 
@@ -132,6 +138,8 @@ class Peers:
 
     def connect(self, port):
         self._prepare(self.primary, self.standby.instance)
+        if self.compress:
+            self.primary.command("x-kemari-compress")
         self.primary.command("migrate", uri=f"tcp:127.0.0.1:{port}")
 
     def protect(self, port):
@@ -226,9 +234,69 @@ def test_accepts_a_newer_peer_that_supports_our_version(peers):
 
 
 def test_accepts_the_hello_of_release_0_1_0(peers):
+    peers.compress = True
     peers.protect(peers.listen_behind_proxy(
         *((magic, *edit) for edit in ((VERSION, 22), (OLDEST, 8))
           for magic in (HELLO, READY))))
+    assert not peers.primary.kemari()["compressed"]
+
+
+@pytest.mark.ci
+def test_compressed_stream(qemu):
+    """The resync and the writes have random data, and the RAM has a pattern."""
+    a, b = two_nodes(qemu)
+    fill(a, 0, 4 * MIB)
+    vm, keys = Vm(a), tls.Keys("psk", qemu.path("keys"))
+    vm.prepare(b, heartbeat_ms=5, interval_ms=20)
+    a.machine.command("x-kemari-compress")
+    keys.use(b.machine, "server")
+    keys.use(a.machine, "client")
+    vm.migrate()
+    vm.confirm()
+    a.bus("memset", 8 * MIB, 8 * MIB, 1)
+    vm.complete((IN, 0, MIB))
+    vm.complete((OUT, 8 * MIB, MIB), source=BUFFERS)
+    vm.assert_in_sync()
+    assert 4 * MIB <= a.machine.kemari()["bytes"] < 6 * MIB
+    assert_same_memory(a.machine, b.machine, MEMORY_MIB)
+
+
+def chunk(data):
+    return struct.pack(">II", len(data), zlib.crc32(data)) + data
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("data, reason", [
+    pytest.param(chunk(b"ab")[:-1] + b"c", "CRC mismatch", id="checksum"),
+    pytest.param(chunk(b"\x07\0\0"), "is damaged", id="block_type"),
+    pytest.param(b"\xff" * 8, "too large", id="length"),
+    # Each of these blocks repeats a byte for 128 KiB (RFC 8878).
+    pytest.param(chunk(b"\x02\x00\x10x" * 999), "too large", id="bomb")])
+def test_bad_compressed_stream_does_not_end_the_guest(peers, data, reason):
+    peers.compress = True
+    peers.protect(peers.listen_behind_proxy())
+    peers.primary.command("stop")  # Each checkpoint is now one TCP segment.
+    peers.primary.wait_checkpoints(2)
+    peers.proxy.insert = data
+    assert reason in peers.standby.wait_state("primary-lost")["reason"]
+    peers.primary.wait_state("holding")
+    peers.command(peers.primary, "x-kemari-release")
+    peers.primary.command("cont")
+    assert peers.primary.run_state() == "running"
+
+
+@pytest.mark.ci
+def test_delta_cache_grows_with_the_guest(qemu):
+    a, b = two_nodes(qemu)
+    a.memory_mib = b.memory_mib = 512
+    vm = Vm(a)
+    vm.protect(b)
+    for _ in range(2):
+        before = a.machine.kemari()["bytes"]
+        for mib in range(16, 64):
+            a.bus("memset", mib * MIB, MIB, mib)
+        vm.wait_committed()
+    assert a.machine.kemari()["bytes"] - before < 4 * MIB
 
 
 @pytest.mark.quick

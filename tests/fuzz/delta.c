@@ -2,25 +2,31 @@
 /*
  * Fuzz target: delta-encoded checkpoints.
  *
- * Each input is used in three ways: as a stream from a peer; as a script of
- * guest writes, after which the receiver must have the sender's pages; and as
- * a page that the AVX2 and the generic XBZRLE encoder must encode alike.
+ * Each input is used in four ways: as a stream from a peer; as a compressed
+ * one; as a script of guest writes, after which the receiver must have the
+ * sender's pages; and as a page that the AVX2 and the generic XBZRLE encoder
+ * must encode alike.
  */
 #include "qemu/osdep.h"
 
+#include <zlib.h>
+
 #include "stream.h"
 
+#include "migration/kemari/channel.h"
 #include "migration/kemari/delta.h"
 #include "migration/kemari/records.h"
 #include "migration/kemari/state.h"
 #include "migration/kemari/stream.h"
+#include "migration/kemari/wire.h"
 #include "qemu/bswap.h"
 #include "qemu/units.h"
 #include "migration/xbzrle.h"
 
 #define PAGE 64
-#define PAGES 80         /* more than two batches */
-#define SAME_SLOT 8192   /* distance of pages that share a cache slot */
+#define PAGES 80       /* more than two batches */
+#define SAME_SLOT 8192 /* distance of pages that share a cache slot */
+#define SAME_SET 512
 #define BLOCK_SLOTS 1021 /* slot offset between RAM blocks */
 #define DEVICE (5 * PAGE)
 
@@ -29,7 +35,7 @@ static QIOChannel channel;
 static KemariCheckpoint sender, receiver;
 static KemariRecords records_sent, records_received;
 static uint8_t device[DEVICE] __attribute__((aligned(8)));
-static uint64_t received, sent;
+static uint64_t received, unpacked, sent;
 
 static void check(bool valid, const char *what)
 {
@@ -42,11 +48,11 @@ static void check(bool valid, const char *what)
 static void begin(KemariCheckpoint *c)
 {
     kemari_delta_free(c->delta);
-    c->delta = kemari_delta_new();
+    c->delta = kemari_delta_new(0);
     c->seq = 0;
 }
 
-static void receive_input(const uint8_t *data, size_t size)
+static void receive_input(const uint8_t *data, size_t size, uint64_t *count)
 {
     Error *err = NULL;
 
@@ -54,15 +60,31 @@ static void receive_input(const uint8_t *data, size_t size)
     fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
     while (kemari_stream_recv_checkpoint(&channel, &receiver, &err)) {
         kemari_stream_apply_checkpoint(&receiver, NULL);
-        received++;
+        (*count)++;
     }
     check(err, "failure without an error set");
     fuzz_error_free(err);
 }
 
+/* The chunks get valid checksums, or no mutation would reach zstd. */
+static void receive_compressed(const uint8_t *data, size_t size)
+{
+    g_autofree uint8_t *copy = g_memdup2(data, size);
+    size_t len;
+
+    for (size_t at = 8; at <= size; at += len + 8) {
+        len = MIN((uint32_t)ldl_be_p(copy + at - 8), size - at);
+        stl_be_p(copy + at - 4, crc32(0, copy + at, len));
+    }
+    kemari_channel_set_compressed(true);
+    receive_input(copy, size, &unpacked);
+    kemari_channel_set_compressed(false);
+}
+
 /*
- * With `collide`, pairs of pages share a cache slot. The first pages may also
- * collide with the device state or the journal data.
+ * With `collide`, 32 pages share a set of the cache, and two share a slot of
+ * the old format. They may also collide with the device state or the journal
+ * data.
  */
 static void send_one(unsigned n_pages, unsigned device_len, unsigned collide)
 {
@@ -75,8 +97,8 @@ static void send_one(unsigned n_pages, unsigned device_len, unsigned collide)
     sender.device_len = device_len;
     for (unsigned i = 0; i < n_pages; i++) {
         sender.table[i] = cpu_to_be64(
-            KEMARI_PAGE(0,
-                        first + i / 2 + i % 2 * (collide ? SAME_SLOT : PAGES)));
+            KEMARI_PAGE(0, first + i / 32 +
+                               i % 32 * (collide ? SAME_SET : PAGES)));
     }
     check(kemari_stream_send_checkpoint(&channel, &sender, &err),
           "sending failed");
@@ -189,16 +211,22 @@ static void compare_encoders(const uint8_t *data, size_t size)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    receive_input(data, size);
+    kemari.version = size % 2 ? KEMARI_OLDEST_VERSION : KEMARI_VERSION;
+    receive_input(data, size, &received);
+    receive_compressed(data, size);
     run_script(data, size);
     compare_encoders(data, size);
     return 0;
 }
 
-static void write_seed(const char *directory)
+static void write_seed(const char *directory, bool compressed)
 {
-    g_autofree char *path = g_strdup_printf("%s/checkpoints", directory);
+    g_autofree char *path = g_strdup_printf("%s/seed%d", directory, compressed);
 
+    begin(&sender);
+    g_byte_array_set_size(fuzz_sent, 0);
+    kemari_channel_setup(&channel, KEMARI_ROLE_PRIMARY, NULL);
+    kemari_channel_set_compressed(compressed);
     send_one(3, PAGE + 5, 0);
     memset(sender.pages + 5, 1, PAGE + 4);
     send_one(3, 2 * PAGE, 1);
@@ -209,8 +237,10 @@ static void write_seed(const char *directory)
 
 static void report(void)
 {
-    fprintf(stderr, "accepted: %" PRIu64 " of a peer, %" PRIu64 " of ours\n",
-            received, sent);
+    fprintf(stderr,
+            "accepted: %" PRIu64 " of a peer, %" PRIu64 " compressed, %" PRIu64
+            " of ours\n",
+            received, unpacked, sent);
 }
 
 int LLVMFuzzerInitialize(int *argc, char ***argv);
@@ -218,7 +248,7 @@ int LLVMFuzzerInitialize(int *argc, char ***argv);
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
     fuzz_blocks[0].used_length = fuzz_blocks[0].max_length =
-        2 * SAME_SLOT * PAGE;
+        3 * SAME_SLOT * PAGE;
     fuzz_blocks[0].host = g_malloc0(fuzz_blocks[0].used_length);
     fuzz_sent = g_byte_array_new();
     kemari.timeout_ms = 1000;
@@ -230,7 +260,8 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     kemari_records_init(&records_received);
     sender.device = device;
     if (*argc == 3 && strcmp((*argv)[1], "--seeds") == 0) {
-        write_seed((*argv)[2]);
+        write_seed((*argv)[2], false);
+        write_seed((*argv)[2], true);
         exit(0);
     }
     atexit(report);

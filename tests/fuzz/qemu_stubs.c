@@ -152,6 +152,23 @@ ssize_t qio_channel_writev(QIOChannel *ioc, const struct iovec *iov, size_t n,
     return (ssize_t)done;
 }
 
+/* The channel has no TLS. */
+void kemari_tls_buffer_install(QIOChannel *ioc)
+{
+    (void)ioc;
+}
+
+bool kemari_tls_buffer_has_input(void)
+{
+    return false;
+}
+
+struct iovec kemari_tls_buffer_take_output(bool more)
+{
+    (void)more;
+    return (struct iovec){ 0 };
+}
+
 /* Sometimes fails with EINTR, and rarely times out. */
 int fuzz_poll(struct pollfd *fds, unsigned long n, int timeout_ms)
 {

@@ -55,6 +55,8 @@ typedef struct QEMUFile QEMUFile;
 #define TYPE_QIO_CHANNEL_SOCKET "socket"
 #define TYPE_QIO_CHANNEL_TLS "tls"
 #define object_dynamic_cast(obj, type) ((type)[0] == 's' ? (obj) : NULL)
+#define QIO_CHANNEL(obj) (obj)
+typedef int KemariBottleneck;
 #define qio_channel_set_blocking(ioc, enabled, errp) 0
 #define qio_channel_set_delay(ioc, enabled) ((void)(ioc))
 #define SCALE_US 1000

@@ -13,7 +13,7 @@ struct KemariDelta {
     struct iovec batch; /* one page */
 };
 
-KemariDelta *kemari_delta_new(void)
+KemariDelta *kemari_delta_new(uint64_t ram_pages)
 {
     return g_new0(KemariDelta, 1);
 }

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Locates the sources, and what ./quickstart has built from them."""
 
+import functools
 import os
 import subprocess
 import tempfile
@@ -62,4 +63,25 @@ def release_stage():
             subprocess.run(["bash", "-o", "pipefail", "-ec", script, TOP],
                            cwd=work, check=True)
             Path(work, "stage").rename(path)
+    return path
+
+
+@functools.cache
+def release_emulator():
+    """Returns the emulator of the last release, which is built once."""
+    with tempfile.TemporaryDirectory(dir=CACHE) as work:
+        script = f"""
+            git -c 'safe.directory=*' -C "$0" archive {RELEASE_REVISION} \\
+                qemu-patches | tar x
+            qemu-patches/build"""
+        return subprocess.check_output(
+            ["bash", "-o", "pipefail", "-ec", script, TOP], cwd=work,
+            text=True).split()[-1]
+
+
+def shared_library(source, directory):
+    """Compiles a C file for LD_PRELOAD, and returns the library's path."""
+    path = f"{directory}/{source.stem}.so"
+    subprocess.run([os.environ.get("CC", "gcc"), "-shared", "-fPIC", "-O2",
+                    "-D_GNU_SOURCE", "-o", path, source], check=True)
     return path

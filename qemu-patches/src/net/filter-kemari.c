@@ -29,6 +29,15 @@
 /* A packet may have 64 KiB, so the count alone would allow too much memory. */
 #define FILTER_KEMARI_MAX_BYTES (32 * MiB)
 
+/*
+ * Saving a packet only spares a retransmission after a takeover.  That is not
+ * worth sending a bulk transfer twice, so a token bucket limits the packets
+ * that reach the smallest MTU of IPv6.
+ */
+#define BULK_PACKET_BYTES 1280
+#define BULK_BURST_BYTES (256 * KiB)
+#define BULK_BYTES_PER_US 1
+
 OBJECT_DECLARE_SIMPLE_TYPE(FilterKemariState, FILTER_KEMARI)
 
 /* The header of a saved packet.  The backend's name and the payload follow. */
@@ -245,6 +254,24 @@ void filter_kemari_remove(void)
     }
 }
 
+static bool is_worth_saving(const HeldPacket *packet)
+{
+    static int64_t empty_us; /* The bucket has been filling since then. */
+    int64_t now_us, until_us;
+
+    if (packet->size < BULK_PACKET_BYTES) {
+        return true;
+    }
+    now_us = g_get_monotonic_time();
+    until_us = MAX(empty_us, now_us - BULK_BURST_BYTES / BULK_BYTES_PER_US) +
+               packet->size / BULK_BYTES_PER_US;
+    if (until_us > now_us) {
+        return false;
+    }
+    empty_us = until_us;
+    return true;
+}
+
 void filter_kemari_save(GByteArray *to, size_t max)
 {
     FilterKemariState *s;
@@ -260,6 +287,9 @@ void filter_kemari_save(GByteArray *to, size_t max)
                 .name_len = strlen(name),
             };
 
+            if (!is_worth_saving(packet)) {
+                continue;
+            }
             /* Stop if the name overflows its 8-bit length, or @to is full. */
             if (head.name_len != strlen(name) ||
                 to->len + sizeof(head) + head.name_len + packet->size > max) {

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Runs one QEMU process."""
 
+import contextlib
 import ctypes
 import os
 import re
@@ -205,6 +206,15 @@ class Machine(Monitor):
                                                           ctypes.byref(clock)):
             raise OSError(error, f"{self.name}: {os.strerror(error)}")
         return time.clock_gettime(clock.value)
+
+    def thread_cpu_s(self, prefix):
+        """Returns that of the living threads whose names begin so."""
+        total_ns = 0
+        for task in Path(f"/proc/{self.process.pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                if (task / "comm").read_text().startswith(prefix):
+                    total_ns += int((task / "schedstat").read_text().split()[0])
+        return total_ns / 1e9
 
     # The guest
 

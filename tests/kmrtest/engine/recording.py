@@ -7,6 +7,7 @@ and checkpoints. The standby's replies are not recorded.
 
 import contextlib
 import io
+import itertools
 import select
 import socket
 import struct
@@ -18,9 +19,8 @@ from kmrtest.engine.qtest import TIMEOUT_S
 
 HELLO_MAGIC, MACHINE_MAGIC = b"KMRH", b"KMRM"
 CHECKPOINT_MAGIC, COMMIT_MAGIC = b"KMRT", b"KMRC"
-# These are from wire.h, stream.c and delta.c of the engine.
+# These are from wire.h of the engine.
 CHECKPOINT, COMMIT = struct.Struct(">4sIQIII"), struct.Struct(">4s4xQ")
-DEVICE_BLOCK, DELTA_SLOTS, DELTA_STRIDE = 0xffff, 8192, 1021
 
 
 class Hello:
@@ -116,15 +116,15 @@ def _records(file):
             yield batch.read(_read(batch, 2))
 
 
-def _apply(record, page):
-    """A record is a whole page, or XBZRLE."""
+def _decode(record):
+    """A record is a whole page, or XBZRLE against an empty cache."""
     def length():
         low = _read(file, 1)
         return low if low < 0x80 else low & 0x7f | _read(file, 1) << 7
 
     if len(record) == PAGE:
         return record
-    file, result = io.BytesIO(record), io.BytesIO(page)
+    file, result = io.BytesIO(record), io.BytesIO(bytes(PAGE))
     while file.tell() < len(record):
         result.seek(length(), io.SEEK_CUR)
         result.write(file.read(length()))
@@ -136,15 +136,9 @@ def first_device_state(stream):
     rest = _split_at_machine(stream)[2]
     file = io.BytesIO(rest[rest.index(CHECKPOINT_MAGIC):])
     *_, count, size, _ = CHECKPOINT.unpack(file.read(CHECKPOINT.size))
-    pages = [(_read(file, 2), _read(file, 6)) for _ in range(count)]
-    pages += [(DEVICE_BLOCK, number) for number in range(size // PAGE)]
-    cache, state = {}, b""
-    for (block, number), record in zip(pages, _records(file)):
-        slot = (number + block * DELTA_STRIDE) % DELTA_SLOTS
-        cache[slot] = _apply(record, cache.get(slot, bytes(PAGE)))
-        if block == DEVICE_BLOCK:
-            state += cache[slot]
-    return state + file.read(size % PAGE)
+    file.seek(8 * count, io.SEEK_CUR)
+    records = itertools.islice(_records(file), count, count + size // PAGE)
+    return b"".join(map(_decode, records)) + file.read(size % PAGE)
 
 
 def append_checkpoint(stream, state):

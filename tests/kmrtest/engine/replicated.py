@@ -4,6 +4,7 @@
 import os
 import struct
 import uuid
+from pathlib import Path
 
 from kmrtest.engine import image
 from kmrtest.engine.qtest import (INCOMING, NEXT, PORT, RING, TIMEOUT_S, WRITE,
@@ -137,6 +138,30 @@ class Node:
         info = self.machine.kemari()
         assert info["state"] == state, f"node {self.name}: {info['reason']}"
         return info
+
+
+class BitmapNode(Node):
+    """Passes a bitmap file to each QEMU, as kemarid does."""
+
+    def __init__(self, qemu, name, size=SIZE, **more):
+        super().__init__(qemu, name, size, **more)
+        self.bitmap = Path(qemu.path(f"{name}.bitmap"))
+        self.bitmap.touch()
+        self.previous = None
+        self.passes_file = True
+
+    def start(self, *more):
+        machine = super().start("-S", *more)
+        if self.passes_file:
+            with open(self.bitmap, "r+b") as file:
+                machine.pass_fd("bitmap", file)
+            machine.command(
+                "x-kemari-open-bitmap", fdname="bitmap", data_id=self.data_id,
+                writer=machine.instance,
+                **({"previous": self.previous} if self.previous else {}))
+        self.previous = machine.instance
+        machine.command("cont")
+        return machine
 
 
 def two_nodes(qemu, size=SIZE, standby_format="raw"):

@@ -36,7 +36,8 @@ void filter_kemari_remove(void);
 
 /*
  * Append the buffered packets to @to, so that the standby can send them after
- * a takeover.  Stops before @to would exceed @max bytes.
+ * a takeover.  Omits large packets beyond 1 MB/s, and stops before @to would
+ * exceed @max bytes.
  */
 void filter_kemari_save(GByteArray *to, size_t max);
 

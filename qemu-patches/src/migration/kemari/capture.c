@@ -50,6 +50,7 @@
 #include "stats.h"
 #include "trigger.h"
 #include "wire.h"
+#include "write-intent.h"
 
 /*
  * The polling interval while the main loop handles a reset or a similar
@@ -437,6 +438,9 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     c->packets = c->held->data;
     c->packets_len = c->held->len;
     if (ok && kemari_primary.journaling) {
+        if (c->flags & KEMARI_CKPT_FINAL) {
+            kemari_write_intent_clear_unused();
+        }
         /*
          * Add the journal's records to this checkpoint, except in two cases:
          * - It omits dirty pages.  A record may refer to guest RAM for its
@@ -508,7 +512,7 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
 {
     uint64_t dirty, before = UINT64_MAX;
     KemariFreeze fz = { 0 };
-    int64_t quiesced_us = 0;
+    int64_t began_us = g_get_monotonic_time(), quiesced_us = 0;
     unsigned live = 0;
     bool ok;
 
@@ -557,6 +561,7 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
         int64_t now_us = g_get_monotonic_time();
 
         c->large = live > 0;
+        kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, now_us - began_us);
         kemari_stats_add_sample(&kemari.freeze,
                                 fz.before_us + now_us - fz.since_us);
         trace_kemari_checkpoint(c->seq, live, fz.before_us,

@@ -24,13 +24,35 @@
 #include "io/channel-socket.h"
 #include "io/channel-tls.h"
 #include "qapi/error.h"
+#include "qemu/bswap.h"
 #include "qemu/iov.h"
 #include "qemu/timer.h"
 #include "channel.h"
+#include "compress.h"
 #include "state.h"
+#include "tls-buffer.h"
 
 /* Both are atomic.  See kemari_channel_timeout_ms() and _is_stalled(). */
 static bool before_join, stalled;
+
+/* The maximum payload of a TLS record (RFC 8446, section 5.1) */
+#define TLS_RECORD_BYTES 16384
+
+/* Only the thread that is using the channel accesses the rest. */
+static bool is_primary, compressed;
+static int64_t blocked_us;
+static KemariChunk chunk;
+
+static struct {
+    bool on;
+    size_t len;
+    uint8_t data[KEMARI_CHUNK_BYTES];
+} cork;
+
+static struct {
+    size_t at, len;
+    uint8_t data[KEMARI_CHUNK_BYTES + 1];
+} unpacked;
 
 static QIOChannelSocket *get_socket(QIOChannel *ioc)
 {
@@ -66,7 +88,7 @@ static void set_tcp_timeout(QIOChannel *ioc)
                sizeof(ms));
 }
 
-bool kemari_channel_setup(QIOChannel *ioc, Error **errp)
+bool kemari_channel_setup(QIOChannel *ioc, KemariRole role, Error **errp)
 {
     Error *err = NULL;
 
@@ -81,7 +103,25 @@ bool kemari_channel_setup(QIOChannel *ioc, Error **errp)
     qio_channel_set_delay(ioc, false);
     qatomic_set(&before_join, true);
     set_tcp_timeout(ioc);
+    kemari_tls_buffer_install(ioc);
+    is_primary = role == KEMARI_ROLE_PRIMARY;
+    kemari_channel_set_compressed(false);
     return true;
+}
+
+void kemari_channel_set_compressed(bool on)
+{
+    compressed = on;
+    unpacked.at = unpacked.len = 0;
+    kemari_compress_reset();
+}
+
+int64_t kemari_channel_take_blocked_us(void)
+{
+    int64_t us = blocked_us;
+
+    blocked_us = 0;
+    return us;
 }
 
 void kemari_channel_join(QIOChannel *ioc)
@@ -163,6 +203,7 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
         qatomic_set(&stalled, false);
     }
     stat64_set(&kemari.waiting_us, 0);
+    blocked_us += g_get_monotonic_time() - since_us;
     if (!ready) {
         error_setg(errp, event == POLLIN ?
                    "the peer has been silent for %" PRIu32 " ms" :
@@ -173,16 +214,6 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
 }
 
 #define KEMARI_MAX_IOV 8
-
-/* The maximum payload of a TLS record (RFC 8446, section 5.1) */
-#define KEMARI_CORK_BYTES 16384
-
-/* Only the thread that is using the channel accesses this. */
-static struct {
-    bool on;
-    size_t len;
-    uint8_t data[KEMARI_CORK_BYTES];
-} cork;
 
 typedef ssize_t KemariTransfer(QIOChannel *ioc, const struct iovec *iov,
                                size_t niov, Error **errp);
@@ -208,7 +239,9 @@ static bool transfer_all(QIOChannel *ioc, const struct iovec *iov,
     while (n_left) {
         n = transfer(ioc, at, n_left, errp);
         if (n == QIO_CHANNEL_ERR_BLOCK) {
-            if (!wait_for(ioc, event, errp)) {
+            /* GnuTLS also reports this after it has read a key update. */
+            if (!(event == POLLIN && kemari_tls_buffer_has_input()) &&
+                !wait_for(ioc, event, errp)) {
                 return false;
             }
             continue;
@@ -225,10 +258,87 @@ static bool transfer_all(QIOChannel *ioc, const struct iovec *iov,
     return true;
 }
 
+static bool read_all(QIOChannel *ioc, const struct iovec *iov, unsigned niov,
+                     Error **errp)
+{
+    if (!is_primary) {
+        stat64_add(&kemari.bytes, iov_size(iov, niov));
+    }
+    return transfer_all(ioc, iov, niov, qio_channel_readv, POLLIN, errp);
+}
+
+static bool recv_chunk(QIOChannel *ioc, Error **errp)
+{
+    struct iovec iov = { &chunk, offsetof(KemariChunk, data) };
+
+    if (!read_all(ioc, &iov, 1, errp)) {
+        return false;
+    }
+    iov = (struct iovec) { chunk.data, be32_to_cpu(chunk.len) };
+    if (iov.iov_len > sizeof(chunk.data)) {
+        error_setg(errp, "the compressed stream has a chunk that is too large");
+        return false;
+    }
+    unpacked.at = 0;
+    unpacked.len = read_all(ioc, &iov, 1, errp) ?
+                   kemari_decompress(&chunk, unpacked.data, errp) : 0;
+    return unpacked.len;
+}
+
 bool kemari_channel_recv_iov(QIOChannel *ioc, const struct iovec *iov,
                              unsigned niov, Error **errp)
 {
-    return transfer_all(ioc, iov, niov, qio_channel_readv, POLLIN, errp);
+    if (!compressed || is_primary) {
+        return read_all(ioc, iov, niov, errp);
+    }
+    for (size_t done = 0, n; done < iov_size(iov, niov); done += n) {
+        if (unpacked.at == unpacked.len && !recv_chunk(ioc, errp)) {
+            return false;
+        }
+        n = iov_from_buf(iov, niov, done, unpacked.data + unpacked.at,
+                         unpacked.len - unpacked.at);
+        unpacked.at += n;
+    }
+    return true;
+}
+
+static bool flush_tls(QIOChannel *ioc, bool more, Error **errp)
+{
+    struct iovec iov = kemari_tls_buffer_take_output(more);
+
+    return !iov.iov_len || transfer_all(QIO_CHANNEL(get_socket(ioc)), &iov, 1,
+                                        qio_channel_writev, POLLOUT, errp);
+}
+
+static ssize_t write_some(QIOChannel *ioc, const struct iovec *iov, size_t niov,
+                          Error **errp)
+{
+    ssize_t n = qio_channel_writev(ioc, iov, niov, errp);
+
+    return n <= 0 || flush_tls(ioc, true, errp) ? n : -1;
+}
+
+static bool write_all(QIOChannel *ioc, const struct iovec *iov, unsigned niov,
+                      Error **errp)
+{
+    if (is_primary) {
+        stat64_add(&kemari.bytes, iov_size(iov, niov));
+    }
+    return transfer_all(ioc, iov, niov, write_some, POLLOUT, errp) &&
+           flush_tls(ioc, cork.on, errp);
+}
+
+/* Compresses and sends what the cork has collected. */
+static bool send_chunk(QIOChannel *ioc, Error **errp)
+{
+    struct iovec iov = {
+        &chunk, kemari_compress(cork.data, cork.len, &chunk, errp)
+    };
+
+    cork.len = 0;
+    /* The link should carry this chunk while the next one is compressed. */
+    return iov.iov_len && write_all(ioc, &iov, 1, errp) &&
+           flush_tls(ioc, false, errp);
 }
 
 bool kemari_channel_send_iov(QIOChannel *ioc, const struct iovec *iov,
@@ -238,18 +348,21 @@ bool kemari_channel_send_iov(QIOChannel *ioc, const struct iovec *iov,
     size_t size = iov_size(iov, niov);
 
     g_assert(niov <= KEMARI_MAX_IOV);
-    if (cork.on && size <= sizeof(cork.data) - cork.len) {
-        for (unsigned i = 0; i < niov; i++) {
-            if (iov[i].iov_len) {
-                memcpy(cork.data + cork.len, iov[i].iov_base, iov[i].iov_len);
-                cork.len += iov[i].iov_len;
-            }
-        }
-        return true;
+    if (!(compressed && is_primary) &&
+        (!cork.on || cork.len + size > TLS_RECORD_BYTES)) {
+        cork.len = 0;
+        memcpy(all + 1, iov, niov * sizeof(*iov));
+        return write_all(ioc, all, niov + 1, errp);
     }
-    cork.len = 0;
-    memcpy(all + 1, iov, niov * sizeof(*iov));
-    return transfer_all(ioc, all, niov + 1, qio_channel_writev, POLLOUT, errp);
+    for (size_t done = 0, n; done < size; done += n) {
+        if (cork.len == sizeof(cork.data) && !send_chunk(ioc, errp)) {
+            return false;
+        }
+        n = iov_to_buf(iov, niov, done, cork.data + cork.len,
+                       sizeof(cork.data) - cork.len);
+        cork.len += n;
+    }
+    return cork.on || !cork.len || send_chunk(ioc, errp);
 }
 
 void kemari_channel_cork(void)
@@ -259,11 +372,10 @@ void kemari_channel_cork(void)
 
 bool kemari_channel_uncork(QIOChannel *ioc, bool ok, Error **errp)
 {
-    size_t len = cork.len;
-
     cork.on = false;
+    ok = ok && kemari_channel_send(ioc, NULL, 0, errp);
     cork.len = 0;
-    return ok && kemari_channel_send(ioc, cork.data, len, errp);
+    return ok;
 }
 
 bool kemari_channel_recv(QIOChannel *ioc, void *buf, size_t size, Error **errp)

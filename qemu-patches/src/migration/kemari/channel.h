@@ -12,6 +12,7 @@
 #define MIGRATION_KEMARI_CHANNEL_H
 
 #include "io/channel.h"
+#include "qapi/qapi-types-kemari-common.h"
 
 /**
  * kemari_channel_check:
@@ -26,7 +27,21 @@ bool kemari_channel_check(QIOChannel *ioc, Error **errp);
  * Make @ioc non-blocking, and set its TCP options.  Fails unless @ioc is a
  * socket, with or without TLS.
  */
-bool kemari_channel_setup(QIOChannel *ioc, Error **errp);
+bool kemari_channel_setup(QIOChannel *ioc, KemariRole role, Error **errp);
+
+/**
+ * kemari_channel_set_compressed:
+ *
+ * Set whether all further bytes from the primary are compressed (compress.h).
+ */
+void kemari_channel_set_compressed(bool on);
+
+/**
+ * kemari_channel_take_blocked_us:
+ *
+ * Returns the time spent waiting for the socket since the last call.
+ */
+int64_t kemari_channel_take_blocked_us(void);
 
 /**
  * kemari_channel_timeout_ms:

@@ -22,15 +22,19 @@
 #include "delta.h"
 #include "state.h"
 
-/* Returns the maximum number of pages in all migrated RAM blocks. */
-static uint64_t total_pages(void)
+/*
+ * Returns the present or the @maximum number of pages in all migrated RAM
+ * blocks.  The handshake has compared only the former.
+ */
+static uint64_t total_pages(bool maximum)
 {
     RAMBlock *rb;
     uint64_t n = 0;
 
     RCU_READ_LOCK_GUARD();
     RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
-        n += rb->max_length / qemu_target_page_size();
+        n += (maximum ? rb->max_length : rb->used_length) /
+             qemu_target_page_size();
     }
     return n;
 }
@@ -50,14 +54,18 @@ void *kemari_alloc_lazy(size_t size)
 /* This much of the staging buffer stays resident, to avoid page faults. */
 #define RESIDENT_BYTES (32 * MiB)
 
+/* The rest stays for this long after its last use. */
+#define TRIM_DELAY_US (2 * G_USEC_PER_SEC)
+
 void kemari_checkpoint_init(KemariCheckpoint *c)
 {
     memset(c, 0, sizeof(*c));
-    c->max_pages = MIN(total_pages(), kemari.staging / qemu_target_page_size());
+    c->max_pages = MIN(total_pages(true),
+                       kemari.staging / qemu_target_page_size());
     c->table = kemari_alloc_lazy(c->max_pages * sizeof(uint64_t));
     c->pages = kemari_alloc_lazy(c->max_pages * qemu_target_page_size());
     c->held = g_byte_array_new();
-    c->delta = kemari_delta_new();
+    c->delta = kemari_delta_new(total_pages(false));
     /* Fault the resident part in now, rather than during a checkpoint. */
     memset(c->pages, 0,
            MIN(RESIDENT_BYTES, c->max_pages * qemu_target_page_size()));
@@ -86,8 +94,12 @@ void kemari_checkpoint_trim(KemariCheckpoint *c)
     size_t used = (size_t)c->n_pages * qemu_target_page_size();
 
     if (used > RESIDENT_BYTES) {
-        madvise(c->pages + RESIDENT_BYTES, used - RESIDENT_BYTES,
+        c->touched = MAX(c->touched, used);
+        c->trim_us = g_get_monotonic_time() + TRIM_DELAY_US;
+    } else if (c->touched && g_get_monotonic_time() >= c->trim_us) {
+        madvise(c->pages + RESIDENT_BYTES, c->touched - RESIDENT_BYTES,
                 MADV_DONTNEED);
+        c->touched = 0;
     }
 }
 

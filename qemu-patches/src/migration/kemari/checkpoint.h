@@ -24,6 +24,7 @@ enum {
     /* Only with replicated disks that are in sync: */
     KEMARI_CKPT_MISMATCHES = 32, /* A list of differing blocks follows. */
     KEMARI_CKPT_SCAN = 64,      /* Digests are requested; see disk-scan.c. */
+    KEMARI_CKPT_BACKLOG = 256,  /* The disks may lag; see backlog.h. */
 
     /* Without any other flag: */
     KEMARI_CKPT_PART = 128,     /* There are only pages; see parts.h. */
@@ -51,6 +52,8 @@ typedef struct KemariCheckpoint {
     uint8_t *packets;           /* receiver: points behind the device state */
     KemariDelta *delta;         /* NULL in a stored part, or without pages */
     uint64_t bytes; /* size on the wire, without header and trailer */
+    size_t touched;             /* bytes of @pages that use memory */
+    int64_t trim_us;            /* when to return them */
     /* Only the sender uses the remaining fields. */
     GByteArray *held;           /* storage for @packets */
     uint32_t n_sent;            /* pages sent so far */
@@ -87,7 +90,8 @@ void kemari_checkpoint_destroy(KemariCheckpoint *c);
 /**
  * kemari_checkpoint_trim:
  *
- * Return the memory that an unusually large checkpoint has used to the host.
+ * Return the memory that large checkpoints have used to the host, once they
+ * have ceased.  Called after each checkpoint.
  */
 void kemari_checkpoint_trim(KemariCheckpoint *c);
 

@@ -213,6 +213,7 @@ void qmp_x_kemari_prepare(
     kemari.prepared = true;
     kemari.postcopy = KEMARI_POSTCOPY_NONE;
     kemari.expedited = false;
+    kemari.compressed = false;
     qatomic_set(&kemari.cause, KEMARI_CAUSE_OTHER);
     kemari_stats_reset();
     if (standby) {
@@ -225,6 +226,14 @@ void qmp_x_kemari_prepare(
 void qmp_x_kemari_expedite(Error **errp)
 {
     qatomic_set(&kemari.expedited, true);
+}
+
+void qmp_x_kemari_compress(Error **errp)
+{
+    if (check_state(KEMARI_STATE_PREPARING, KEMARI_STATE_PREPARING,
+                    "enabling compression", errp)) {
+        qatomic_set(&kemari.compressed, true);
+    }
 }
 
 /* Lets the primary release output, now that its standby is registered. */

@@ -22,11 +22,13 @@
 #include "system/ramblock.h"
 #endif
 
-/* This is the type of the second parameter of class_init(). */
+/* These are the data of class_init(), and of the callbacks of TLS. */
 #ifdef KEMARI_QEMU_10_0
 typedef void KemariClassData;
+typedef char KemariTLSData;
 #else
 typedef const void KemariClassData;
+typedef void KemariTLSData;
 #endif
 
 #endif

@@ -2,10 +2,13 @@
  * Kemari: delta encoding of pages
  *
  * A guest changes only a few bytes of most pages that it dirties.  Both sides
- * keep an identical direct-mapped page cache, initially zeroed.  The sender
- * encodes a page against its cache slot with XBZRLE (docs/xbzrle.txt), and
- * both sides then store the page there.  The cache needs no tags: if the slot
- * held another page, the delta is merely larger.
+ * keep an identical set-associative page cache.  The sender encodes a page
+ * against its cache slot with XBZRLE (docs/xbzrle.txt), and both sides then
+ * store the page there.  A page without a slot takes the least recently used
+ * one of its set, and is encoded against zeroes.
+ *
+ * Before KEMARI_VERSION_TAGGED_CACHE, the cache has one way and no tags.  A
+ * page is then encoded against whatever its slot holds.
  *
  * The standby's guest RAM cannot serve as the base, because a trial load may
  * write to it.
@@ -28,34 +31,57 @@
 #include "channel.h"
 #include "checkpoint.h"
 #include "delta.h"
+#include "state.h"
+#include "wire.h"
 
-/* These two values are part of the stream format. */
-#define KEMARI_DELTA_SLOTS 8192
+/* These values are part of the stream format. */
+#define KEMARI_DELTA_MIN_SLOTS 8192
+#define KEMARI_DELTA_WAYS 16
+#define KEMARI_DELTA_RAM_SHARE 8        /* The cache has 1/8 of the RAM, */
+#define KEMARI_DELTA_MAX_STAGINGS 4     /* up to four staging buffers. */
 #define KEMARI_DELTA_BATCH_PAGES 32
 
 #define BATCH_HEAD sizeof(uint32_t)
 #define RECORD_HEAD sizeof(uint16_t)
 
+typedef struct KemariTag {
+    uint64_t page_id;
+    uint64_t used;              /* the clock at its last use; 0 if it is free */
+    /* receiver: where to save the page before the slot is overwritten */
+    uint8_t *evict_to;
+} KemariTag;
+
 struct KemariDelta {
     size_t page_size;
-    uint8_t *slots;
+    size_t n_sets, n_ways;
+    KemariTag *tags;            /* set by set */
+    uint8_t *slots;             /* way by way, so adjacent pages stay so */
+    uint64_t clock;
+    uint8_t *zeroes;
     uint8_t *batch;
     size_t batch_max;
     size_t len;                 /* length of the batch, including its header */
     size_t at;                  /* receiver: offset of the next record */
-    /*
-     * receiver: where to save each slot's page before the slot is overwritten
-     */
-    uint8_t *evict_to[KEMARI_DELTA_SLOTS];
 };
 
-KemariDelta *kemari_delta_new(void)
+KemariDelta *kemari_delta_new(uint64_t ram_pages)
 {
     KemariDelta *d = g_new0(KemariDelta, 1);
+    uint64_t n_slots = 0;
 
     d->page_size = qemu_target_page_size();
     g_assert(d->page_size <= UINT16_MAX);
-    d->slots = kemari_alloc_lazy(KEMARI_DELTA_SLOTS * d->page_size);
+    d->n_ways = 1;
+    if (kemari.version >= KEMARI_VERSION_TAGGED_CACHE) {
+        d->n_ways = KEMARI_DELTA_WAYS;
+        n_slots = MIN(ram_pages / KEMARI_DELTA_RAM_SHARE,
+                      kemari.staging / d->page_size *
+                          KEMARI_DELTA_MAX_STAGINGS);
+    }
+    d->n_sets = MAX(n_slots, KEMARI_DELTA_MIN_SLOTS) / d->n_ways;
+    d->tags = kemari_alloc_lazy(d->n_sets * d->n_ways * sizeof(*d->tags));
+    d->slots = kemari_alloc_lazy(d->n_sets * d->n_ways * d->page_size);
+    d->zeroes = g_malloc0(d->page_size);
     d->batch_max = BATCH_HEAD +
                    KEMARI_DELTA_BATCH_PAGES * (RECORD_HEAD + d->page_size);
     d->batch = g_malloc(d->batch_max);
@@ -65,39 +91,68 @@ KemariDelta *kemari_delta_new(void)
 
 void kemari_delta_free(KemariDelta *d)
 {
-    munmap(d->slots, KEMARI_DELTA_SLOTS * d->page_size);
+    munmap(d->tags, d->n_sets * d->n_ways * sizeof(*d->tags));
+    munmap(d->slots, d->n_sets * d->n_ways * d->page_size);
+    g_free(d->zeroes);
     g_free(d->batch);
     g_free(d);
 }
 
-/* Adjacent pages get different slots.  A prime staggers the RAM blocks. */
-static size_t slot_number(uint64_t page_id)
+/* Adjacent pages get different sets.  A prime staggers the RAM blocks. */
+static KemariTag *set_of(KemariDelta *d, uint64_t page_id)
 {
-    return (KEMARI_PAGE_NUMBER(page_id) + KEMARI_PAGE_BLOCK(page_id) * 1021) %
-           KEMARI_DELTA_SLOTS;
+    size_t n = KEMARI_PAGE_NUMBER(page_id) + KEMARI_PAGE_BLOCK(page_id) * 1021;
+
+    return d->tags + n % d->n_sets * d->n_ways;
 }
 
-static uint8_t *slot_of(KemariDelta *d, uint64_t page_id)
+static uint8_t *slot_of(KemariDelta *d, const KemariTag *tag)
 {
-    return d->slots + slot_number(page_id) * d->page_size;
+    size_t n = tag - d->tags;
+
+    return d->slots +
+           (n % d->n_ways * d->n_sets + n / d->n_ways) * d->page_size;
+}
+
+/* Gives the page a slot.  *@hit tells whether that has the delta's base. */
+static KemariTag *use_slot(KemariDelta *d, uint64_t page_id, bool *hit)
+{
+    KemariTag *set = set_of(d, page_id), *tag = set;
+
+    *hit = d->n_ways == 1;
+    for (KemariTag *way = set; way < set + d->n_ways && !*hit; way++) {
+        *hit = way->used && way->page_id == page_id;
+        if (*hit || way->used < tag->used) {
+            tag = way;
+        }
+    }
+    tag->page_id = page_id;
+    tag->used = ++d->clock;
+    return tag;
 }
 
 /* Applies @record to @slot.  Returns false only if the record is malformed. */
-static bool update_slot(KemariDelta *d, uint8_t *slot, uint8_t *record, int len)
+static bool update_slot(KemariDelta *d, uint8_t *slot, bool hit,
+                        uint8_t *record, int len)
 {
     if (len == d->page_size) {
         memcpy(slot, record, len);
         return true;
+    }
+    if (!hit) {
+        memset(slot, 0, d->page_size);
     }
     return xbzrle_decode_buffer(record, len, slot, d->page_size) >= 0;
 }
 
 bool kemari_delta_add(KemariDelta *d, uint64_t page_id, uint8_t *page)
 {
-    uint8_t *slot = slot_of(d, page_id);
+    bool hit;
+    uint8_t *slot = slot_of(d, use_slot(d, page_id, &hit));
+    uint8_t *base = hit ? slot : d->zeroes;
     uint8_t *record = d->batch + d->len + RECORD_HEAD;
     /* A delta of more than half a page is slow to encode and saves little. */
-    int len = xbzrle_encode_buffer(slot, page, d->page_size, record,
+    int len = xbzrle_encode_buffer(base, page, d->page_size, record,
                                    d->page_size / 2);
     bool changed;
 
@@ -105,7 +160,7 @@ bool kemari_delta_add(KemariDelta *d, uint64_t page_id, uint8_t *page)
         len = d->page_size;
         memcpy(record, page, len);
     }
-    changed = update_slot(d, slot, record, len);
+    changed = update_slot(d, slot, hit, record, len);
     g_assert(changed);
     stw_be_p(record - RECORD_HEAD, len);
     d->len += RECORD_HEAD + len;
@@ -147,17 +202,18 @@ bool kemari_delta_recv_in_place(QIOChannel *ioc, KemariDelta *d,
                                 uint64_t page_id, uint8_t *spare,
                                 uint64_t *bytes, Error **errp)
 {
-    uint8_t **evict_to = &d->evict_to[slot_number(page_id)];
-    uint8_t *slot = slot_of(d, page_id);
+    bool hit;
+    KemariTag *tag = use_slot(d, page_id, &hit);
+    uint8_t *slot = slot_of(d, tag);
     size_t len;
 
     /*
      * Rescue an earlier page of this checkpoint that exists only in this slot.
      */
-    if (*evict_to) {
-        memcpy(*evict_to, slot, d->page_size);
+    if (tag->evict_to) {
+        memcpy(tag->evict_to, slot, d->page_size);
     }
-    *evict_to = spare;
+    tag->evict_to = spare;
     /* Receive the next batch if this one is used up, then decode one record. */
     if (d->at == d->len) {
         if (!recv_batch(ioc, d, errp)) {
@@ -171,7 +227,7 @@ bool kemari_delta_recv_in_place(QIOChannel *ioc, KemariDelta *d,
     len = lduw_be_p(d->batch + d->at);
     d->at += RECORD_HEAD;
     if (len > d->page_size || len > d->len - d->at ||
-        !update_slot(d, slot, d->batch + d->at, len)) {
+        !update_slot(d, slot, hit, d->batch + d->at, len)) {
         return malformed(errp);
     }
     d->at += len;
@@ -181,23 +237,24 @@ bool kemari_delta_recv_in_place(QIOChannel *ioc, KemariDelta *d,
 const uint8_t *kemari_delta_collect(KemariDelta *d, uint64_t page_id,
                                     const uint8_t *spare)
 {
-    uint8_t **evict_to = &d->evict_to[slot_number(page_id)];
+    KemariTag *set = set_of(d, page_id);
 
-    /* If a later page has taken the slot, this one was moved to @spare. */
-    if (*evict_to != spare) {
-        return spare;
+    for (KemariTag *tag = set; tag < set + d->n_ways; tag++) {
+        if (tag->evict_to == spare) {
+            tag->evict_to = NULL;
+            return slot_of(d, tag);
+        }
     }
-    *evict_to = NULL;
-    return slot_of(d, page_id);
+    return spare; /* A later page has taken the slot. */
 }
 
 bool kemari_delta_recv(QIOChannel *ioc, KemariDelta *d, uint64_t page_id,
                        uint8_t *page, uint64_t *bytes, Error **errp)
 {
-    if (!kemari_delta_recv_in_place(ioc, d, page_id, NULL, bytes, errp)) {
+    if (!kemari_delta_recv_in_place(ioc, d, page_id, page, bytes, errp)) {
         return false;
     }
-    memcpy(page, slot_of(d, page_id), d->page_size);
+    memcpy(page, kemari_delta_collect(d, page_id, page), d->page_size);
     return true;
 }
 

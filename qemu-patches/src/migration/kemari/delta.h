@@ -22,9 +22,10 @@
 /**
  * kemari_delta_new:
  *
- * Returns a zeroed cache.  Each side needs one per stream.
+ * Returns an empty cache for a guest with @ram_pages.  Each side needs one per
+ * stream, after the handshake.
  */
-KemariDelta *kemari_delta_new(void);
+KemariDelta *kemari_delta_new(uint64_t ram_pages);
 
 /**
  * kemari_delta_free:

@@ -170,6 +170,11 @@ bool kemari_disk_scan_recv_request(QIOChannel *ioc, Error **errp)
     return true;
 }
 
+bool kemari_disk_scan_is_new(void)
+{
+    return standby.request.bytes;
+}
+
 bool kemari_disk_scan_reply(QIOChannel *ioc, Error **errp)
 {
     const KemariWireScan *request = &standby.request;

@@ -71,6 +71,13 @@ bool kemari_disk_scan_send_request(QIOChannel *ioc, const KemariScan *scan,
 bool kemari_disk_scan_recv_request(QIOChannel *ioc, Error **errp);
 
 /**
+ * kemari_disk_scan_is_new:
+ *
+ * Returns true if that request starts a scan, and does not only poll.
+ */
+bool kemari_disk_scan_is_new(void);
+
+/**
  * kemari_disk_scan_reply:
  *
  * Start the requested scan on the standby, and send the result if it is ready.

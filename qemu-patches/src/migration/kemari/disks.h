@@ -3,8 +3,8 @@
  *
  * Each side has its own replica of the writable disks.  The primary writes to
  * its replica at once, and each completed write or flush becomes a journal
- * record in the next checkpoint.  The standby replays the records before it
- * acknowledges.  So no client learns of a flush before both replicas have it.
+ * record in the next checkpoint.  The standby replays the records, and no
+ * client learns of a flush before both replicas have it (backlog.h).
  *
  * Offsets and lengths are in bytes.  A region (4 MiB) is the unit of dirty
  * tracking, and a block (64 KiB) is the unit of comparison.
@@ -28,21 +28,9 @@
 #include "qemu/thread.h"
 #include "qemu/uuid.h"
 #include "system/block-divert.h"
+#include "mark-ahead.h"
 #include "records.h"
-
-/*
- * The state of a region in the write-intent bitmap; see write-intent.c.  A
- * region that is not clean may differ from the peer's replica.
- */
-typedef enum KemariRegion {
-    KEMARI_REGION_CLEAN,        /* identical and flushed on both sides */
-    KEMARI_REGION_DIRTY,
-    /* Only the primary of a pair uses these substates of "dirty". */
-    KEMARI_REGION_PENDING,      /* The standby has not marked it dirty yet. */
-    KEMARI_REGION_ACTIVE,       /* dirty on both sides; writes may proceed */
-    KEMARI_REGION_IDLE, /* active, but not written since the last pass */
-    KEMARI_REGION_CLEARING,     /* Writes wait; clean after both sides flush. */
-} KemariRegion;
+#include "region.h"
 
 /* A resync also compares this many recently cleared regions. */
 #define KEMARI_LAST_CLEANED 8
@@ -76,11 +64,14 @@ typedef struct KemariDisk {
     CoQueue overlapping;        /* writes that wait for one in @writing */
     uint64_t written;           /* number of journaled writes */
     uint64_t flushed;           /* @written at the last journaled flush */
+    uint64_t last_flush;        /* the journal's n_queued after that flush */
     uint64_t unflushed;         /* bytes journaled since that flush */
     int64_t flush_us;           /* duration of the guest's last flush */
     uint32_t discard_align;     /* bytes; 0 if the pair ignores discards */
     bool discard_tried;         /* Both sides have tried one in this stream. */
-    uint64_t clearing_session;  /* session that is clearing regions, or 0 */
+    uint64_t clearing_session;  /* session of the flush before a CLEAR, or 0 */
+    uint64_t clear_after;       /* @last_flush that a CLEAR awaits, or 0 */
+    KemariMarkAhead ahead;
     bool failed;                /* After an I/O error, regions stay dirty. */
 
     /* Progress of the last resync, in bytes */

@@ -59,6 +59,7 @@ bool kemari_handshake_send_hello(QIOChannel *ioc, Error **errp)
     uint32_t n = 0;
     RAMBlock *rb;
 
+    hello.flags = cpu_to_be32(kemari.compressed ? KEMARI_HELLO_ZSTD : 0);
     g_byte_array_append(msg, (uint8_t *)&hello, sizeof(hello));
     WITH_RCU_READ_LOCK_GUARD() {
         RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
@@ -99,6 +100,8 @@ static bool check_version(KemariWireHello *hello, Error **errp)
     uint32_t version = be32_to_cpu(hello->header.version);
     uint32_t oldest = be32_to_cpu(hello->oldest_version);
     uint32_t extra_max = version > KEMARI_VERSION ? KEMARI_HELLO_EXTRA_MAX : 0;
+    uint32_t flags = be32_to_cpu(hello->header.magic) == MAGIC_HELLO ?
+                     KEMARI_HELLO_ZSTD : 0;
 
     if (oldest > KEMARI_VERSION) {
         error_setg(errp, "the peer speaks versions %" PRIu32 " to %" PRIu32
@@ -106,7 +109,8 @@ static bool check_version(KemariWireHello *hello, Error **errp)
         return false;
     }
     if (version == KEMARI_VERSION &&
-        (hello->reserved || oldest != KEMARI_OLDEST_VERSION)) {
+        (hello->reserved || be32_to_cpu(hello->flags) & ~flags ||
+         oldest != KEMARI_OLDEST_VERSION)) {
         error_setg(errp, "the peer's hello is not valid for version %d",
                    KEMARI_VERSION);
         return false;
@@ -165,9 +169,11 @@ static bool check_hello(KemariWireHello *hello, uint32_t oldest_qemu,
     return true;
 }
 
-static void negotiate(const KemariWireHello *theirs)
+static void negotiate(const KemariWireHello *theirs, bool compressed)
 {
     kemari.version = MIN(KEMARI_VERSION, be32_to_cpu(theirs->header.version));
+    qatomic_set(&kemari.compressed,
+                compressed && kemari.version >= KEMARI_VERSION_ZSTD);
     qatomic_set_u64(&kemari.staging,
                     MIN(kemari.staging, be64_to_cpu(theirs->staging)));
 }
@@ -230,7 +236,7 @@ bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp)
         return false;
     }
     primary_qemu = be32_to_cpu(hello.qemu);
-    negotiate(&hello);
+    negotiate(&hello, be32_to_cpu(hello.flags) & KEMARI_HELLO_ZSTD);
     return true;
 }
 
@@ -271,7 +277,7 @@ bool kemari_handshake_recv_ready(QIOChannel *ioc, Error **errp)
                          "blocks");
         return false;
     }
-    negotiate(&ready);
+    negotiate(&ready, kemari.compressed);
     return true;
 }
 

@@ -6,6 +6,7 @@
  * 1. The primary sends HELLO, with its identity, versions and RAM layout.
  * 2. The standby answers READY, or refuses.  Both then use the lower stream
  *    version (kemari.version) and checkpoint buffer size (kemari.staging).
+ *    The HELLO may also ask for compression (kemari.compressed).
  * 3. The primary describes its devices, for the standby to compare (machine.h).
  *
  * The functions block, and fail as those in channel.h do.

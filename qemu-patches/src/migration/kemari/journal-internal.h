@@ -6,7 +6,7 @@
  * them off the queue, which is called the cut.  A record's weight estimates
  * its cost for the standby's disk, and the window limits the queued weight.
  *
- * Only journal.c, journal-pack.c and write-intent.c use this header.
+ * Only the journal and the write-intent bitmap use this header.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -15,6 +15,7 @@
 #define MIGRATION_KEMARI_JOURNAL_INTERNAL_H
 
 #include "system/block-divert.h"
+#include "backlog.h"
 #include "disks.h"
 #include "records.h"
 
@@ -52,9 +53,9 @@ typedef struct KemariJournal {
     bool joined;                /* The standby may take over. */
     GPtrArray *queued;          /* entries for the next checkpoint */
     uint64_t n_queued;          /* number of entries ever queued */
+    uint64_t n_needed;          /* New output waits for so many of them. */
     uint64_t queued_weight;     /* cost of @queued, in bytes */
     uint64_t writing_weight;    /* cost of the writes in flight */
-    uint64_t window;
     KemariOverflow overflow;
     QEMUTimer *stall_timer;     /* detects an unresponsive resync target */
 
@@ -66,7 +67,6 @@ typedef struct KemariJournal {
     GPtrArray *cut_writing;     /* writes for later checkpoints */
     GArray *cut_dma;            /* IntervalTreeNode: buffers of pending reads */
     uint64_t cut_first;         /* number of entries queued before @cut */
-    uint64_t cut_weight;
 
     /* Protected by BQL */
     uint64_t sessions;          /* number of streams so far */
@@ -83,7 +83,31 @@ extern KemariJournal kemari_journal;
  * Called with kemari_disks.lock held.
  */
 void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,
-                                 size_t region);
+                                 uint8_t flags, size_t region);
+
+/**
+ * kemari_journal_cover_writes:
+ *
+ * Queue a flush of the standby's @disk, unless one covers all completed writes.
+ * Returns the number of entries up to that flush.  Called with
+ * kemari_disks.lock held.
+ */
+uint64_t kemari_journal_cover_writes(KemariDisk *disk);
+
+/**
+ * kemari_journal_weight:
+ *
+ * Estimates the cost of @e for the standby's disk, in bytes.
+ */
+uint64_t kemari_journal_weight(const KemariEntry *e);
+
+/**
+ * kemari_journal_note_progress:
+ *
+ * Update the backlog.  Returns how many entries ever queued are replayed.
+ * Called with kemari_disks.lock held.
+ */
+uint64_t kemari_journal_note_progress(const KemariProgress *progress);
 
 /**
  * kemari_journal_copy_data:

@@ -26,6 +26,7 @@
 #include "journal.h"
 #include "records.h"
 #include "resync-map.h"
+#include "trigger.h"
 
 /* Notes which guest pages the buffer at @host consists of. */
 static void add_sources(KemariEntry *e, uintptr_t host, size_t bytes)
@@ -77,16 +78,19 @@ void kemari_journal_cut(bool defer)
     KemariEntry *e;
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    /* The weight estimates the records' cost for the standby's disks. */
-    kemari_journal.cut_weight = 0;
     /* Swap the queue with the empty list of this checkpoint's records. */
     if (!defer) {
         kemari_journal.cut = kemari_journal.queued;
         kemari_journal.cut_first = kemari_journal.n_queued -
                                    kemari_journal.cut->len;
-        kemari_journal.cut_weight = kemari_journal.queued_weight;
         kemari_journal.queued = empty;
         kemari_journal.queued_weight = 0;
+        for (unsigned i = 0; i < kemari_journal.cut->len; i++) {
+            e = kemari_journal.cut->pdata[i];
+            kemari_backlog_add(kemari_journal_weight(e));
+        }
+        kemari_backlog_set_limit(kemari_journal.n_queued -
+                                 kemari_journal.n_needed);
     }
     /* The resync may have copied newer data, which these writes replace. */
     for (unsigned i = 0; i < kemari_journal.cut->len; i++) {
@@ -215,8 +219,8 @@ void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records)
 
         /*
          * Records are numbered in order of completion.  Those below e->after
-         * had completed when @e started, so the standby must finish them first.
-         * It has done so only for those below @barrier.
+         * had completed when @e started, so @e may depend on them.  The last
+         * barrier covers only those below @barrier.
          */
         if (e->after > barrier) {
             record.flags |= KEMARI_RECORD_BARRIER;
@@ -239,4 +243,14 @@ void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records)
     g_ptr_array_set_size(kemari_journal.cut, 0);
     g_ptr_array_set_size(kemari_journal.cut_writing, 0);
     g_array_set_size(kemari_journal.cut_dma, 0);
+}
+
+uint64_t kemari_journal_note_progress(const KemariProgress *progress)
+{
+    /* The writes that a congestion has held have not asked for a checkpoint. */
+    if (kemari_backlog_update(progress)) {
+        kemari_trigger_request(KEMARI_REASON_WRITE);
+    }
+    return kemari_journal.n_queued - kemari_journal.queued->len -
+           progress->pending;
 }

@@ -45,15 +45,6 @@
 #include "write-intent.h"
 
 /*
- * Output and takeovers wait until the standby has replayed its records.  So
- * the journal's capacity, the window, adapts to what the standby writes in
- * WINDOW_US.
- */
-#define WINDOW_US 20000
-#define WINDOW_MIN (1 * MiB)
-#define WINDOW_MAX (32 * MiB)
-
-/*
  * The standby flushes after this many bytes, or its cache would hide a slow
  * disk.
  */
@@ -65,7 +56,7 @@
 /*
  * Queued writes and writes in flight may each exceed the window by one write.
  */
-QEMU_BUILD_BUG_ON(2 * (WINDOW_MAX + KEMARI_MAX_WRITE) > KEMARI_MAX_DATA);
+QEMU_BUILD_BUG_ON(2 * (KEMARI_WINDOW_MAX + KEMARI_MAX_WRITE) > KEMARI_MAX_DATA);
 
 KemariJournal kemari_journal;
 
@@ -99,8 +90,7 @@ static KemariEntry *entry_new(KemariDisk *disk, KemariRecordKind kind,
     return e;
 }
 
-/* Estimates the cost of @e for the standby's disk, in bytes. */
-static uint64_t entry_weight(const KemariEntry *e)
+uint64_t kemari_journal_weight(const KemariEntry *e)
 {
     if (!e->session) {
         return 0;
@@ -123,15 +113,15 @@ static void queue_entry(KemariEntry *e)
 {
     g_ptr_array_add(kemari_journal.queued, g_atomic_rc_box_acquire(e));
     kemari_journal.n_queued++;
-    kemari_journal.queued_weight += entry_weight(e);
+    kemari_journal.queued_weight += kemari_journal_weight(e);
     /* Request a checkpoint well before the journal is full. */
-    if (kemari_journal.queued_weight >= kemari_journal.window / 4) {
+    if (kemari_journal.queued_weight >= kemari_backlog_window() / 4) {
         kemari_trigger_request(KEMARI_REASON_WRITE);
     }
 }
 
 void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,
-                                 size_t region)
+                                 uint8_t flags, size_t region)
 {
     int64_t offset = region * KEMARI_REGION_SIZE;
     int64_t bytes = MIN(KEMARI_REGION_SIZE, disk->size - offset);
@@ -139,11 +129,13 @@ void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,
     KemariEntry *last = n ? kemari_journal.queued->pdata[n - 1] : NULL;
 
     if (last && last->record.kind == kind && last->record.disk == disk->index &&
+        last->record.flags == flags &&
         last->record.offset + last->record.bytes == offset) {
         last->record.bytes += bytes;
     } else {
         g_autoptr(KemariEntry) e = entry_new(disk, kind, offset, bytes);
 
+        e->record.flags = flags;
         queue_entry(e);
     }
 }
@@ -155,7 +147,16 @@ static void queue_flush(KemariDisk *disk)
 
     queue_entry(e);
     disk->flushed = disk->written;
+    disk->last_flush = kemari_journal.n_queued;
     disk->unflushed = 0;
+}
+
+uint64_t kemari_journal_cover_writes(KemariDisk *disk)
+{
+    if (disk->written > disk->flushed) {
+        queue_flush(disk);
+    }
+    return disk->last_flush;
 }
 
 /*
@@ -183,18 +184,23 @@ static bool may_skip(void)
 }
 
 /*
- * Returns true if the queued writes fill the window, or if those in flight fill
- * four windows (at most WINDOW_MAX).  Without a standby, there is no limit.
+ * Returns true if the queued writes fill the window, or two together with the
+ * standby's backlog, or if those in flight fill four (up to the maximum).
+ * Without a standby, there is no limit.
  */
 static bool is_full(void)
 {
     /* A skipped write costs a whole region, so allow a larger window first. */
-    uint64_t window = MIN(kemari_journal.window * (may_skip() ? 8 : 1),
-                          WINDOW_MAX);
+    uint64_t window = MIN(kemari_backlog_window() * (may_skip() ? 8 : 1),
+                          KEMARI_WINDOW_MAX);
 
     return kemari_journal.session &&
            (kemari_journal.queued_weight >= window ||
-            kemari_journal.writing_weight >= MIN(4 * window, WINDOW_MAX));
+            (kemari_journal.joined &&
+             kemari_journal.queued_weight + kemari_backlog_weight() >=
+                 2 * window) ||
+            kemari_journal.writing_weight >=
+                MIN(4 * window, KEMARI_WINDOW_MAX));
 }
 
 /*
@@ -240,7 +246,7 @@ static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
         e->record.flags |= KEMARI_RECORD_DISCARD;
     }
     QLIST_INSERT_HEAD(&disk->writing, e, next);
-    kemari_journal.writing_weight += entry_weight(e);
+    kemari_journal.writing_weight += kemari_journal_weight(e);
     return e;
 }
 
@@ -250,7 +256,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     QLIST_REMOVE(e, next);
-    kemari_journal.writing_weight -= entry_weight(e);
+    kemari_journal.writing_weight -= kemari_journal_weight(e);
     qemu_co_queue_restart_all(&disk->overlapping);
     kemari_disk_written(disk, e->record.offset, e->record.bytes, ret);
     if (ret < 0) {
@@ -264,6 +270,11 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
             e->record.flags |= KEMARI_RECORD_UNMAP;
         }
         queue_entry(e);
+        /* The reply to the first discard must have the standby's result. */
+        if (e->record.flags & KEMARI_RECORD_FUA ||
+            (e->record.flags & KEMARI_RECORD_DISCARD && !disk->discard_tried)) {
+            kemari_journal.n_needed = kemari_journal.n_queued;
+        }
         disk->written++;
         disk->unflushed += e->data ? e->record.bytes : 0;
         if (disk->unflushed >= UNFLUSHED_MAX) {
@@ -324,18 +335,22 @@ static int coroutine_fn handle_flush(KemariDisk *disk, BlockBackend *blk,
                                      const BlkOp *op)
 {
     int64_t began_us = g_get_monotonic_time();
+    uint64_t needed = 0;
     int ret;
 
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
-        if (kemari_journal.joined && disk->written > disk->flushed) {
-            queue_flush(disk);
-            if (disk->flush_us >= SLOW_FLUSH_US) {
+        if (kemari_journal.joined) {
+            if (disk->written > disk->flushed &&
+                disk->flush_us >= SLOW_FLUSH_US) {
                 kemari_trigger_request(KEMARI_REASON_WRITE);
             }
+            needed = kemari_journal_cover_writes(disk);
         }
     }
     ret = blk_co_carry_out(blk, op);
     QEMU_LOCK_GUARD(&kemari_disks.lock);
+    /* From now on, the guest may tell a client that its data is durable. */
+    kemari_journal.n_needed = MAX(kemari_journal.n_needed, needed);
     disk->flush_us = g_get_monotonic_time() - began_us;
     disk->failed |= ret < 0;
     return ret;
@@ -461,11 +476,12 @@ void kemari_journal_begin(void)
     g_clear_pointer(&kemari_journal.ram, g_array_unref);
     kemari_journal.ram = kemari_records_list_ram();
     kemari_journal.session = ++kemari_journal.sessions;
-    kemari_journal.window = WINDOW_MIN;
+    kemari_backlog_reset();
     kemari_journal.overflow = OVERFLOW_SKIP;
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         /* The resync covers the failed writes. */
         kemari_disks.disk[i]->failed = false;
+        kemari_write_intent_begin(kemari_disks.disk[i]);
     }
 }
 
@@ -496,7 +512,7 @@ bool kemari_journal_end_resync(void)
     KemariEntry *e;
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (may_skip() && kemari_journal.queued_weight > kemari_journal.window) {
+    if (may_skip() && kemari_journal.queued_weight > kemari_backlog_window()) {
         return false;
     }
     for (unsigned i = 0; i < kemari_disks.n; i++) {
@@ -543,16 +559,17 @@ void kemari_journal_flush(void)
     for (unsigned i = 0; kemari_journal.session && i < kemari_disks.n; i++) {
         queue_flush(kemari_disks.disk[i]);
     }
+    kemari_journal.n_needed = kemari_journal.n_queued;
 }
 
 void kemari_journal_join(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_journal.joined = true;
+    kemari_journal_flush();
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];
 
-        queue_flush(disk);
         for (size_t r = 0; r < disk->n_regions; r++) {
             if (disk->regions[r] != KEMARI_REGION_CLEAN) {
                 kemari_write_intent_request(disk, r);
@@ -562,26 +579,20 @@ void kemari_journal_join(void)
     kemari_write_intent_schedule();
 }
 
-void kemari_journal_acknowledged(const KemariRecords *records, int64_t us)
+void kemari_journal_acknowledged(const KemariRecords *records,
+                                 KemariProgress progress, int64_t ack_us)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    kemari_write_intent_acknowledged(records);
+    /* Replies queue behind the writes, so a slow link limits the window too. */
+    if (records->headers->len) {
+        progress.busy_us = MAX(progress.busy_us, ack_us - progress.waited_us);
+    }
+    kemari_write_intent_acknowledged(records,
+                                     kemari_journal_note_progress(&progress));
     /* The resync target has responded, so it is not stalled. */
     if (kemari_journal.overflow == OVERFLOW_THROTTLE ||
         kemari_journal.overflow == OVERFLOW_STALLED) {
         kemari_journal.overflow = OVERFLOW_THROTTLE;
         arm_stall_timer(kemari.timeout_ms);
-    }
-    /*
-     * At this checkpoint's speed, the standby writes @fits bytes in WINDOW_US.
-     * Move the window a quarter of the way there.  Ignore a checkpoint that was
-     * both small and quick, since it does not show the disk's throughput.
-     */
-    if (kemari_journal.cut_weight >= kemari_journal.window / 4 ||
-        us > WINDOW_US) {
-        uint64_t fits = kemari_journal.cut_weight * WINDOW_US / MAX(us, 1);
-
-        kemari_journal.window = CLAMP((3 * kemari_journal.window + fits) / 4,
-                                      WINDOW_MIN, WINDOW_MAX);
     }
 }

@@ -34,6 +34,7 @@
 #define MIGRATION_KEMARI_JOURNAL_H
 
 #include "system/block-divert.h"
+#include "backlog.h"
 #include "checkpoint.h"
 #include "disks.h"
 #include "records.h"
@@ -100,8 +101,8 @@ void kemari_journal_repair(KemariDisk *disk, int64_t offset, int64_t bytes,
 /**
  * kemari_journal_flush:
  *
- * Queue a flush of each of the standby's disks.  Called with kemari_disks.lock
- * held.
+ * Queue a flush of each of the standby's disks, for which the next checkpoint
+ * waits.  Called with kemari_disks.lock held.
  */
 void kemari_journal_flush(void);
 
@@ -116,10 +117,11 @@ void kemari_journal_join(void);
 /**
  * kemari_journal_acknowledged:
  *
- * Update the write-intent bitmaps and the window.  The standby has replayed
- * @records, @us microseconds after they were sent.
+ * Update the write-intent bitmaps and the window.  The standby has received
+ * @records, and has reported this @progress @ack_us after they were sent.
  */
-void kemari_journal_acknowledged(const KemariRecords *records, int64_t us);
+void kemari_journal_acknowledged(const KemariRecords *records,
+                                 KemariProgress progress, int64_t ack_us);
 
 /**
  * kemari_journal_cut:
@@ -133,8 +135,8 @@ void kemari_journal_cut(bool defer);
  * kemari_journal_pack:
  *
  * Fill @records with the records of checkpoint @c.  Requests that were
- * concurrent here may be concurrent on the standby; barriers keep all others
- * in order.  Called after each kemari_journal_cut(), without the BQL.
+ * concurrent here may be concurrent on the standby; barriers mark all the
+ * others.  Called after each kemari_journal_cut(), without the BQL.
  */
 void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records);
 

@@ -2,6 +2,7 @@
 
 system_ss.add(files(
   'activate.c',
+  'backlog.c',
   'backup-filter.c',
   'backup.c',
   'bitmap-file.c',
@@ -10,6 +11,7 @@ system_ss.add(files(
   'channel.c',
   'checkpoint.c',
   'commands.c',
+  'compress.c',
   'delta.c',
   'devices.c',
   'disk-discard.c',
@@ -26,6 +28,7 @@ system_ss.add(files(
   'journal-pack.c',
   'kept-memory.c',
   'machine.c',
+  'mark-ahead.c',
   'mismatch.c',
   'output.c',
   'overload.c',
@@ -42,6 +45,7 @@ system_ss.add(files(
   'ram-undo.c',
   'records.c',
   'replay.c',
+  'replay-compare.c',
   'resync.c',
   'resync-map.c',
   'resync-plan.c',
@@ -53,9 +57,10 @@ system_ss.add(files(
   'stream.c',
   'sync-channels.c',
   'takeover.c',
+  'tls-buffer.c',
   'trigger.c',
   'write-intent.c',
-), gnutls, zlib)
+), gnutls, zlib, zstd)
 
 if have_tpm
   system_ss.add(files('tpm.c', 'tpm-image.c'))

@@ -26,6 +26,7 @@
 #include "system/cpus.h"
 #include "system/runstate.h"
 #include "system/tpm_store.h"
+#include "backlog.h"
 #include "devices.h"
 #include "journal.h"
 #include "output.h"
@@ -71,7 +72,9 @@ static void output_held(KemariReason reason)
             kemari_primary.n_waiting++;
         }
     }
-    kemari_trigger_request(reason);
+    if (reason != KEMARI_REASON_WRITE || !kemari_backlog_is_congested()) {
+        kemari_trigger_request(reason);
+    }
 }
 
 static void write_held(void)

@@ -26,6 +26,7 @@
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
 #include "qemu/units.h"
+#include "backlog.h"
 #include "capture.h"
 #include "channel.h"
 #include "checkpoint.h"
@@ -49,7 +50,9 @@
 #include "stats.h"
 #include "stream.h"
 #include "sync-channels.h"
+#include "tls-buffer.h"
 #include "trigger.h"
+#include "wire.h"
 
 /*
  * A checkpoint is pipelined only if at most this much is in flight.  A busy
@@ -102,7 +105,8 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
     if (!kemari_primary.n_in_flight) {
         kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
         if (kemari_primary.journaling) {
-            kemari_journal_acknowledged(&kemari_primary.records, ack_us);
+            kemari_journal_acknowledged(&kemari_primary.records,
+                                        sent->progress, ack_us);
         }
     }
 
@@ -126,6 +130,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
      */
     if (kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) {
         kemari_disks_joined();
+        kemari_stats_reset_delays();
         kemari_set_state(KEMARI_ROLE_PRIMARY,
                          kemari.confirm ? KEMARI_STATE_IN_SYNC :
                                           KEMARI_STATE_PROTECTED,
@@ -198,11 +203,12 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
         error_setg(errp, "the connection to the standby was lost");
         return false;
     }
-    if (!kemari_channel_setup(ioc, errp) ||
+    if (!kemari_channel_setup(ioc, KEMARI_ROLE_PRIMARY, errp) ||
         !kemari_handshake_send_hello(ioc, errp) ||
         !kemari_handshake_recv_ready(ioc, errp)) {
         return false;
     }
+    kemari_channel_set_compressed(kemari.compressed);
     bql_lock();
     kemari_sync_channels_end_send();
     machine = kemari_machine_describe();
@@ -252,6 +258,12 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         if (!kemari_primary.resync && kemari_mismatch_pack()) {
             c->flags |= KEMARI_CKPT_MISMATCHES;
         }
+        /* A disk that fails must stop a handover, so that waits for all. */
+        if (kemari.version >= KEMARI_VERSION_BACKLOG &&
+            !(c->flags & (KEMARI_CKPT_UNSYNCED | KEMARI_CKPT_FINAL)) &&
+            !kemari_backlog_is_empty()) {
+            c->flags |= KEMARI_CKPT_BACKLOG;
+        }
     }
     kemari_heartbeat_lock_channel();
     kemari_channel_cork();
@@ -261,8 +273,12 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                               kemari_stream_records_delta(c), errp)) &&
          (!(c->flags & KEMARI_CKPT_MISMATCHES) ||
           kemari_mismatch_send(ioc, errp)) &&
-         (!(c->flags & KEMARI_CKPT_SCAN) || kemari_disk_verify_send(ioc, errp));
+         (!(c->flags & KEMARI_CKPT_SCAN) ||
+          kemari_disk_verify_send(ioc, errp)) &&
+         (!(c->flags & KEMARI_CKPT_BACKLOG) ||
+          kemari_stream_send_limit(ioc, kemari_backlog_limit(), errp));
     ok = kemari_channel_uncork(ioc, ok, errp);
+    kemari_stats_add_transfer(sent_us, 0);
     kemari_heartbeat_unlock_channel();
     /*
      * The acknowledgement may have to wait for the standby's disks.  During a
@@ -302,7 +318,8 @@ static bool should_pipeline(QIOChannel *ioc, KemariReason *reason)
      */
     if (kemari_primary.n_in_flight == kemari.max_in_flight ||
         bytes > KEMARI_PIPELINE_BYTES ||
-        last->c.flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_SCAN)) {
+        last->c.flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_BACKLOG |
+                         KEMARI_CKPT_SCAN)) {
         return false;
     }
     /*
@@ -311,8 +328,10 @@ static bool should_pipeline(QIOChannel *ioc, KemariReason *reason)
      * a handover, are "urgent".
      */
     for (int64_t at_us = last->sent_us + step_us;
-         at_us < due_us && !kemari_channel_await_input(ioc, at_us);
+         at_us < due_us && !kemari_tls_buffer_has_input() &&
+         !kemari_channel_await_input(ioc, at_us);
          at_us += step_us) {
+        kemari_stats_add_delay(KEMARI_BOTTLENECK_LINK, step_us);
         QEMU_LOCK_GUARD(&kemari_trigger.lock);
         if (kemari_trigger.requested) {
             *reason = kemari_trigger.reason;
@@ -329,15 +348,20 @@ static bool should_pipeline(QIOChannel *ioc, KemariReason *reason)
 static bool wait_for_ack(MigrationState *s, QIOChannel *ioc, Error **errp)
 {
     KemariInFlight oldest = kemari_primary.in_flight[0];
+    int64_t began_us = g_get_monotonic_time();
     bool ok;
 
     kemari_heartbeat_lock_channel();
     ok = kemari_stream_recv_ack(ioc, oldest.c.seq, errp) &&
+         (!(oldest.c.flags & KEMARI_CKPT_BACKLOG) ||
+          kemari_stream_recv_progress(ioc, kemari_backlog_limit(),
+                                      &oldest.progress, errp)) &&
          (!(oldest.c.flags & KEMARI_CKPT_RECORDS) ||
           kemari_disk_discard_recv_limits(ioc, &kemari_primary.records,
                                           errp)) &&
          (!(oldest.c.flags & KEMARI_CKPT_SCAN) ||
           kemari_disk_verify_recv(ioc, errp));
+    kemari_stats_add_transfer(began_us, oldest.progress.waited_us);
     kemari_heartbeat_unlock_channel();
     if (!ok) {
         return false;
@@ -352,6 +376,7 @@ static bool wait_for_ack(MigrationState *s, QIOChannel *ioc, Error **errp)
 static bool send_part(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
                       Error **errp)
 {
+    int64_t began_us = g_get_monotonic_time();
     bool ok = true;
 
     update_timeout(ioc);
@@ -366,6 +391,7 @@ static bool send_part(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
     kemari_heartbeat_lock_channel();
     ok = ok && kemari_stream_send_checkpoint(ioc, c, errp) &&
          kemari_stream_recv_ack(ioc, 0, errp);
+    kemari_stats_add_transfer(began_us, 0);
     kemari_heartbeat_unlock_channel();
     c->seq--;
     if (ok) {
@@ -454,7 +480,8 @@ static bool run_resync(KemariReason *reason, Error **errp)
  */
 static KemariReason wait_for_trigger(int64_t began_us)
 {
-    uint32_t ms = kemari.interval_ms - 1;
+    uint32_t ms = MIN(kemari.interval_ms - 1, kemari_backlog_poll_ms());
+    int64_t idle_us = g_get_monotonic_time();
     KemariReason reason;
 
     /* The heartbeats must not report this sleep as time spent blocked. */
@@ -466,6 +493,10 @@ static KemariReason wait_for_trigger(int64_t began_us)
                                               kemari_disk_verify_delay_ms()) :
                                           ms);
     kemari_heartbeat_set_due(g_get_monotonic_time());
+    if (kemari_backlog_is_congested()) {
+        kemari_stats_add_delay(KEMARI_BOTTLENECK_DISK,
+                               g_get_monotonic_time() - idle_us);
+    }
     return reason;
 }
 

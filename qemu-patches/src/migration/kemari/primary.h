@@ -17,6 +17,7 @@
 #include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
 #include "qapi/qapi-types-run-state.h"
+#include "backlog.h"
 #include "checkpoint.h"
 #include "records.h"
 #include "resync.h"
@@ -38,6 +39,7 @@ typedef struct KemariInFlight {
     uint64_t epoch;             /* the last epoch that it covers */
     KemariReason reason;        /* what triggered the checkpoint */
     int64_t sent_us;
+    KemariProgress progress;    /* of the standby's disks */
 } KemariInFlight;
 
 typedef struct KemariPrimary {

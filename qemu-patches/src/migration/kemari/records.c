@@ -26,7 +26,6 @@
 #include "compat.h"
 #include "delta.h"
 #include "records.h"
-#include "state.h"
 
 /*
  * The delta encoder knows all inline data by this page ID, which lies in no
@@ -131,26 +130,17 @@ static void swap_records(KemariRecords *l)
     }
 }
 
-static void count_bytes(const KemariRecords *l, uint64_t data_bytes)
-{
-    stat64_add(&kemari.bytes, l->headers->len * sizeof(KemariRecord) +
-                                  l->segments->len * sizeof(KemariSegment) +
-                                  data_bytes);
-}
-
 /*
- * Sends the inline data, and adds its size on the wire to *@bytes.  With
- * @delta, the data is padded to whole pages, and each batch is sent when it is
- * full or has the last page.
+ * Sends the inline data.  With @delta, it is padded to whole pages, and each
+ * batch is sent when it is full or has the last page.
  */
 static bool send_data(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
-                      uint64_t *bytes, Error **errp)
+                      Error **errp)
 {
     size_t page_size = qemu_target_page_size();
     size_t end = ROUND_UP(l->data_len, page_size);
 
     if (!delta) {
-        *bytes += l->data_len;
         return kemari_channel_send(ioc, l->data, l->data_len, errp);
     }
     memset(l->data + l->data_len, 0, end - l->data_len);
@@ -159,7 +149,6 @@ static bool send_data(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
             at + page_size == end) {
             struct iovec batch = kemari_delta_take(delta);
 
-            *bytes += batch.iov_len;
             if (!kemari_channel_send_iov(ioc, &batch, 1, errp)) {
                 return false;
             }
@@ -169,15 +158,16 @@ static bool send_data(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
 }
 
 static bool recv_data(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
-                      uint64_t *bytes, Error **errp)
+                      Error **errp)
 {
+    uint64_t bytes = 0;
+
     if (!delta) {
-        *bytes += l->data_len;
         return kemari_channel_recv(ioc, l->data, l->data_len, errp);
     }
     for (size_t at = 0; at < l->data_len; at += qemu_target_page_size()) {
         if (!kemari_delta_recv(ioc, delta, KEMARI_DATA_PAGE, l->data + at,
-                               bytes, errp)) {
+                               &bytes, errp)) {
             return false;
         }
     }
@@ -197,14 +187,12 @@ bool kemari_records_send(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
         { l->headers->data, l->headers->len * sizeof(KemariRecord) },
         { l->segments->data, l->segments->len * sizeof(KemariSegment) },
     };
-    uint64_t data_bytes = 0;
     bool sent;
 
     swap_records(l);
     sent = kemari_channel_send_iov(ioc, iov, ARRAY_SIZE(iov), errp) &&
-           send_data(ioc, l, delta, &data_bytes, errp);
+           send_data(ioc, l, delta, errp);
     swap_records(l);
-    count_bytes(l, data_bytes);
     return sent;
 }
 
@@ -228,6 +216,7 @@ static bool check_segment(const KemariRecords *l, const KemariSegment *segment,
  * Returns true if the received records are safe to replay:
  * - each has a known kind and flags, and at most the size for its kind;
  * - its range lies within an existing disk;
+ * - the standby's copy of their data fits into KEMARI_MAX_DATA;
  * - a COMPARE record comes last;
  * - a write's segments are valid and add up to its size, and other kinds have
  *   no data;
@@ -244,6 +233,7 @@ static bool check_records(const KemariRecords *l, const GArray *ram,
         [KEMARI_RECORD_COMPARE] = KEMARI_REGION_SIZE,
         [KEMARI_RECORD_REVOKE] = KEMARI_REGION_SIZE,
     };
+    uint64_t total = 0;
     unsigned at = 0;
 
     for (unsigned i = 0; i < l->headers->len; i++) {
@@ -272,8 +262,9 @@ static bool check_records(const KemariRecords *l, const GArray *ram,
         if (data != (record->kind == KEMARI_RECORD_WRITE ? record->bytes : 0)) {
             return false;
         }
+        total += data;
     }
-    return at == l->segments->len;
+    return at == l->segments->len && total <= KEMARI_MAX_DATA;
 }
 
 /* The array grows as data arrives, so a corrupt count cannot exhaust memory. */
@@ -297,7 +288,6 @@ bool kemari_records_recv(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
                          unsigned n_disks, Error **errp)
 {
     KemariWireRecords head;
-    uint64_t data_bytes = 0;
 
     if (!kemari_channel_recv(ioc, &head, sizeof(head), errp)) {
         return false;
@@ -311,10 +301,9 @@ bool kemari_records_recv(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
     l->data_len = be32_to_cpu(head.data_len);
     if (!recv_array(ioc, l->headers, be32_to_cpu(head.n_records), errp) ||
         !recv_array(ioc, l->segments, be32_to_cpu(head.n_segments), errp) ||
-        !recv_data(ioc, l, delta, &data_bytes, errp)) {
+        !recv_data(ioc, l, delta, errp)) {
         return false;
     }
-    count_bytes(l, data_bytes);
     swap_records(l);
     if (!check_records(l, ram, sizes, n_disks)) {
         error_setg(errp, "a checkpoint has a malformed journal record of a "

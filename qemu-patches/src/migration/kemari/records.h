@@ -50,9 +50,10 @@ typedef enum KemariRecordKind {
 } KemariRecordKind;
 
 enum {
-    KEMARI_RECORD_BARRIER = 1,  /* All earlier records must complete first. */
+    KEMARI_RECORD_BARRIER = 1,  /* It began after the earlier ones had ended. */
     KEMARI_RECORD_FUA = 2,
     KEMARI_RECORD_UNMAP = 4,
+    KEMARI_RECORD_UNWRITTEN = 4, /* A CLEAR undoes a mark of mark-ahead.h. */
     KEMARI_RECORD_CRC = 8,
     KEMARI_RECORD_DISCARD = 16, /* The zeroes replace a discard. */
     KEMARI_RECORD_FLAGS = 31,   /* mask of all flags */

@@ -1,28 +1,23 @@
 /*
  * Kemari: replay of journal records on the standby's disks
  *
- * The main loop replays the records after the checkpoint's pages have been
- * applied.  A write's data is a list of segments, each inline or in guest RAM,
- * so the stream thread waits meanwhile.
- *
- * Resync records have their data inline, so the thread can receive the next
- * message while the disk is busy.
+ * The stream thread queues the records of a checkpoint after it has applied the
+ * pages.  It copies their data, because that may be in guest RAM, which the
+ * next checkpoint changes.  The main loop starts the records in their order,
+ * and as many at a time as a disk with a write cache could reorder.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
 #include <zlib.h>
-#include "block/aio_task.h"
 #include "qapi/error.h"
 #include "qemu/bswap.h"
-#include "qemu/error-report.h"
 #include "qemu/iov.h"
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
 #include "qemu/range.h"
-#include "qemu/timer.h"
 #include "channel.h"
 #include "checkpoint.h"
 #include "disk-discard.h"
@@ -31,141 +26,93 @@
 #include "flash.h"
 #include "heartbeat.h"
 #include "records.h"
+#include "replay-compare.h"
 #include "replay.h"
-#include "resync-read.h"
 #include "state.h"
 #include "stream.h"
 
 /* The maximum number of concurrent requests */
 #define REPLAY_DEPTH 32
 
-/* With this many unreadable blocks in one region, the disk counts as failed. */
-#define BAD_BLOCKS_LIMIT 16
-
-struct KemariReplay {
-    KemariRecords received;
-    KemariRecords records;      /* owned by the main loop while @running */
-    bool running;
-    GArray *ram;                /* a struct iovec for each RAM block */
-    int64_t *sizes;             /* bytes of each disk */
-    unsigned *busy;             /* atomic; requests in flight on each disk */
-    bool flash_busy;            /* atomic */
-    QemuSemaphore done;
-    Error *err;
-    bool bad_crc;               /* @err is not the fault of a disk. */
-
-    /* The main loop owns these fields while it executes a COMPARE record. */
-    GQueue ahead;               /* KemariRead: the regions after the last one */
-    int64_t compared_end;       /* the end of the last one */
-    KemariDigest digests[KEMARI_REGION_BLOCKS];
-    uint64_t hole;              /* bytes of hole from the start of the region */
-};
+/* This kind of record is never sent.  It stores the UEFI variables. */
+#define RECORD_FLASH KEMARI_RECORD__MAX
 
 typedef struct KemariTask {
-    AioTask task;
     KemariReplay *replay;
-    const KemariRecord *record;
-    const KemariSegment *segments;
+    KemariRecord record;
+    uint8_t *data;
+    uint64_t number;            /* of the records before it */
+    int64_t queued_us;          /* equal for the records of one message */
 } KemariTask;
 
-KemariReplay *kemari_replay_new(void)
-{
-    KemariReplay *r = g_new0(KemariReplay, 1);
+struct KemariReplay {
+    /* Private to the stream thread */
+    KemariRecords received;
+    GArray *ram;                /* a struct iovec for each RAM block */
+    int64_t *sizes;             /* bytes of each disk */
+    KemariProgress progress;    /* at the end of the last wait */
 
-    kemari_records_init(&r->received);
-    kemari_records_init(&r->records);
-    r->ram = kemari_records_list_ram();
-    r->sizes = g_new(int64_t, kemari_disks.n);
-    for (unsigned i = 0; i < kemari_disks.n; i++) {
-        r->sizes[i] = kemari_disks.disk[i]->size;
-    }
-    r->busy = g_new0(unsigned, kemari_disks.n);
-    qemu_sem_init(&r->done, 0);
-    return r;
+    KemariCompare compare;
+    QEMUBH *bh;                 /* starts the waiting tasks */
+
+    /* @lock protects the rest. */
+    QemuMutex lock;
+    QemuCond progressed;
+    GQueue running, waiting;    /* KemariTask, the oldest first */
+    uint64_t n_records;
+    uint64_t bytes;             /* memory of all tasks */
+    uint32_t limit;             /* for which the stream thread waits */
+    int64_t head_us;            /* since when the oldest message is that */
+    int64_t done_us;            /* when the last task has ended */
+    int64_t stalled_us;         /* when the main loop last ended a stall */
+    int64_t busy_us, busy_since_us;
+    Error *err;                 /* the first failure */
+    bool bad_crc;               /* @err is not the fault of a disk. */
+};
+
+static KemariTask *oldest(KemariReplay *r)
+{
+    return g_queue_peek_head(&r->running) ?: g_queue_peek_head(&r->waiting);
 }
 
-void kemari_replay_free(KemariReplay *r)
+static uint64_t pending(KemariReplay *r)
 {
-    if (r->running) {
-        qemu_sem_wait(&r->done);
-    }
-    error_free(r->err);
-    kemari_records_destroy(&r->received);
-    kemari_records_destroy(&r->records);
-    g_array_unref(r->ram);
-    g_free(r->sizes);
-    g_free(r->busy);
-    g_queue_clear_full(&r->ahead, kemari_read_unref);
-    qemu_sem_destroy(&r->done);
-    g_free(r);
+    return oldest(r) ? r->n_records - oldest(r)->number : 0;
 }
 
-bool kemari_replay_recv(KemariReplay *r, QIOChannel *ioc,
-                        const KemariCheckpoint *c, Error **errp)
+static uint64_t task_bytes(const KemariTask *t)
 {
-    if (!(c->flags & KEMARI_CKPT_UNSYNCED)) {
-        /* The resync has ended. */
-        g_queue_clear_full(&r->ahead, kemari_read_unref);
-    }
-    return kemari_records_recv(ioc, &r->received,
-                               kemari_stream_records_delta(c), r->ram, r->sizes,
-                               kemari_disks.n, errp);
+    return sizeof(*t) + (t->data ? t->record.bytes : 0);
 }
 
-static uint8_t *segment_data(const KemariReplay *r,
-                             const KemariSegment *segment)
+/* Called with the lock held. */
+static void task_free(void *opaque)
 {
-    uint8_t *base = segment->block == KEMARI_SEGMENT_INLINE ? r->records.data :
-        g_array_index(r->ram, struct iovec, segment->block).iov_base;
+    KemariTask *t = opaque;
 
-    return base + segment->offset;
+    t->replay->bytes -= task_bytes(t);
+    qemu_vfree(t->data);
+    g_free(t);
 }
 
-/*
- * A CRC mismatch means that the standby's RAM differs from the primary's.
- * That ends the replication, but the error must not blame the disk.
- */
-static int coroutine_fn replay_write(KemariTask *t, KemariDisk *disk, BlkOp *op)
+/* Called with the lock held, before the queues become empty or cease to be. */
+static void count_busy_time(KemariReplay *r, int64_t now_us)
 {
-    const KemariRecord *record = t->record;
-    QEMU_AUTO_VFREE uint8_t *bounce = NULL;
-    QEMUIOVector qiov;
-    uint8_t *data;
-
-    if (record->n_segments == 1) {
-        data = segment_data(t->replay, t->segments);
-    } else {
-        data = bounce = qemu_memalign(qemu_real_host_page_size(),
-                                      record->bytes);
-        for (size_t i = 0, at = 0; i < record->n_segments; i++) {
-            memcpy(data + at, segment_data(t->replay, &t->segments[i]),
-                   t->segments[i].bytes);
-            at += t->segments[i].bytes;
-        }
-    }
-    if (record->flags & KEMARI_RECORD_CRC &&
-        record->crc != crc32(0, data, record->bytes)) {
-        if (!t->replay->err) {
-            t->replay->bad_crc = true;
-            error_setg(&t->replay->err,
-                       "CRC mismatch in a write to '%s': the standby's memory "
-                       "differs from the primary's",
-                       disk->name);
-        }
-        return -EBADMSG;
-    }
-    qemu_iovec_init_buf(&qiov, data, record->bytes);
-    op->qiov = &qiov;
-    return kemari_disk_submit(disk, op);
+    r->busy_us += oldest(r) ? now_us - r->busy_since_us : 0;
+    r->busy_since_us = now_us;
 }
 
 /* Marks regions dirty or clean in the disk's write-intent bitmap. */
-static void update_bitmap(KemariDisk *disk, const KemariRecord *record)
+static void update_bitmap(const KemariRecord *record)
 {
+    KemariDisk *disk = kemari_disks.disk[record->disk];
+
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     KEMARI_FOREACH_REGION(r, record->offset, record->bytes) {
         if (record->kind == KEMARI_RECORD_MARK) {
             disk->regions[r] = KEMARI_REGION_DIRTY;
+        } else if (record->flags & KEMARI_RECORD_UNWRITTEN) {
+            disk->regions[r] = KEMARI_REGION_CLEAN; /* It is no good sample. */
         } else {
             kemari_disk_clear_region(disk, r);
         }
@@ -175,102 +122,11 @@ static void update_bitmap(KemariDisk *disk, const KemariRecord *record)
     }
 }
 
-/* Reads a region block by block, and notes the blocks that fail. */
-static int coroutine_fn salvage(KemariReplay *r, KemariDisk *disk,
-                                const KemariRecord *record)
+static void coroutine_fn execute(KemariTask *t, Error **errp)
 {
-    unsigned bad = 0;
-
-    for (int64_t at = 0; at < record->bytes; at += KEMARI_BLOCK_SIZE) {
-        KemariDigest *digest = &r->digests[at / KEMARI_BLOCK_SIZE];
-        g_autoptr(KemariRead) read = kemari_read_start(
-            disk, record->offset + at,
-            MIN(KEMARI_BLOCK_SIZE, record->bytes - at), true);
-
-        kemari_read_co_wait(read);
-        if (!read->ret) {
-            *digest = *kemari_read_digests(read);
-        } else if (++bad == BAD_BLOCKS_LIMIT) {
-            return read->ret;
-        } else {
-            warn_report("disk '%s' can't be read in the block at offset %"
-                        PRId64 ": %s", disk->name, read->offset,
-                        strerror(-read->ret));
-            memset(digest, 0xff, sizeof(*digest)); /* This matches no block. */
-        }
-    }
-    return 0;
-}
-
-/* Starts to read the regions that follow @read. */
-static void read_ahead(KemariReplay *r, KemariRead *read)
-{
-    while (r->ahead.length < KEMARI_READ_AHEAD) {
-        KemariRead *last = g_queue_peek_tail(&r->ahead) ?: read;
-        int64_t offset = last->offset + last->bytes;
-
-        if (offset == read->disk->size) {
-            break;
-        }
-        g_queue_push_tail(&r->ahead,
-                          kemari_read_start(read->disk, offset,
-                                            KEMARI_REGION_SIZE, true));
-    }
-}
-
-/* Drops the read-ahead if the records may change its data. */
-static void check_read_ahead(KemariReplay *r)
-{
-    for (unsigned i = 0; r->ahead.length && i < r->records.headers->len; i++) {
-        const KemariRecord *record = &g_array_index(r->records.headers,
-                                                    KemariRecord, i);
-        KemariRead *first = g_queue_peek_head(&r->ahead);
-
-        if (record->bytes && record->disk == first->disk->index &&
-            ranges_overlap(record->offset, record->bytes, first->offset,
-                           KEMARI_READ_AHEAD * KEMARI_REGION_SIZE)) {
-            g_queue_clear_full(&r->ahead, kemari_read_unref);
-        }
-    }
-}
-
-/* Computes the reply to a COMPARE record.  No write is in flight. */
-static int coroutine_fn compare(KemariReplay *r, KemariDisk *disk,
-                                const KemariRecord *record)
-{
-    g_autoptr(KemariRead) read = g_queue_pop_head(&r->ahead);
-
-    if (read) {
-        kemari_read_co_wait(read);
-    }
-    /* A hole may extend beyond the range that check_read_ahead() watches. */
-    if (!read || read->disk != disk || read->offset != record->offset ||
-        read->bytes != record->bytes || read->hole) {
-        g_queue_clear_full(&r->ahead, kemari_read_unref);
-        g_clear_pointer(&read, kemari_read_unref);
-        read = kemari_read_start(disk, record->offset, record->bytes, true);
-        kemari_read_co_wait(read);
-    }
-    r->hole = read->hole;
-    if (read->ret < 0) {
-        return salvage(r, disk, record);
-    }
-    memcpy(r->digests, kemari_read_digests(read), sizeof(r->digests));
-    /* After two adjacent regions, the primary probably asks for the next. */
-    if (!read->hole && read->offset && read->offset == r->compared_end) {
-        read_ahead(r, read);
-    }
-    r->compared_end = read->offset + read->bytes;
-    return 0;
-}
-
-/* Executes one record.  The first failure of a replay is stored in r->err. */
-static int coroutine_fn replay_record(AioTask *task)
-{
-    KemariTask *t = container_of(task, KemariTask, task);
-    KemariReplay *r = t->replay;
-    const KemariRecord *record = t->record;
+    const KemariRecord *record = &t->record;
     KemariDisk *disk = kemari_disks.disk[record->disk];
+    QEMUIOVector qiov = QEMU_IOVEC_INIT_BUF(qiov, t->data, record->bytes);
     BlkOp op = {
         .kind = BLK_OP_WRITE, .offset = record->offset, .bytes = record->bytes,
         .flags = record->flags & KEMARI_RECORD_FUA ? BDRV_REQ_FUA : 0,
@@ -278,10 +134,10 @@ static int coroutine_fn replay_record(AioTask *task)
     const char *what = "written";
     int ret = 0;
 
-    qatomic_inc(&r->busy[record->disk]);
     switch (record->kind) {
     case KEMARI_RECORD_WRITE:
-        ret = replay_write(t, disk, &op);
+        op.qiov = &qiov;
+        ret = kemari_disk_submit(disk, &op);
         break;
     case KEMARI_RECORD_ZEROES:
         op.flags |= BDRV_REQ_ZERO_WRITE;
@@ -299,97 +155,252 @@ static int coroutine_fn replay_record(AioTask *task)
         break;
     case KEMARI_RECORD_COMPARE:
         what = "read";
-        ret = compare(r, disk, record);
+        ret = kemari_replay_compare(&t->replay->compare, disk, record);
         break;
     case KEMARI_RECORD_REVOKE:
         kemari_extents_revoke();
         break;
     default:
         /* KEMARI_RECORD_MARK or KEMARI_RECORD_CLEAR */
-        update_bitmap(disk, record);
+        update_bitmap(record);
         break;
     }
-    qatomic_dec(&r->busy[record->disk]);
-    if (ret < 0 && !r->err) {
-        error_setg_errno(&r->err, -ret, "its disk '%s' can't be %s", disk->name,
+    if (ret < 0) {
+        error_setg_errno(errp, -ret, "its disk '%s' can't be %s", disk->name,
                          what);
     }
-    return MIN(ret, 0);
+}
+
+static void coroutine_fn run_task(void *opaque)
+{
+    KemariTask *t = opaque, *next;
+    KemariReplay *r = t->replay;
+    bool bad_crc = t->data && t->record.flags & KEMARI_RECORD_CRC &&
+                   t->record.crc != crc32(0, t->data, t->record.bytes);
+    Error *err = NULL;
+
+    if (bad_crc) {
+        error_setg(&err, "CRC mismatch in a write to '%s': the standby's "
+                   "memory differs from the primary's",
+                   kemari_disks.disk[t->record.disk]->name);
+    } else if (t->record.kind == RECORD_FLASH) {
+        kemari_flash_store(&err);
+    } else {
+        execute(t, &err);
+    }
+
+    QEMU_LOCK_GUARD(&r->lock);
+    r->done_us = g_get_monotonic_time();
+    count_busy_time(r, r->done_us);
+    g_queue_remove(&r->running, t);
+    if (err) {
+        /* A later write may depend on this one, so none is started. */
+        g_queue_clear_full(&r->waiting, task_free);
+        r->bad_crc |= bad_crc && !r->err;
+        error_propagate(&r->err, err);
+    }
+    next = oldest(r);
+    if (next && next->queued_us > t->queued_us) {
+        r->head_us = r->done_us;
+    }
+    task_free(t);
+    if (r->waiting.length) {
+        qemu_bh_schedule(r->bh);
+    }
+    if (pending(r) <= r->limit) {
+        qemu_cond_signal(&r->progressed);
+    }
+}
+
+static bool is_write(const KemariRecord *record)
+{
+    return record->kind == KEMARI_RECORD_WRITE ||
+           record->kind == KEMARI_RECORD_ZEROES;
 }
 
 /*
- * Executes the records concurrently, except across a barrier, and starts no
- * more after an error.  Wakes the stream thread at the end.
+ * Returns true if @later must wait for @earlier.  A flush covers only completed
+ * writes.  And a guest that has seen a flush or a FUA write complete relies on
+ * it to be durable before any later write.
  */
-static void coroutine_fn replay_records(void *opaque)
+static bool depends_on(const KemariRecord *later, const KemariRecord *earlier)
 {
-    KemariReplay *r = opaque;
-    AioTaskPool *pool = aio_task_pool_new(REPLAY_DEPTH);
-    const KemariSegment *segments = (KemariSegment *)r->records.segments->data;
+    bool barrier = later->flags & KEMARI_RECORD_BARRIER;
 
-    for (unsigned i = 0; i < r->records.headers->len; i++) {
-        const KemariRecord *record = &g_array_index(r->records.headers,
-                                                    KemariRecord, i);
-        KemariTask *t;
-
-        if (record->flags & KEMARI_RECORD_BARRIER) {
-            aio_task_pool_wait_all(pool);
-        }
-        if (r->err) {
-            break;
-        }
-        t = g_new(KemariTask, 1);
-        *t = (KemariTask) {
-            .task.func = replay_record, .replay = r, .record = record,
-            .segments = segments,
-        };
-        segments += record->n_segments;
-        aio_task_pool_start_task(pool, &t->task);
+    if (!is_write(later)) {
+        return true;
     }
-    aio_task_pool_wait_all(pool);
-    aio_task_pool_free(pool);
-    qemu_sem_post(&r->done);
+    if (!is_write(earlier)) {
+        return barrier;
+    }
+    return (barrier && earlier->flags & KEMARI_RECORD_FUA) ||
+           (later->disk == earlier->disk &&
+            ranges_overlap(later->offset, later->bytes, earlier->offset,
+                           earlier->bytes));
 }
 
-static void start(KemariReplay *r)
+/* Returns the next task if it can start, and counts it as running. */
+static KemariTask *take_task(KemariReplay *r)
 {
-    r->running = true;
-    aio_co_schedule(qemu_get_aio_context(),
-                    qemu_coroutine_create(replay_records, r));
+    int64_t now_us = g_get_monotonic_time();
+    KemariTask *t;
+
+    QEMU_LOCK_GUARD(&r->lock);
+    t = g_queue_peek_head(&r->waiting);
+    if (!t || r->running.length == REPLAY_DEPTH) {
+        return NULL;
+    }
+    for (GList *at = r->running.head; at; at = at->next) {
+        if (depends_on(&t->record, &((KemariTask *)at->data)->record)) {
+            return NULL;
+        }
+    }
+    if (!r->running.length && now_us - MAX(t->queued_us, r->done_us) >
+                                  kemari_heartbeat_period_ms() * 1000LL) {
+        r->stalled_us = now_us;
+    }
+    g_queue_push_tail_link(&r->running, g_queue_pop_head_link(&r->waiting));
+    return t;
 }
 
-void kemari_replay_begin(KemariReplay *r)
+static void start_tasks(void *opaque)
 {
-    KemariRecords spare = r->records;
+    KemariTask *t;
 
-    g_assert(!r->running);
-    r->records = r->received;
-    r->received = spare;
-    check_read_ahead(r);
-    start(r);
+    while ((t = take_task(opaque))) {
+        qemu_coroutine_enter(qemu_coroutine_create(run_task, t));
+    }
+}
+
+KemariReplay *kemari_replay_new(void)
+{
+    KemariReplay *r = g_new0(KemariReplay, 1);
+
+    kemari_records_init(&r->received);
+    r->ram = kemari_records_list_ram();
+    r->sizes = g_new(int64_t, kemari_disks.n);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        r->sizes[i] = kemari_disks.disk[i]->size;
+    }
+    r->bh = qemu_bh_new(start_tasks, r);
+    qemu_mutex_init(&r->lock);
+    qemu_cond_init(&r->progressed);
+    return r;
+}
+
+bool kemari_replay_finish(KemariReplay *r, Error **errp)
+{
+    bool ok;
+
+    WITH_QEMU_LOCK_GUARD(&r->lock) {
+        while (oldest(r)) {
+            qemu_cond_wait(&r->progressed, &r->lock);
+        }
+    }
+    /* The bottom half may still be running. */
+    bql_lock();
+    qemu_bh_delete(r->bh);
+    bql_unlock();
+    ok = !r->err;
+    if (!ok && !r->bad_crc) {
+        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+    }
+    error_propagate(errp, r->err);
+    kemari_records_destroy(&r->received);
+    kemari_replay_compare_end(&r->compare);
+    g_array_unref(r->ram);
+    g_free(r->sizes);
+    qemu_cond_destroy(&r->progressed);
+    qemu_mutex_destroy(&r->lock);
+    g_free(r);
+    return ok;
+}
+
+bool kemari_replay_recv(KemariReplay *r, QIOChannel *ioc,
+                        const KemariCheckpoint *c, Error **errp)
+{
+    if (!(c->flags & KEMARI_CKPT_UNSYNCED)) {
+        kemari_replay_compare_end(&r->compare);
+    }
+    return kemari_records_recv(ioc, &r->received,
+                               kemari_stream_records_delta(c), r->ram, r->sizes,
+                               kemari_disks.n, errp);
 }
 
 const KemariRecords *kemari_replay_records(const KemariReplay *r)
 {
-    return &r->records;
+    return &r->received;
 }
 
-static void coroutine_fn replay_flash(void *opaque)
+/* Queues @record, and takes over its @data. */
+static void queue_task(KemariReplay *r, KemariRecord record, uint8_t *data,
+                       int64_t now_us)
 {
-    KemariReplay *r = opaque;
+    KemariTask *t = g_new(KemariTask, 1);
 
-    qatomic_set(&r->flash_busy, true);
-    kemari_flash_store(&r->err);
-    qatomic_set(&r->flash_busy, false);
-    qemu_sem_post(&r->done);
+    QEMU_LOCK_GUARD(&r->lock);
+    *t = (KemariTask) { r, record, data, r->n_records++, now_us };
+    r->bytes += task_bytes(t);
+    if (r->err) {
+        task_free(t);
+        return;
+    }
+    count_busy_time(r, g_get_monotonic_time());
+    g_queue_push_tail(&r->waiting, t);
+    qemu_bh_schedule(r->bh);
+}
+
+/* Returns a copy of the data of a write, or NULL for any other @record. */
+static uint8_t *copy_data(const KemariReplay *r, const KemariRecord *record,
+                          const KemariSegment *segment)
+{
+    uint8_t *data;
+
+    if (record->kind != KEMARI_RECORD_WRITE) {
+        return NULL;
+    }
+    data = qemu_memalign(qemu_real_host_page_size(), record->bytes);
+    for (size_t at = 0; at < record->bytes; at += segment++->bytes) {
+        const uint8_t *base = segment->block == KEMARI_SEGMENT_INLINE ?
+            r->received.data :
+            g_array_index(r->ram, struct iovec, segment->block).iov_base;
+
+        memcpy(data + at, base + segment->offset, segment->bytes);
+    }
+    return data;
+}
+
+void kemari_replay_begin(KemariReplay *r, bool backlog)
+{
+    const KemariSegment *segments = (KemariSegment *)r->received.segments->data;
+    int64_t now_us = g_get_monotonic_time();
+    uint8_t barrier = KEMARI_RECORD_BARRIER; /* Each message implies one. */
+
+    for (unsigned i = 0; i < r->received.headers->len; i++) {
+        KemariRecord record = g_array_index(r->received.headers, KemariRecord,
+                                            i);
+
+        record.flags |= barrier;
+        barrier = 0;
+        if (backlog && (record.kind == KEMARI_RECORD_MARK ||
+                        record.kind == KEMARI_RECORD_CLEAR)) {
+            update_bitmap(&record);
+            barrier = record.flags & KEMARI_RECORD_BARRIER;
+            WITH_QEMU_LOCK_GUARD(&r->lock) {
+                r->n_records++;
+            }
+        } else if (record.kind != KEMARI_RECORD_COMPARE) {
+            kemari_replay_compare_invalidate(&r->compare, &record);
+            queue_task(r, record, copy_data(r, &record, segments), now_us);
+        }
+        segments += record.n_segments;
+    }
 }
 
 void kemari_replay_begin_flash(KemariReplay *r)
 {
-    g_assert(!r->running);
-    r->running = true;
-    aio_co_schedule(qemu_get_aio_context(),
-                    qemu_coroutine_create(replay_flash, r));
+    queue_task(r, (KemariRecord) { .kind = RECORD_FLASH }, NULL,
+               g_get_monotonic_time());
 }
 
 bool kemari_replay_begin_compare(KemariReplay *r)
@@ -399,82 +410,93 @@ bool kemari_replay_begin_compare(KemariReplay *r)
                              &g_array_index(all, KemariRecord, all->len - 1) :
                              NULL;
 
-    g_assert(!r->running);
-    memset(r->digests, 0, sizeof(r->digests));
+    memset(r->compare.digests, 0, sizeof(r->compare.digests));
     if (!last || last->kind != KEMARI_RECORD_COMPARE) {
         return false;
     }
-    kemari_records_reset(&r->records);
-    g_array_append_val(r->records.headers, *last);
-    g_array_set_size(all, all->len - 1);
-    start(r);
+    queue_task(r, *last, NULL, g_get_monotonic_time());
     return true;
 }
 
-/* Sets @errp if a disk is busy.  Otherwise the main loop is what is slow. */
-static void set_timeout_error(KemariReplay *r, uint32_t timeout_ms,
-                              Error **errp)
+/*
+ * Fails if a record has failed, if the oldest message has been that for
+ * @timeout_ms, or if it is twice as old.  A stall of the main loop does not
+ * count.  Called with the lock held.
+ */
+static bool check_disks(KemariReplay *r, uint32_t timeout_ms, Error **errp)
 {
-    if (qatomic_read(&r->flash_busy)) {
+    const KemariTask *t = g_queue_peek_head(&r->running);
+    int64_t timeout_us = timeout_ms * 1000LL;
+    int64_t due_us = g_get_monotonic_time() - timeout_us;
+
+    if (r->err) {
+        error_propagate(errp, error_copy(r->err));
+    } else if (!t || due_us < r->stalled_us ||
+               due_us < CLAMP(r->head_us, t->queued_us,
+                              t->queued_us + timeout_us)) {
+        return true;
+    } else if (t->record.kind == RECORD_FLASH) {
         error_setg(errp, "its disk with the UEFI variables is too slow: it "
                    "needs more than %" PRIu32 " ms", timeout_ms);
-        return;
+    } else {
+        error_setg(errp, "its disk '%s' is too slow: it needs more than %"
+                   PRIu32 " ms for one checkpoint",
+                   kemari_disks.disk[t->record.disk]->name, timeout_ms);
     }
-    for (unsigned i = 0; i < kemari_disks.n; i++) {
-        if (qatomic_read(&r->busy[i])) {
-            error_setg(errp, "its disk '%s' is too slow: it needs more than %"
-                       PRIu32 " ms for one checkpoint",
-                       kemari_disks.disk[i]->name, timeout_ms);
-            return;
-        }
+    if (!r->bad_crc) {
+        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
     }
+    return false;
 }
 
-bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t timeout_ms,
-                        Error **errp)
+bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit,
+                        uint32_t timeout_ms, Error **errp)
 {
-    int64_t begin_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME);
-    Error *slow = NULL;
+    ERRP_GUARD();
+    int64_t begin_us = g_get_monotonic_time();
 
-    if (!r->running) {
-        return true;
-    }
-    r->running = false;
-    while (qemu_sem_timedwait(&r->done, kemari_heartbeat_period_ms()) < 0) {
-        int64_t ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) - begin_ms;
+    qemu_mutex_lock(&r->lock);
+    /* The primary's window normally keeps the backlog smaller than this. */
+    r->limit = r->bytes > KEMARI_MAX_DATA ? 0 : limit;
+    while (check_disks(r, timeout_ms, errp) && pending(r) > r->limit) {
+        if (!qemu_cond_timedwait(&r->progressed, &r->lock,
+                                 kemari_heartbeat_period_ms())) {
+            int64_t ms = (g_get_monotonic_time() - begin_us) / 1000;
 
-        if (ms >= timeout_ms) {
-            set_timeout_error(r, timeout_ms, &slow);
+            /* At busy-timeout-ms, a heartbeat would hide the real cause. */
+            if (!check_disks(r, timeout_ms, errp)) {
+                break;
+            }
+            qemu_mutex_unlock(&r->lock);
+            kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY, ms, NULL);
+            qemu_mutex_lock(&r->lock);
         }
-        /*
-         * Tell the primary at once that the disks are too slow.  Still finish
-         * the replay, because a takeover needs all committed writes.
-         */
-        if (slow) {
-            qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
-            kemari_stream_send_refusal(ioc, error_get_pretty(slow));
-            qemu_sem_wait(&r->done);
-            break;
-        }
-        kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY, ms, NULL);
     }
-    if (r->err) {
-        error_free(slow);
-        if (!r->bad_crc) {
-            qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
-        }
-        kemari_stream_send_refusal(ioc, error_get_pretty(r->err));
-        error_propagate(errp, g_steal_pointer(&r->err));
-        return false;
+    /* Later on, a failed record would look like a finished one. */
+    count_busy_time(r, g_get_monotonic_time());
+    r->progress = (KemariProgress) {
+        .pending = pending(r),
+        .busy_us = r->busy_us,
+        .waited_us = g_get_monotonic_time() - begin_us,
+    };
+    r->busy_us = 0;
+    qemu_mutex_unlock(&r->lock);
+    if (*errp) {
+        kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
     }
-    error_propagate(errp, slow);
-    return true;
+    return !*errp;
+}
+
+KemariProgress kemari_replay_progress(KemariReplay *r)
+{
+    return r->progress;
 }
 
 bool kemari_replay_send_digests(KemariReplay *r, QIOChannel *ioc, Error **errp)
 {
-    uint64_t hole = cpu_to_be64(r->hole);
+    uint64_t hole = cpu_to_be64(r->compare.hole);
 
-    return kemari_channel_send(ioc, r->digests, sizeof(r->digests), errp) &&
+    return kemari_channel_send(ioc, r->compare.digests,
+                               sizeof(r->compare.digests), errp) &&
            kemari_channel_send(ioc, &hole, sizeof(hole), errp);
 }

@@ -15,6 +15,7 @@
 #define MIGRATION_KEMARI_REPLAY_H
 
 #include "io/channel.h"
+#include "backlog.h"
 #include "checkpoint.h"
 #include "records.h"
 
@@ -28,11 +29,12 @@ typedef struct KemariReplay KemariReplay;
 KemariReplay *kemari_replay_new(void);
 
 /**
- * kemari_replay_free:
+ * kemari_replay_finish:
  *
- * Wait for a running replay, and free @r.
+ * Wait for all queued records, however long they take, and free @r.  Returns
+ * false if one has failed, which rules out a takeover.
  */
-void kemari_replay_free(KemariReplay *r);
+bool kemari_replay_finish(KemariReplay *r, Error **errp);
 
 /**
  * kemari_replay_recv:
@@ -45,44 +47,49 @@ bool kemari_replay_recv(KemariReplay *r, QIOChannel *ioc,
 /**
  * kemari_replay_begin:
  *
- * Start to replay the received records.  No replay may be running.
+ * Queue the received records, except for a COMPARE.  With @backlog, those for
+ * the write-intent bitmap take effect at once.
  */
-void kemari_replay_begin(KemariReplay *r);
+void kemari_replay_begin(KemariReplay *r, bool backlog);
 
 /**
  * kemari_replay_records:
  *
- * Returns the records of the last replay that was started.  @r owns them.
+ * Returns the records that were received last.  @r owns them.
  */
 const KemariRecords *kemari_replay_records(const KemariReplay *r);
 
 /**
  * kemari_replay_begin_flash:
  *
- * Start kemari_flash_store() in the main loop.  No replay may be running.
+ * Queue kemari_flash_store(), which reads guest RAM until it is done.
  */
 void kemari_replay_begin_flash(KemariReplay *r);
 
 /**
  * kemari_replay_begin_compare:
  *
- * Remove the COMPARE record from the received records, and start only that
- * one.  The others concern another region, so they may run later.  Returns
- * false if there is no such record.
+ * Queue only the received COMPARE record.  The others concern another region,
+ * so they may run later.  Returns false if there is no such record.
  */
 bool kemari_replay_begin_compare(KemariReplay *r);
 
 /**
  * kemari_replay_wait:
  *
- * Wait for the running replay, if any, and send heartbeats meanwhile.
- *
- * Returns false if the replay has failed, which rules out a takeover.  If the
- * disks only took longer than @timeout_ms, returns true and also sets @errp.
- * In both cases the primary has been sent a refusal.
+ * Wait until at most the newest @limit records are pending, and send heartbeats
+ * meanwhile.  Fails, and sends a refusal, if a record has failed or if the
+ * disks need more than @timeout_ms for one message.
  */
-bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t timeout_ms,
-                        Error **errp);
+bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit,
+                        uint32_t timeout_ms, Error **errp);
+
+/**
+ * kemari_replay_progress:
+ *
+ * Returns the progress at the end of the last kemari_replay_wait().
+ */
+KemariProgress kemari_replay_progress(KemariReplay *r);
 
 /**
  * kemari_replay_send_digests:

@@ -9,7 +9,7 @@
  * A trial load loads the state into the devices, and resets them again without
  * running the guest.  If the standby has its own images, a resync first copies
  * the blocks that differ.  Checkpoints then carry the guest's writes as
- * records, which are replayed before the acknowledgement (replay.h).
+ * records, which the standby replays (replay.h, backlog.h).
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -28,6 +28,7 @@
 #include "qemu/timer.h"
 #include "system/cpus.h"
 #include "system/runstate.h"
+#include "backlog.h"
 #include "channel.h"
 #include "checkpoint.h"
 #include "disk-discard.h"
@@ -235,19 +236,41 @@ static void thread_ended_bh(void *opaque)
     }
 }
 
-/* Waits for the running replay.  Returns false if the stream must end. */
-static bool wait_for_disks(QIOChannel *ioc, Error **errp)
+/*
+ * Waits until at most @limit records are pending.  Returns false if the stream
+ * must end.
+ */
+static bool wait_for_disks(QIOChannel *ioc, uint32_t limit, Error **errp)
 {
-    ERRP_GUARD();
     /* Before the join, the guest does not wait for these disks. */
     uint32_t timeout_ms = kemari_standby.joined ? kemari.timeout_ms :
                         MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
 
-    /* A timeout sets @errp too, but the replica then has all writes. */
-    if (!kemari_replay_wait(kemari_standby.replay, ioc, timeout_ms, errp)) {
-        kemari_standby.disk_error = g_strdup(error_get_pretty(*errp));
+    return !kemari_standby.replay ||
+           kemari_replay_wait(kemari_standby.replay, ioc, limit, timeout_ms,
+                              errp);
+}
+
+/* Sends the acknowledgement of @c, with the replies about the disks. */
+static void send_deferred_ack(QIOChannel *ioc, const KemariCheckpoint *c,
+                              Error **errp)
+{
+    KemariReplay *replay = kemari_standby.replay;
+    bool ok;
+
+    QEMU_LOCK_GUARD(&kemari_standby.lock);
+    if (kemari_standby.acks_disabled) {
+        return;
     }
-    return !*errp;
+    kemari_channel_cork();
+    ok = kemari_stream_send_ack(ioc, c->seq, errp) &&
+         (!(c->flags & KEMARI_CKPT_BACKLOG) ||
+          kemari_stream_send_progress(ioc, kemari_replay_progress(replay),
+                                      errp)) &&
+         (!(c->flags & KEMARI_CKPT_RECORDS) ||
+          kemari_disk_discard_send_limits(ioc, kemari_replay_records(replay),
+                                          errp));
+    kemari_channel_uncork(ioc, ok, errp);
 }
 
 /*
@@ -256,17 +279,17 @@ static bool wait_for_disks(QIOChannel *ioc, Error **errp)
  *
  * Normally @c is acknowledged first, and then copied to guest RAM.  Three kinds
  * of work can fail, and so defer the acknowledgement to the end:
- * - @records: replaying the guest's writes on the local disks;
+ * - @records: replaying the guest's writes, except for the newest @limit;
  * - @flash: storing changed UEFI variables;
  * - @trial: a trial load, for the first checkpoint and then every trial-ms.
  * A @large checkpoint defers it too.  Applying one may take long, and the
  * primary reads heartbeats only while it waits for an acknowledgement.
  */
 static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
-                               Error **errp)
+                               uint32_t limit, Error **errp)
 {
     ERRP_GUARD();
-    bool records = c->flags & KEMARI_CKPT_RECORDS;
+    bool records = c->flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_BACKLOG);
     bool large = kemari_parts_are_stored() || c->n_pages > KEMARI_LARGE_PAGES;
     bool unsynced = c->flags & KEMARI_CKPT_UNSYNCED;
     /* Note changed UEFI variables, but only once the disks are in sync. */
@@ -289,37 +312,33 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     us = g_get_monotonic_time() - begin;
     kemari_stats_add_sample(&kemari.apply, us);
     trace_kemari_applied(c->seq, c->n_pages, us);
-    /* Release the memory that an unusually large checkpoint has used. */
     kemari_checkpoint_trim(c);
     keep_device_state(c);
     if (c->flags & KEMARI_CKPT_MISMATCHES) {
         /* Adopt the primary's list of blocks in which the replicas differ. */
         kemari_mismatch_commit();
     }
-    if (records) {
-        kemari_replay_begin(kemari_standby.replay);
-        if (!wait_for_disks(ioc, errp)) {
-            return false;
-        }
+    if (c->flags & KEMARI_CKPT_RECORDS) {
+        kemari_replay_begin(kemari_standby.replay,
+                            c->flags & KEMARI_CKPT_BACKLOG);
     }
     if (flash) {
         kemari_replay_begin_flash(kemari_standby.replay);
-        if (!wait_for_disks(ioc, errp)) {
-            return false;
-        }
+    }
+    /* A trial load resets the disks, and a scan must see all earlier writes. */
+    if (flash || trial ||
+        (c->flags & KEMARI_CKPT_SCAN && kemari_disk_scan_is_new())) {
+        limit = 0;
+    }
+    if ((records || flash) && !wait_for_disks(ioc, limit, errp)) {
+        return false;
     }
     if (trial && !trial_load(ioc, c, errp)) {
         kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
         return false;
     }
     if (trial || records || flash || large) {
-        QEMU_LOCK_GUARD(&kemari_standby.lock);
-        if (!kemari_standby.acks_disabled &&
-            kemari_stream_send_ack(ioc, c->seq, errp) && records) {
-            /* If there were discards, report their disks' alignment. */
-            kemari_disk_discard_send_limits(
-                ioc, kemari_replay_records(kemari_standby.replay), errp);
-        }
+        send_deferred_ack(ioc, c, errp);
     }
     return !*errp;
 }
@@ -335,11 +354,11 @@ static bool process_resync(QIOChannel *ioc, uint64_t seq, Error **errp)
 {
     bool compares = kemari_replay_begin_compare(kemari_standby.replay);
 
-    if (!wait_for_disks(ioc, errp)) {
+    if (!wait_for_disks(ioc, 0, errp)) {
         return false;
     }
-    kemari_replay_begin(kemari_standby.replay);
-    return (compares || wait_for_disks(ioc, errp)) &&
+    kemari_replay_begin(kemari_standby.replay, false);
+    return (compares || wait_for_disks(ioc, 0, errp)) &&
            kemari_stream_send_ack(ioc, seq, errp) &&
            kemari_replay_send_digests(kemari_standby.replay, ioc, errp);
 }
@@ -365,9 +384,11 @@ static bool process_part(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 /* Receives and handles one message.  Returns false if the stream must end. */
 static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 {
+    uint32_t limit = 0;
+
     /*
      * Receive the checkpoint and each attachment that its flags announce.  Then
-     * wait for any writes of the previous resync message.
+     * wait for the earlier records, unless it allows a backlog.
      */
     if (!kemari_stream_recv_checkpoint(ioc, c, errp) ||
         (c->flags & KEMARI_CKPT_RECORDS &&
@@ -376,7 +397,9 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
          !kemari_mismatch_recv(ioc, errp)) ||
         (c->flags & KEMARI_CKPT_SCAN &&
          !kemari_disk_scan_recv_request(ioc, errp)) ||
-        (kemari_standby.replay && !wait_for_disks(ioc, errp))) {
+        !(c->flags & KEMARI_CKPT_BACKLOG ?
+              kemari_stream_recv_limit(ioc, &limit, errp) :
+              wait_for_disks(ioc, 0, errp))) {
         return false;
     }
     if (kemari_standby.joined && c->flags & KEMARI_CKPT_UNSYNCED) {
@@ -390,13 +413,14 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
     if (c->flags & KEMARI_CKPT_RESYNC) {
         return process_resync(ioc, c->seq, errp);
     }
-    return process_checkpoint(ioc, c, errp) &&
+    return process_checkpoint(ioc, c, limit, errp) &&
            (!(c->flags & KEMARI_CKPT_SCAN) ||
             kemari_disk_scan_reply(ioc, errp));
 }
 
 static void receive_loop(QIOChannel *ioc, Error **errp)
 {
+    Error *err = NULL;
     KemariCheckpoint c;
 
     kemari_checkpoint_init(&c);
@@ -407,7 +431,12 @@ static void receive_loop(QIOChannel *ioc, Error **errp)
     }
     kemari_parts_drop();
     kemari_disk_scan_end();
-    g_clear_pointer(&kemari_standby.replay, kemari_replay_free);
+    /* A takeover needs all committed writes. */
+    if (kemari_standby.replay &&
+        !kemari_replay_finish(g_steal_pointer(&kemari_standby.replay), &err)) {
+        kemari_standby.disk_error = g_strdup(error_get_pretty(err));
+        error_free(err);
+    }
     kemari_checkpoint_destroy(&c);
 }
 
@@ -451,6 +480,7 @@ static void *kemari_standby_thread(void *opaque)
 
     hello_ok = kemari_handshake_recv_hello(f, &err);
     timer_del(kemari_standby.hello_timer);
+    kemari_channel_set_compressed(kemari.compressed);
     if (!hello_ok) {
         kemari_stream_send_refusal(ioc, error_get_pretty(err));
     } else if (kemari_handshake_send_ready(ioc, &err) &&
@@ -470,8 +500,8 @@ static void *kemari_standby_thread(void *opaque)
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_PRIMARY_LOST,
                          "%s", error_get_pretty(err));
     } else if (!kemari_standby.takeover) {
-        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED,
-                         "%s", error_get_pretty(err));
+        kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED, "%s",
+                         kemari_standby.disk_error ?: error_get_pretty(err));
     }
     bql_unlock();
     error_free(err);
@@ -500,7 +530,7 @@ void coroutine_fn kemari_incoming_co(MigrationIncomingState *mis)
     migrate_set_state(&mis->state, MIGRATION_STATUS_ACTIVE,
                       MIGRATION_STATUS_KEMARI);
     if (!kemari_sync_channels_end_recv(mis->from_src_file, &err) ||
-        !kemari_channel_setup(ioc, &err)) {
+        !kemari_channel_setup(ioc, KEMARI_ROLE_STANDBY, &err)) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED, "%s",
                          error_get_pretty(err));
         error_free(err);

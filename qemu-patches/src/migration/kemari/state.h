@@ -60,6 +60,7 @@ typedef struct KemariVM {
     KemariCause cause;          /* why the stream failed; atomic, no BQL */
     KemariPostcopy postcopy;
     bool expedited;             /* see x-kemari-expedite; atomic */
+    bool compressed;            /* requested, and then negotiated; atomic */
 
     /*
      * The arguments of x-kemari-prepare; see qapi/kemari.json.  That command

@@ -21,6 +21,72 @@
 #include "postcopy.h"
 #include "state.h"
 #include "stats.h"
+#include "wire.h"
+
+/* The bottleneck is that of the present period and the previous one. */
+#define DELAY_PERIOD_US (5 * G_USEC_PER_SEC)
+#define DELAY_MIN_PERCENT 5
+
+static struct {
+    Stat64 since_us;
+    Stat64 us[KEMARI_BOTTLENECK__MAX];
+} delays[2];                    /* the present period first */
+
+void kemari_stats_add_delay(KemariBottleneck cause, int64_t us)
+{
+    int64_t now_us = g_get_monotonic_time();
+    int64_t since_us = stat64_get(&delays[0].since_us);
+
+    if (now_us - since_us >= DELAY_PERIOD_US) {
+        stat64_set(&delays[1].since_us, since_us ?: now_us - us);
+        stat64_set(&delays[0].since_us, now_us);
+        for (int i = 0; i < KEMARI_BOTTLENECK__MAX; i++) {
+            stat64_set(&delays[1].us[i], stat64_get(&delays[0].us[i]));
+            stat64_set(&delays[0].us[i], 0);
+        }
+    }
+    stat64_add(&delays[0].us[cause], us);
+}
+
+void kemari_stats_add_transfer(int64_t began_us, int64_t disk_us)
+{
+    int64_t us = g_get_monotonic_time() - began_us;
+    int64_t blocked_us = MIN(kemari_channel_take_blocked_us(), us);
+
+    disk_us = MIN(disk_us, blocked_us);
+    kemari_stats_add_delay(KEMARI_BOTTLENECK_DISK, disk_us);
+    kemari_stats_add_delay(KEMARI_BOTTLENECK_LINK, blocked_us - disk_us);
+    kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, us - blocked_us);
+}
+
+static void find_bottleneck(KemariInfo *info)
+{
+    uint64_t span_us = g_get_monotonic_time() - stat64_get(&delays[1].since_us);
+    uint64_t sum_us = 0, max_us = 0;
+
+    for (int i = 0; i < KEMARI_BOTTLENECK__MAX; i++) {
+        uint64_t us = stat64_get(&delays[0].us[i]) +
+                      stat64_get(&delays[1].us[i]);
+
+        sum_us += us;
+        if (us > max_us) {
+            max_us = us;
+            info->bottleneck = i;
+        }
+    }
+    /* An older standby does not tell how long its disks have taken. */
+    if (kemari.state == KEMARI_STATE_PROTECTED &&
+        kemari.version >= KEMARI_VERSION_BACKLOG &&
+        sum_us * 100 > span_us * DELAY_MIN_PERCENT) {
+        info->has_bottleneck = info->has_bottleneck_percent = true;
+        info->bottleneck_percent = max_us * 100 / sum_us;
+    }
+}
+
+void kemari_stats_reset_delays(void)
+{
+    memset(delays, 0, sizeof(delays));
+}
 
 void kemari_stats_reset(void)
 {
@@ -60,7 +126,6 @@ void kemari_stats_add_pages(const KemariCheckpoint *c)
 {
     stat64_add(&kemari.pages, c->n_pages);
     stat64_max(&kemari.largest, c->n_pages * (uint64_t)qemu_target_page_size());
-    stat64_add(&kemari.bytes, c->bytes);
 }
 
 void kemari_stats_add_checkpoint(const KemariCheckpoint *c)
@@ -160,6 +225,8 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->peer_busy_ms = qatomic_read(&kemari.peer_busy_ms);
     info->silent_ms = kemari.ioc ? kemari_channel_silent_ms(kemari.ioc) : 0;
     info->has_silent_ms = info->silent_ms;
+    info->compressed = qatomic_read(&kemari.compressed);
+    find_bottleneck(info);
     info->has_disks = kemari.replicated_disks;
     info->disks = kemari_disks_query();
     if (committed_ms) {

@@ -7,6 +7,7 @@
 #ifndef MIGRATION_KEMARI_STATS_H
 #define MIGRATION_KEMARI_STATS_H
 
+#include "qapi/qapi-types-kemari-common.h"
 #include "qemu/stats64.h"
 #include "checkpoint.h"
 
@@ -46,7 +47,7 @@ void kemari_stats_add_sample(KemariSamples *samples, int64_t us);
 /**
  * kemari_stats_add_pages:
  *
- * Count the pages and bytes of @c, which is a checkpoint or a part.
+ * Count the pages of @c, which is a checkpoint or a part.
  */
 void kemari_stats_add_pages(const KemariCheckpoint *c);
 
@@ -56,5 +57,27 @@ void kemari_stats_add_pages(const KemariCheckpoint *c);
  * Count @c as committed.  Called in the stream thread.
  */
 void kemari_stats_add_checkpoint(const KemariCheckpoint *c);
+
+/**
+ * kemari_stats_reset_delays:
+ *
+ * Forget the delays at the join.  Called in the stream thread, with the BQL.
+ */
+void kemari_stats_reset_delays(void);
+
+/**
+ * kemari_stats_add_delay:
+ *
+ * Note that @cause has delayed a checkpoint.  Called in the stream thread.
+ */
+void kemari_stats_add_delay(KemariBottleneck cause, int64_t us);
+
+/**
+ * kemari_stats_add_transfer:
+ *
+ * Divide the time since @began_us among the causes.  The standby has waited
+ * @disk_us for its disks.  Called while this thread has the channel.
+ */
+void kemari_stats_add_transfer(int64_t began_us, int64_t disk_us);
 
 #endif

@@ -313,7 +313,7 @@ static bool handle_heartbeat(uint64_t ms, Error **errp)
  * - a part has only PART;
  * - any other may have RUNNING and FINAL;
  * - replicated disks also allow RECORDS and UNSYNCED, and without UNSYNCED also
- *   MISMATCHES and SCAN.
+ *   MISMATCHES, SCAN and BACKLOG.
  */
 static bool check_flags(uint32_t flags)
 {
@@ -328,7 +328,8 @@ static bool check_flags(uint32_t flags)
         return true;
     }
     if (disk_flags && !(flags & KEMARI_CKPT_UNSYNCED)) {
-        disk_flags |= KEMARI_CKPT_MISMATCHES | KEMARI_CKPT_SCAN;
+        disk_flags |= KEMARI_CKPT_MISMATCHES | KEMARI_CKPT_SCAN |
+                      KEMARI_CKPT_BACKLOG;
     }
     return !(flags & ~(KEMARI_CKPT_RUNNING | KEMARI_CKPT_FINAL | disk_flags));
 }
@@ -482,4 +483,49 @@ void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc)
             index++;
         }
     }
+}
+
+bool kemari_stream_send_limit(QIOChannel *ioc, uint32_t limit, Error **errp)
+{
+    cpu_to_be32s(&limit);
+    return kemari_channel_send(ioc, &limit, sizeof(limit), errp);
+}
+
+bool kemari_stream_recv_limit(QIOChannel *ioc, uint32_t *limit, Error **errp)
+{
+    if (!kemari_channel_recv(ioc, limit, sizeof(*limit), errp)) {
+        return false;
+    }
+    be32_to_cpus(limit);
+    return true;
+}
+
+/* Converts between host and big-endian byte order. */
+static void swap_progress(KemariProgress *progress)
+{
+    progress->pending = cpu_to_be32(progress->pending);
+    progress->busy_us = cpu_to_be32(progress->busy_us);
+    progress->waited_us = cpu_to_be32(progress->waited_us);
+}
+
+bool kemari_stream_send_progress(QIOChannel *ioc, KemariProgress progress,
+                                 Error **errp)
+{
+    swap_progress(&progress);
+    return kemari_channel_send(ioc, &progress, sizeof(progress), errp);
+}
+
+bool kemari_stream_recv_progress(QIOChannel *ioc, uint32_t limit,
+                                 KemariProgress *progress, Error **errp)
+{
+    if (!kemari_channel_recv(ioc, progress, sizeof(*progress), errp)) {
+        return false;
+    }
+    swap_progress(progress);
+    if (progress->pending > limit) {
+        error_setg(errp, "the standby has acknowledged a checkpoint before its "
+                   "disks had the flushed writes");
+        return false;
+    }
+    return true;
 }

@@ -17,6 +17,7 @@
 
 #include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
+#include "backlog.h"
 #include "checkpoint.h"
 #include "wire.h"
 
@@ -107,5 +108,35 @@ void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to,
  * is NULL.
  */
 void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc);
+
+/**
+ * kemari_stream_send_limit:
+ *
+ * Send how many records may be pending at the acknowledgement; see backlog.h.
+ */
+bool kemari_stream_send_limit(QIOChannel *ioc, uint32_t limit, Error **errp);
+
+/**
+ * kemari_stream_recv_limit:
+ *
+ * Receive that number.  Each value is valid.
+ */
+bool kemari_stream_recv_limit(QIOChannel *ioc, uint32_t *limit, Error **errp);
+
+/**
+ * kemari_stream_send_progress:
+ *
+ * Send the standby's @progress.
+ */
+bool kemari_stream_send_progress(QIOChannel *ioc, KemariProgress progress,
+                                 Error **errp);
+
+/**
+ * kemari_stream_recv_progress:
+ *
+ * Receive it.  Fails if more records are pending than @limit.
+ */
+bool kemari_stream_recv_progress(QIOChannel *ioc, uint32_t limit,
+                                 KemariProgress *progress, Error **errp);
 
 #endif

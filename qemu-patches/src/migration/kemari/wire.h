@@ -36,11 +36,17 @@
  * Kemari 0.1.0 has version 22.  Version 23 differs only in its oldest version,
  * which is part of the hello: peers of one version must agree on it.
  */
-#define KEMARI_VERSION 24
+#define KEMARI_VERSION 25
 #define KEMARI_OLDEST_VERSION 22
 
 /* From this version on, each vCPU of KVM has a section "kvm-extra". */
 #define KEMARI_VERSION_KVM_EXTRA 24
+
+/* These features came with one version. */
+#define KEMARI_VERSION_BACKLOG 25       /* backlog.h */
+#define KEMARI_VERSION_MARK_AHEAD 25    /* mark-ahead.h */
+#define KEMARI_VERSION_TAGGED_CACHE 25  /* delta.c */
+#define KEMARI_VERSION_ZSTD 25          /* compress.h */
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
@@ -94,10 +100,14 @@ typedef struct QEMU_PACKED {
     uint32_t page_size;
     uint32_t n_blocks;          /* number of KemariWireBlock after a HELLO */
     uint64_t staging;           /* checkpoint buffer size; the smaller wins */
-    uint64_t reserved;          /* 0 */
+    uint32_t reserved;          /* 0 */
+    uint32_t flags;             /* KEMARI_HELLO_ZSTD or 0 */
     uint32_t oldest_version;
     uint32_t extra_len;         /* bytes that later versions append */
 } KemariWireHello;
+
+/* In a HELLO: all that the primary sends after READY is compressed. */
+#define KEMARI_HELLO_ZSTD 1
 
 #define KEMARI_HELLO_EXTRA_MAX 1024
 

@@ -28,15 +28,50 @@
 #include "disks.h"
 #include "extents.h"
 #include "journal-internal.h"
+#include "mark-ahead.h"
 #include "records.h"
 #include "state.h"
 #include "trigger.h"
+#include "wire.h"
 #include "write-intent.h"
+
+/* This bounds what marks ahead of the writer add to a resync. */
+#define AHEAD_MAX (64 * GiB / KEMARI_REGION_SIZE)
+
+static void queue_mark(void *disk, size_t region, bool set)
+{
+    kemari_journal_queue_region(disk,
+                                set ? KEMARI_RECORD_MARK : KEMARI_RECORD_CLEAR,
+                                set ? 0 : KEMARI_RECORD_UNWRITTEN, region);
+}
+
+void kemari_write_intent_begin(KemariDisk *disk)
+{
+    KemariMarkAhead *m = &disk->ahead;
+
+    disk->clear_after = 0;
+    m->regions = disk->regions;
+    m->n_regions = disk->n_regions;
+    /* An older standby would take the unused marks for a resync's samples. */
+    m->max_marks = kemari.version >= KEMARI_VERSION_MARK_AHEAD ? AHEAD_MAX : 0;
+    m->queue = queue_mark;
+    m->opaque = disk;
+    kemari_mark_ahead_reset(m);
+}
+
+void kemari_write_intent_clear_unused(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        kemari_mark_ahead_clear_all(&kemari_disks.disk[i]->ahead);
+    }
+}
 
 void kemari_write_intent_request(KemariDisk *disk, size_t region)
 {
+    kemari_mark_ahead_forget(&disk->ahead, region);
     disk->regions[region] = KEMARI_REGION_PENDING;
-    kemari_journal_queue_region(disk, KEMARI_RECORD_MARK, region);
+    kemari_journal_queue_region(disk, KEMARI_RECORD_MARK, 0, region);
 }
 
 bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
@@ -50,6 +85,11 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
     }
     KEMARI_FOREACH_REGION(r, offset, bytes) {
         KemariRegion state = disk->regions[r];
+
+        if (kemari_journal.joined && state == KEMARI_REGION_CLEAN) {
+            state = kemari_mark_ahead_first_write(&disk->ahead, r);
+            disk->regions[r] = state;
+        }
 
         /*
          * ACTIVE and IDLE regions are already dirty on the standby.  For any
@@ -71,7 +111,22 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
     return active;
 }
 
-void kemari_write_intent_acknowledged(const KemariRecords *records)
+/* The standby applies a CLEAR at once, so its flush must be complete. */
+static void clear_if_flushed(KemariDisk *disk, uint64_t n_replayed)
+{
+    if (!disk->clear_after || n_replayed < disk->clear_after) {
+        return;
+    }
+    disk->clear_after = 0;
+    for (size_t r = 0; !disk->failed && r < disk->n_regions; r++) {
+        if (disk->regions[r] == KEMARI_REGION_CLEARING) {
+            kemari_journal_queue_region(disk, KEMARI_RECORD_CLEAR, 0, r);
+        }
+    }
+}
+
+void kemari_write_intent_acknowledged(const KemariRecords *records,
+                                      uint64_t n_replayed)
 {
     for (unsigned i = 0; i < records->headers->len; i++) {
         const KemariRecord *record = &g_array_index(records->headers,
@@ -88,6 +143,8 @@ void kemari_write_intent_acknowledged(const KemariRecords *records)
             if (record->kind == KEMARI_RECORD_MARK &&
                 disk->regions[r] == KEMARI_REGION_PENDING) {
                 disk->regions[r] = KEMARI_REGION_ACTIVE;
+            } else if (record->kind == KEMARI_RECORD_MARK) {
+                kemari_mark_ahead_acknowledged(&disk->ahead, r);
             } else if (record->kind == KEMARI_RECORD_CLEAR &&
                        disk->regions[r] == KEMARI_REGION_CLEARING) {
                 kemari_disk_clear_region(disk, r);
@@ -99,6 +156,9 @@ void kemari_write_intent_acknowledged(const KemariRecords *records)
             kemari_extents_revoked();
         }
     }
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        clear_if_flushed(kemari_disks.disk[i], n_replayed);
+    }
 }
 
 bool kemari_write_intent_revoke(void)
@@ -108,27 +168,23 @@ bool kemari_write_intent_revoke(void)
          kemari.state != KEMARI_STATE_PROTECTED)) {
         return false;
     }
-    kemari_journal_queue_region(kemari_disks.disk[0], KEMARI_RECORD_REVOKE, 0);
+    kemari_journal_queue_region(kemari_disks.disk[0], KEMARI_RECORD_REVOKE, 0,
+                                0);
+    kemari_journal.n_needed = kemari_journal.n_queued;
     kemari_trigger_request(KEMARI_REASON_WRITE);
     return true;
 }
 
-/*
- * The local flush is done and the standby's is queued, so queue the CLEAR
- * records.
- */
-static void flush_cb(void *opaque, int ret)
+/* This flush bypasses the journal, because no output has to wait for it. */
+static void coroutine_fn flush_before_clear(void *opaque)
 {
     KemariDisk *disk = opaque;
+    int ret = kemari_disk_submit(disk, &(BlkOp) { .kind = BLK_OP_FLUSH });
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (ret >= 0 && !disk->failed &&
-        disk->clearing_session == kemari_journal.session) {
-        for (size_t r = 0; r < disk->n_regions; r++) {
-            if (disk->regions[r] == KEMARI_REGION_CLEARING) {
-                kemari_journal_queue_region(disk, KEMARI_RECORD_CLEAR, r);
-            }
-        }
+    disk->failed |= ret < 0;
+    if (disk->clearing_session == kemari_journal.session) {
+        disk->clear_after = kemari_journal_cover_writes(disk);
     }
     disk->clearing_session = 0;
 }
@@ -142,7 +198,7 @@ static bool age_regions(KemariDisk *disk)
     KemariEntry *e;
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (disk->clearing_session || disk->failed) {
+    if (disk->clearing_session || disk->clear_after || disk->failed) {
         return false;
     }
     /* A region with a write in flight must not be cleared. */
@@ -154,10 +210,11 @@ static bool age_regions(KemariDisk *disk)
             disk->regions[r] = KEMARI_REGION_IDLE;
         } else if (disk->regions[r] == KEMARI_REGION_IDLE) {
             disk->regions[r] = KEMARI_REGION_CLEARING;
-            /* flush_cb() clears it only if this stream is still running. */
+            /* It is cleared only if this stream is still running. */
             disk->clearing_session = kemari_journal.session;
         }
     }
+    kemari_mark_ahead_age(&disk->ahead);
     return disk->clearing_session;
 }
 
@@ -174,7 +231,8 @@ void kemari_write_intent_clear_idle(void *opaque)
 
         if (kemari.state == KEMARI_STATE_PROTECTED && disk->blk &&
             age_regions(disk)) {
-            blk_aio_flush(disk->blk, flush_cb, disk);
+            qemu_coroutine_enter(
+                qemu_coroutine_create(flush_before_clear, disk));
         }
     }
     kemari_write_intent_schedule();

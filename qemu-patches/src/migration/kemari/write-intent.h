@@ -18,6 +18,21 @@
 #include "disks.h"
 
 /**
+ * kemari_write_intent_begin:
+ *
+ * Prepare @disk for a new standby, after the handshake.  Called with
+ * kemari_disks.lock held.
+ */
+void kemari_write_intent_begin(KemariDisk *disk);
+
+/**
+ * kemari_write_intent_clear_unused:
+ *
+ * Clear the marks ahead of the writer on all disks, before a handover.
+ */
+void kemari_write_intent_clear_unused(void);
+
+/**
  * kemari_write_intent_request:
  *
  * Ask the standby to mark @region dirty.  Called with kemari_disks.lock held.
@@ -35,10 +50,12 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes);
 /**
  * kemari_write_intent_acknowledged:
  *
- * Update the bitmaps after the standby has replayed @records.  Called with
- * kemari_disks.lock held, which it may drop.
+ * Update the bitmaps after the standby has received @records, and has replayed
+ * @n_replayed entries of the journal.  Called with kemari_disks.lock held,
+ * which it may drop.
  */
-void kemari_write_intent_acknowledged(const KemariRecords *records);
+void kemari_write_intent_acknowledged(const KemariRecords *records,
+                                      uint64_t n_replayed);
 
 /**
  * kemari_write_intent_revoke:

@@ -1,0 +1,34 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""This build forms a pair with the last release's emulator, in both roles."""
+
+import pytest
+
+from kmrtest import build
+from kmrtest.engine.machine import assert_same_memory
+from kmrtest.engine.qtest import poll
+from kmrtest.engine.replicated import (BLOCK, MIB, OUT, REGION, Vm, fill,
+                                       two_nodes)
+
+pytestmark = pytest.mark.timeout(1800)  # The first run builds that emulator.
+
+
+def test_guest_moves_to_the_last_release_and_back(qemu):
+    a, b = two_nodes(qemu, 32 * REGION)
+    fill(a, 0, MIB)
+    vm = Vm(a)
+    for standby, emulator in (b, build.release_emulator()), (a, qemu.emulator):
+        qemu.emulator = emulator
+        vm.prepare(standby, clean_ms=300)
+        if standby is b:
+            a.machine.command("x-kemari-compress")
+        vm.migrate()
+        vm.confirm()
+        for region in range(12):
+            vm.complete((OUT, region * REGION, BLOCK))
+        vm.assert_in_sync()
+        assert_same_memory(a.machine, b.machine, a.memory_mib)
+        poll("an empty bitmap", lambda: not standby.disk()["dirty"])
+        assert not a.machine.kemari()["compressed"]
+        vm.primary.kill()
+        vm.take_over()
+        vm.swap_roles()
