@@ -73,6 +73,9 @@ export function Replication({ overview }) {
     const [chosen, setChosen] = useState("");
     const vm = overview.pairs.some(({ name }) => name === chosen) ? chosen : "";
     const several = !vm && overview.pairs.length > 1;
+    const delayed = overview.pairs.filter(
+        ({ name, bottleneck }) => bottleneck && (!vm || name === vm),
+    );
     const times = samples.map(({ time }) => time);
     const series = (valueOf, combine) =>
         samples.map(({ streams }) => {
@@ -127,6 +130,17 @@ export function Replication({ overview }) {
                     format={cockpit.format_bytes_per_sec}
                 />
             </CardBody>
+            {delayed.length > 0 && (
+                <CardBody id="bottlenecks">
+                    {delayed.map(({ name, bottleneck }) => (
+                        <div key={name}>
+                            The output of {name} waits most for{" "}
+                            {bottleneck.text} ({bottleneck.percent}% of the
+                            delay).
+                        </div>
+                    ))}
+                </CardBody>
+            )}
             {!admin && (
                 <CardFooter className="subtle">
                     Without administrative access, the plots cover only the VMs

@@ -5,7 +5,11 @@
  */
 #include "cluster/links.h"
 
+#include <ifaddrs.h>
+#include <netdb.h>
+
 #include "cluster/mtu.h"
+#include "common/file.h"
 #include "common/loop.h"
 
 /* The threads share it by a reference count. */
@@ -13,6 +17,7 @@ struct kmr_links {
     GStrv local, peer;
     int next;         /* atomic: the peer's address for the next thread */
     unsigned working; /* atomic: bit n is set if local[n] has got a reply. */
+    int mbit[KMR_LINKS_PER_NODE]; /* atomic: of each local one; may be -1 */
 };
 
 GStrv kmr_links_split(const char *list)
@@ -57,6 +62,46 @@ static void *test_one(void *data)
     return NULL;
 }
 
+/* Bonds, VLANs and bridges report the speed of the NICs below them. */
+static void read_speed(struct kmr_links *links, const struct ifaddrs *nic)
+{
+    char address[NI_MAXHOST], speed[16];
+
+    if (!nic->ifa_addr ||
+        getnameinfo(nic->ifa_addr, sizeof(struct sockaddr_in6), address,
+                    sizeof(address), NULL, 0, NI_NUMERICHOST) != 0) {
+        return;
+    }
+    for (unsigned i = 0; links->local[i]; i++) {
+        if (kmr_mtu_is_source(address, links->local[i]) &&
+            kmr_file_read(speed, sizeof(speed), "/sys/class/net/%s/speed",
+                          nic->ifa_name) > 0) {
+            g_atomic_int_set(&links->mbit[i], atoi(speed));
+        }
+    }
+}
+
+static void *read_speeds(void *links)
+{
+    struct ifaddrs *all;
+
+    if (getifaddrs(&all) == 0) {
+        for (const struct ifaddrs *nic = all; nic; nic = nic->ifa_next) {
+            read_speed(links, nic);
+        }
+        freeifaddrs(all);
+    }
+    kmr_links_free(links);
+    return NULL;
+}
+
+static void start_thread(void *(*function)(void *), struct kmr_links *links)
+{
+    if (kmr_loop_thread(function, g_atomic_rc_box_acquire(links)) != 0) {
+        kmr_links_free(links);
+    }
+}
+
 struct kmr_links *kmr_links_test(const char *local, const char *peer)
 {
     struct kmr_links *links = g_atomic_rc_box_new0(struct kmr_links);
@@ -64,10 +109,9 @@ struct kmr_links *kmr_links_test(const char *local, const char *peer)
     links->local = kmr_links_split(local);
     links->peer = kmr_links_split(peer);
     for (unsigned i = 0; links->local[1] && links->peer[i]; i++) {
-        if (kmr_loop_thread(test_one, g_atomic_rc_box_acquire(links)) != 0) {
-            kmr_links_free(links);
-        }
+        start_thread(test_one, links);
     }
+    start_thread(read_speeds, links);
     return links;
 }
 
@@ -84,4 +128,16 @@ const char *kmr_links_choose(const struct kmr_links *links, unsigned attempt)
         }
     }
     return count ? order[attempt % count] : "";
+}
+
+unsigned kmr_links_mbit(const struct kmr_links *links, const char *address)
+{
+    int mbit = 0;
+
+    for (unsigned i = 0; links->local[i]; i++) {
+        if (strcmp(links->local[i], address) == 0) {
+            mbit = g_atomic_int_get(&links->mbit[i]);
+        }
+    }
+    return (unsigned)MAX(mbit, 0);
 }

@@ -31,6 +31,12 @@ struct kmr_links *kmr_links_test(const char *local, const char *peer);
  */
 const char *kmr_links_choose(const struct kmr_links *links, unsigned attempt);
 
+/*
+ * Returns the speed in Mbit/s of the NIC with the local `address`, or 0 if that
+ * is not known yet, or if its driver reports none.
+ */
+unsigned kmr_links_mbit(const struct kmr_links *links, const char *address);
+
 void kmr_links_free(struct kmr_links *links);
 
 #endif

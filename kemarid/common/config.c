@@ -22,6 +22,11 @@
 #define MEMORY_PER_STAGING 128u
 #define STAGING_MIN_MIB 128u
 #define STAGING_MAX_MIB 1024u
+/* These size the engine's delta cache, as in its delta.c. */
+#define MEMORY_PER_DELTA_CACHE 8u
+#define DELTA_CACHE_MAX_STAGINGS 4u
+/* One core compresses no faster than a link above this speed carries. */
+#define SLOW_LINK_MBIT 1000u
 #define MEMORY_PER_CHANNEL_MIB 2048u
 #define SYNC_CHANNELS_MAX 4u
 #define PREALLOC_FREE_MIB 16384u /* The plain timeouts cover this much. */
@@ -234,8 +239,8 @@ uint32_t kmr_config_dirty_ring_size(const struct kmr_vm_config *vm,
     uint32_t limit = vm->staging_mib * PAGES_PER_MIB / 4 / vcpus;
     uint32_t size = DIRTY_RING_MAX;
 
-    if (vm->dirty_ring == KMR_DIRTY_RING_NO ||
-        (vm->dirty_ring == KMR_DIRTY_RING_AUTO &&
+    if (vm->dirty_ring == KMR_SWITCH_NO ||
+        (vm->dirty_ring == KMR_SWITCH_AUTO &&
          memory_mib <= DIRTY_BITMAP_MAX_MIB)) {
         return 0;
     }
@@ -274,4 +279,18 @@ int kmr_config_read(const char *path, struct kmr_config *config,
     err = kmr_config_parse(config, file, path, ret_error, size);
     fclose(file);
     return err;
+}
+
+uint32_t kmr_config_engine_mib(const struct kmr_vm_config *vm,
+                               uint32_t memory_mib)
+{
+    return vm->staging_mib + MIN(memory_mib / MEMORY_PER_DELTA_CACHE,
+                                 vm->staging_mib * DELTA_CACHE_MAX_STAGINGS);
+}
+
+bool kmr_config_compresses(const struct kmr_vm_config *vm, uint32_t link_mbit)
+{
+    return vm->compression == KMR_SWITCH_AUTO
+               ? link_mbit != 0 && link_mbit <= SLOW_LINK_MBIT
+               : vm->compression == KMR_SWITCH_YES;
 }

@@ -35,12 +35,8 @@ enum kmr_tls {
 /* Returns the keyword that kemari.conf uses for `tls`. */
 const char *kmr_tls_text(enum kmr_tls tls);
 
-/* Whether a guest under KVM gets the dirty ring instead of the dirty bitmap. */
-enum kmr_dirty_ring {
-    KMR_DIRTY_RING_AUTO, /* if the guest is large */
-    KMR_DIRTY_RING_NO,
-    KMR_DIRTY_RING_YES
-};
+/* The value of a setting that Kemari can decide by itself. */
+enum kmr_switch { KMR_SWITCH_AUTO, KMR_SWITCH_NO, KMR_SWITCH_YES };
 
 /* The settings that can differ between VMs. */
 struct kmr_vm_config {
@@ -49,11 +45,12 @@ struct kmr_vm_config {
     uint32_t checkpoint_interval_ms;
     uint32_t checkpoint_period_ms; /* 0 lets output trigger checkpoints. */
     uint32_t max_in_flight;        /* limit on unacknowledged checkpoints */
+    enum kmr_switch compression;
 
     /* [overload] */
-    const char *overload; /* policy; a static string */
-    uint32_t staging_mib; /* 0 derives it from the guest's size. */
-    enum kmr_dirty_ring dirty_ring;
+    const char *overload;       /* policy; a static string */
+    uint32_t staging_mib;       /* 0 derives it from the guest's size. */
+    enum kmr_switch dirty_ring; /* in place of KVM's dirty bitmap */
 
     /* [timeouts] */
     struct kmr_timeouts timeouts;
@@ -153,5 +150,12 @@ int kmr_config_read(const char *path, struct kmr_config *config,
 /* Does the same for an open file. `path` is used only in messages. */
 int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size);
+
+/* Returns the MiB that the engine needs beside a guest of `memory_mib`. */
+uint32_t kmr_config_engine_mib(const struct kmr_vm_config *vm,
+                               uint32_t memory_mib);
+
+/* Returns true if a stream is compressed. A `link_mbit` of 0 is unknown. */
+bool kmr_config_compresses(const struct kmr_vm_config *vm, uint32_t link_mbit);
 
 #endif

@@ -26,10 +26,10 @@ static const char *const transport_names[] = {
 };
 static const char *const overload_names[] = { "throttle", "wait", "unprotected",
                                               NULL };
-static const char *const dirty_ring_names[] = {
-    [KMR_DIRTY_RING_AUTO] = "auto",
-    [KMR_DIRTY_RING_NO] = "no",
-    [KMR_DIRTY_RING_YES] = "yes",
+static const char *const switch_names[] = {
+    [KMR_SWITCH_AUTO] = "auto",
+    [KMR_SWITCH_NO] = "no",
+    [KMR_SWITCH_YES] = "yes",
     NULL,
 };
 static const char *const level_names[] = {
@@ -87,6 +87,8 @@ const struct kmr_setting kmr_setting_table[] = {
       NUMBER(verify_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S),
       .unit = "MiB/s" },
     { "replication", "max_in_flight", NUMBER(vm.max_in_flight, 1, 8) },
+    { "replication", "compression",
+      CHOICE(ENUM, vm.compression, switch_names) },
     { "replication", "checkpoint_interval_ms",
       MS(vm.checkpoint_interval_ms, 1, 10000) },
     /* A longer period would come close to TCP's retransmission timeout. */
@@ -98,7 +100,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "overload", "policy", CHOICE(KEYWORD, vm.overload, overload_names) },
     { "overload", "staging_mib", NUMBER(vm.staging_mib, 64, 65536),
       .unit = "MiB" },
-    { "overload", "dirty_ring", CHOICE(ENUM, vm.dirty_ring, dirty_ring_names) },
+    { "overload", "dirty_ring", CHOICE(ENUM, vm.dirty_ring, switch_names) },
 
     { "io_error", "policy",
       RECOVERY(io_error, ACTION(HOLD) | ACTION(REPORT) | ACTION(STOP)) },

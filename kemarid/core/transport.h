@@ -4,6 +4,7 @@
 
 /* What carries a replication stream. See docs/install/rdma.md. */
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* The position of a value is its number on the wire, so only append. */
@@ -11,6 +12,21 @@ enum kmr_transport {
     KMR_TRANSPORT_UNKNOWN, /* also if there is no stream */
     KMR_TRANSPORT_TCP,
     KMR_TRANSPORT_SMC_R
+};
+
+/* What holds a guest's output most. These numbers are sent, too. */
+enum kmr_bottleneck {
+    KMR_BOTTLENECK_NONE,
+    KMR_BOTTLENECK_LINK,
+    KMR_BOTTLENECK_DISK,
+    KMR_BOTTLENECK_MEMORY,
+    KMR_BOTTLENECK_COUNT
+};
+
+struct kmr_stream_load {
+    uint8_t bottleneck; /* enum kmr_bottleneck */
+    uint8_t percent;    /* its share of the delay */
+    bool compressed;
 };
 
 struct kmr_transport_status {

@@ -305,6 +305,9 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     if (walk->version >= 19) {
         walk_bool(walk, &pair->network.host_only);
         walk_bool(walk, &pair->no_space);
+        walk_u8(walk, &pair->stream.bottleneck);
+        walk_u8(walk, &pair->stream.percent);
+        walk_bool(walk, &pair->stream.compressed);
     }
     end_part(walk, part);
 }
@@ -435,6 +438,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
             walk_bool(walk, &(bool){ false }); /* reserved */
             walk_u8(walk, &msg->sync_channels);
             walk_bool(walk, &msg->compares_ram);
+        }
+        if (walk->version >= 19) {
+            walk_u32(walk, &msg->link_mbit);
         }
         break;
     case KMR_MSG_VERIFY:

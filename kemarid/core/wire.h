@@ -153,6 +153,7 @@ struct kmr_pair_status {
     struct kmr_verify_status verify;
     /* of the stream that it sends */
     struct kmr_transport_status transport;
+    struct kmr_stream_load stream;
     uint32_t suspended_s;          /* the rest of a suspension */
     struct kmr_binary binary;      /* of its QEMU */
     bool draining;                 /* A stop is planned. */
@@ -176,6 +177,7 @@ struct kmr_msg {
     char reason[KMR_REASON_MAX];
     char address[KMR_NODE_MAX]; /* READY: "tcp:ADDR:PORT" */
     uint32_t staging_mib;       /* READY: the sender's staging memory */
+    uint32_t link_mbit;         /* READY: the speed of its NIC, or 0 */
     bool compares_ram;          /* READY: see memory_keeper.h */
     uint8_t sync_channels;      /* INVITE, READY: 0 means 1 */
     /* This is the domain XML in INVITE, Ethernet frames in INPUT, and JSON in

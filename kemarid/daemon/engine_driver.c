@@ -45,7 +45,7 @@
 #define POLL_MS 5000u           /* the normal poll interval */
 #define POLL_FAST_MS 500u       /* the interval during a sync or an overload */
 #define POLL_TRANSITION_MS 100u /* the delay after a phase change */
-#define SEQUENCE_MAX 6          /* as needed by build_stream_sequence() */
+#define SEQUENCE_MAX 7          /* as needed by build_stream_sequence() */
 /* With several per timeout, one late heartbeat causes no takeover. */
 #define HEARTBEATS_PER_TIMEOUT 4u
 
@@ -62,6 +62,7 @@ struct kmr_engine_driver {
     struct sequence sequence;
     char address[KMR_NODE_MAX]; /* the standby's migration URI */
     uint32_t staging_mib;       /* the size of the standby's staging buffer */
+    uint32_t link_mbit;         /* the speed of the standby's NIC, or 0 */
     uint32_t rate_mib_s;        /* the bandwidth limit that QEMU has */
     bool compares_ram;          /* The standby can compare its RAM. */
     struct kmr_links *links;    /* to the inviting primary, or NULL */
@@ -99,6 +100,7 @@ void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
 {
     kmr_text_set(msg->address, sizeof(msg->address), vm->engine->address);
     msg->staging_mib = vm->engine->staging_mib;
+    msg->link_mbit = vm->engine->link_mbit;
     msg->sync_channels = vm->sync_channels;
     msg->compares_ram = kmr_memory_keeper_can_compare(vm);
 }
@@ -108,6 +110,7 @@ void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
     kmr_text_set(vm->engine->address, sizeof(vm->engine->address),
                  msg->address);
     vm->engine->staging_mib = msg->staging_mib;
+    vm->engine->link_mbit = msg->link_mbit;
     vm->sync_channels = msg->sync_channels;
     vm->engine->compares_ram = msg->compares_ram;
 }
@@ -275,10 +278,16 @@ static int build_stream_sequence(struct kmr_vm *vm,
         kmr_memory_keeper_compare(vm, effect->peer);
     }
     format_prepare(vm, effect, sequence->text[n++]);
+    sequence->may_fail = 0;
+    if (!standby && kmr_config_compresses(&vm->config, vm->engine->link_mbit)) {
+        sequence->may_fail |= 1u << n; /* Release 0.1 lacks the command. */
+        kmr_text_set(sequence->text[n++], KMR_QMP_COMMAND_MAX,
+                     KMR_QMP("x-kemari-compress"));
+    }
     kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);
     if (kind) {
         /* Old credentials exist only if this QEMU has had a stream before. */
-        sequence->may_fail = 1u << n;
+        sequence->may_fail |= 1u << n;
         kmr_qmp_remove_tls_creds(standby, sequence->text[n++],
                                  KMR_QMP_COMMAND_MAX);
         err = kmr_qmp_add_tls_creds(kind, dir, standby, sequence->text[n++],
@@ -325,6 +334,7 @@ static int build_standby_sequence(struct kmr_vm *vm,
     qb_log(LOG_NOTICE, "pair %s: the standby listens at %s", vm->pair.vm,
            vm->engine->address);
     vm->engine->staging_mib = vm->config.staging_mib;
+    vm->engine->link_mbit = kmr_links_mbit(vm->engine->links, host);
     kmr_bitmap_file_pass(vm);
     return build_stream_sequence(vm, effect, true);
 }

@@ -84,7 +84,8 @@ static void set_memory(struct kmr_vm *vm, uint64_t guest_bytes,
     vm->huge_mib = (uint32_t)MIN(huge_bytes >> 20, vm->guest_mib);
     kmr_vm_configure(vm);
     vm->pair.demand.memory_mib =
-        vm->guest_mib - vm->huge_mib + vm->config.staging_mib;
+        vm->guest_mib - vm->huge_mib +
+        kmr_config_engine_mib(&vm->config, vm->guest_mib);
 }
 
 void kmr_node_load_set_memory(struct kmr_vm *vm, const struct kmr_domxml *dom)

@@ -218,6 +218,9 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->checkpoints = status->engine.checkpoints;
     ret->lag_ms = status->engine.lag_ms;
     ret->throttle = (uint32_t)status->engine.throttle;
+    if (pair->phase == KMR_PHASE_PROTECTED) {
+        ret->stream = status->engine.stream;
+    }
     if (kmr_pair_owns(pair)) {
         ret->disks = status->engine.disks;
     }

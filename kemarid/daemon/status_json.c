@@ -144,6 +144,20 @@ static json_t *stream_json(const struct kmr_vm *vm)
                      (json_int_t)stream.mono_ms);
 }
 
+static json_t *bottleneck_json(const struct kmr_stream_load *load)
+{
+    static const char *const texts[KMR_BOTTLENECK_COUNT] = {
+        [KMR_BOTTLENECK_LINK] = "the replication link",
+        [KMR_BOTTLENECK_DISK] = "the standby's disk",
+        [KMR_BOTTLENECK_MEMORY] = "the copying of dirty memory",
+    };
+    const char *cause = kmr_qmp_bottleneck_text(load->bottleneck);
+
+    return cause ? json_pack("{s:s, s:i, s:s}", "cause", cause, "percent",
+                             load->percent, "text", texts[load->bottleneck])
+                 : json_null();
+}
+
 static json_t *voters_json(const struct kmr_record *record)
 {
     json_t *voters = json_array();
@@ -175,7 +189,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I, s:o,"
         " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I,"
-        " s:b, s:o, s:o}",
+        " s:b, s:o, s:o, s:o, s:b}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -195,7 +209,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_reason_code_text(cause->reason_code), "suspended_s",
         (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
         "stale", is_stale(vm->daemon, &view), "stream", stream_json(vm),
-        "voters", voters_json(&best->record));
+        "voters", voters_json(&best->record), "bottleneck",
+        bottleneck_json(&best->stream), "compressed", best->stream.compressed);
 }
 
 /*

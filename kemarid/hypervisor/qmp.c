@@ -220,6 +220,32 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
     return 0;
 }
 
+static const char *const bottlenecks[KMR_BOTTLENECK_COUNT] = {
+    [KMR_BOTTLENECK_LINK] = "link",
+    [KMR_BOTTLENECK_DISK] = "disk",
+    [KMR_BOTTLENECK_MEMORY] = "memory",
+};
+
+const char *kmr_qmp_bottleneck_text(unsigned bottleneck)
+{
+    return bottleneck < KMR_BOTTLENECK_COUNT ? bottlenecks[bottleneck] : NULL;
+}
+
+/* The engine of release 0.1 reports none of this. */
+static struct kmr_stream_load get_stream_load(const json_t *obj)
+{
+    int bottleneck = lookup(json_object_get(obj, "bottleneck"), bottlenecks,
+                            KMR_BOTTLENECK_COUNT);
+    uint64_t percent = 0;
+
+    get_u64(obj, "bottleneck-percent", &percent);
+    return (struct kmr_stream_load){
+        .bottleneck = (uint8_t)MAX(bottleneck, KMR_BOTTLENECK_NONE),
+        .percent = (uint8_t)MIN(percent, 100),
+        .compressed = json_is_true(json_object_get(obj, "compressed")),
+    };
+}
+
 int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
 {
     static const struct {
@@ -250,6 +276,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         get_quantiles(obj, "ack-us", &st.ack_us)) {
         return -EBADMSG;
     }
+    st.stream = get_stream_load(obj);
     for (size_t i = 0; i < G_N_ELEMENTS(counters); i++) {
         uint64_t *to = (uint64_t *)((char *)&st + counters[i].offset);
 

@@ -23,6 +23,7 @@
 #include <stdint.h>
 
 #include "core/pair.h"
+#include "core/transport.h"
 
 #define KMR_QMP_REASON_MAX 256
 
@@ -49,11 +50,15 @@ struct kmr_qmp_status {
     struct kmr_qmp_quantiles freeze_us, ack_us, hold_us;
     uint64_t silent_ms; /* how long QEMU has waited for data from its peer */
     struct kmr_disk_list disks;
+    struct kmr_stream_load stream;
     /* query-kemari and KEMARI_OVERLOAD set these members. */
     uint64_t throttle; /* percent of the last second */
     bool overload;     /* The guest dirties memory too fast. */
     bool unprotected;  /* The overload policy drops the standby. */
 };
+
+/* Returns QEMU's name of an enum kmr_bottleneck, or NULL if it has none. */
+const char *kmr_qmp_bottleneck_text(unsigned bottleneck);
 
 /* Parses a KEMARI_STATE event. */
 int kmr_qmp_parse_event(const char *json, struct kmr_qmp_status *ret_status);

@@ -13,7 +13,8 @@ from kmrtest.wait import wait_for
 pytestmark = pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
 
 POOL = Path("/proc/sys/vm/nr_hugepages")
-CELL_MIB = STAGING_MIB = 128
+CELL_MIB = 128
+ENGINE_MIB = 128 + 32  # the staging buffer and the delta cache
 TUNING = (
     "<vcpu>2</vcpu><memoryBacking><source type='memfd'/><hugepages>"
     "<page size='2048' nodeset='1'/></hugepages></memoryBacking>"
@@ -42,7 +43,7 @@ def test_huge_pages_in_one_numa_cell(set_pool, lab):
     vm = ProtectedVM()
     vm.start_client(first_s=210)
     wait_for("the huge pages not to count", lambda: used_and_limit_mib(
-        vm.standby)[0] == CELL_MIB + STAGING_MIB, 60, 1)
+        vm.standby)[0] == CELL_MIB + ENGINE_MIB, 60, 1)
     limit_mib = used_and_limit_mib(vm.standby)[1]
 
     set_pool(1)

@@ -95,6 +95,20 @@ static void print_instance(const json_t *pair, const char *role)
     puts(json_is_true(json_object_get(qemu, "outdated")) ? " (old)" : "");
 }
 
+static void print_stream(const json_t *pair)
+{
+    const json_t *bottleneck = json_object_get(pair, "bottleneck");
+
+    if (json_is_object(bottleneck)) {
+        printf("  %-9s waits most for %s (%lld %% of the delay)\n", "output",
+               kmr_ctl_json_str(bottleneck, "text"),
+               kmr_ctl_json_int(bottleneck, "percent"));
+    }
+    if (json_is_true(json_object_get(pair, "compressed"))) {
+        printf("  %-9s compressed with zstd\n", "stream");
+    }
+}
+
 static void print_quantiles(const char *title, const json_t *quantiles)
 {
     if (json_is_object(quantiles) && kmr_ctl_json_int(quantiles, "max") > 0) {
@@ -272,6 +286,7 @@ static void print_details(const json_t *pair)
     print_quantiles("ack", json_object_get(pair, "ack_us"));
     print_quantiles("hold", json_object_get(json_object_get(pair, "stream"),
                                             "hold_us"));
+    print_stream(pair);
 }
 
 /* ---- The table of all VMs ---- */

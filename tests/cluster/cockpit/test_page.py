@@ -8,8 +8,8 @@ import uuid
 import pytest
 
 from kmrtest import build
-from kmrtest.lab import (base, cockpit, disks, faults, health, ledger, pair,
-                         site)
+from kmrtest.lab import (base, cockpit, disks, faults, health, ledger, net,
+                         pair, site)
 from kmrtest.wait import assert_stays, now_us, wait_for
 
 pytestmark = [
@@ -224,6 +224,12 @@ def test_doctor_and_plots(page):
     page.wait("#doctor li", "fencing")
     page.wait("#traffic figcaption", "B/s")
     page.wait("#hold-time figcaption", " ms")
+
+
+def test_bottleneck_is_named(page):
+    net.degrade(pair.roles(VM)[0], "repl", ["delay=100"])
+    page.wait("#bottlenecks", f"{VM} waits most for the replication link")
+    faults.heal_links()
 
 
 # ---- Hostile input, and looks
