@@ -98,11 +98,12 @@ def measure_failover(kind, client):
     when["first packet"] = first_packet(pair.primary(), when["decided"])
     # The guest still runs while pcs and Pacemaker prepare a move.
     blackout, when["first answer"] = timeline.blackout(
-        client.log, when["noticed"] if kind == "move" else at)
+        client.log, when["noticed"] if kind == "move" else at, when["resumed"])
     result = {step: (us - at) / 1000 for step, us in when.items()}
     return result | {
         "noticed to resumed": result["resumed"] - result["noticed"],
-        "blackout": blackout}
+        "blackout": blackout,
+        "later gap": timeline.later_gap_ms(client.log, when["first answer"])}
 
 
 def measure(kind, client, disks):

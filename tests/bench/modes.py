@@ -36,6 +36,7 @@ cat >workload.c <<'END'
 {source}
 END
 gcc -O2 -D_GNU_SOURCE -o workload workload.c &&
+dd if=/dev/urandom of=/dev/shm/filled bs=1M count=128 status=none &&
 systemd-run -r ./workload serve &&
 dd if=/dev/urandom of=data bs=1M count=64 status=none &&
 until /usr/lib/postgresql/*/bin/pg_isready -q; do sleep 1; done && sync"""
@@ -199,6 +200,13 @@ class Unprotected:
         """Returns the totals of checkpoints, pages and bytes, if known."""
         return None
 
+    def link_bytes(self):
+        return (self.counts() or [0])[-1]
+
+    def packet_bytes(self, action):
+        """Runs `action`, and returns the bytes of packets in checkpoints."""
+        action()
+
     def _set_trace(self, enable):
         for name in self.trace:
             self.primary.command("trace-event-set-state", name=name,
@@ -233,6 +241,7 @@ class Shared(Unprotected):
 
     trace = "kemari_checkpoint", "kemari_acknowledged", "kemari_released"
     replicated = False
+    compressed = False
     settings = {}
 
     def standby_disk(self, disk):
@@ -250,6 +259,8 @@ class Shared(Unprotected):
             one.command("x-kemari-prepare", instance=one.instance, generation=1,
                         peer=other.instance, **disks, **self.settings)
             one.enable_kemari()
+        if self.compressed:
+            self.primary.command("x-kemari-compress")
         use_tls(self.directory, self.primary, standby)
         self.migrate_to(standby)
         self.primary.wait_state("protected", "none", timeout=BOOT_S)
@@ -265,6 +276,17 @@ class Shared(Unprotected):
         if now["state"] != "protected":
             raise QemuError(f"not protected: {now.get('reason')}")
         return now["checkpoints"], now["pages"], now["bytes"]
+
+    def packet_bytes(self, action):
+        standby = self.machines[1]
+        start = len(standby.stderr_text())
+        standby.command("trace-event-set-state", name="kemari_received",
+                        enable=True)
+        action()
+        standby.command("trace-event-set-state", name="kemari_received",
+                        enable=False)
+        return sum(map(int, re.findall(r"(?m)kemari_received .*?(\d+)\D*$",
+                                       standby.stderr_text()[start:])))
 
     @staticmethod
     def read_trace(text):
@@ -284,6 +306,10 @@ class Shared(Unprotected):
 
 class Replicated(Shared):
     replicated = True
+
+
+class Compressed(Replicated):
+    compressed = True
 
 
 class ReplicatedTmpfs(Replicated):
@@ -325,6 +351,11 @@ class Colo(Unprotected):
         self.migrate_to(secondary)
         wait_migration(self.primary, "colo")
         self.pause()
+
+    def link_bytes(self):
+        """This includes the few idle checkpoints of the other modes."""
+        with open("/proc/thread-self/net/dev") as file:
+            return int(re.search(r"\blo: *(\d+)", file.read())[1])
 
     def resume(self):
         for machine in self.machines:

@@ -21,21 +21,29 @@ from bench import common, modes, report
 from bench.common import argument_parser
 from bench.workloads import WORKLOADS
 from kmrtest import build
-from kmrtest.engine import network
+from kmrtest.engine import latency, network
+from kmrtest.lab import postgres
 from kmrtest.qmp import QemuError
 from kmrtest.wait import Timeout
 
 FAILURES = QemuError, Timeout, OSError, subprocess.CalledProcessError
 
-# Each mode has a class, and says whether it uses QEMU without our patches.
-MODES = {"pristine": (modes.Unprotected, True),
-         report.BASE: (modes.Unprotected, False),
-         "shared": (modes.Shared, False),
-         "replicated": (modes.Replicated, False),
-         "replicated-tmpfs": (modes.ReplicatedTmpfs, False),
-         "period": (modes.Period, False),
-         "colo": (modes.Colo, True),
-         "colo-fixed": (modes.Colo, False)}
+
+def pristine():
+    return common.run(build.TOP / "qemu-patches/build", "--pristine")
+
+
+# Each mode has a class, and a function that returns its emulator.
+MODES = {"pristine": (modes.Unprotected, pristine),
+         report.BASE: (modes.Unprotected, build.emulator),
+         "shared": (modes.Shared, build.emulator),
+         "replicated": (modes.Replicated, build.emulator),
+         "compressed": (modes.Compressed, build.emulator),
+         "release": (modes.Replicated, build.release_emulator),
+         "replicated-tmpfs": (modes.ReplicatedTmpfs, build.emulator),
+         "period": (modes.Period, build.emulator),
+         "colo": (modes.Colo, pristine),
+         "colo-fixed": (modes.Colo, build.emulator)}
 
 
 def log(text):
@@ -82,8 +90,10 @@ def parse_arguments():
     add("--vcpus", type=int, default=1, help="default: 1")
     add("--accel", default="tcg", help="QEMU's -accel; default: tcg")
     add("--other", type=other, action="append", default=[],
-        metavar="NAME=[QEMU][,KEY=VALUE]...", help="one more mode like shared, "
+        metavar="NAME=[QEMU][,KEY=VALUE]...", help="one more mode, "
         "with another build, or with arguments of x-kemari-prepare")
+    add("--like", choices=("shared", "replicated"), default="shared",
+        help="the disks of each --other; default: shared")
     add("--link-mbit", type=int, help="the speed of the stream's link; "
         "default: that of the loopback device")
     add("--directory", metavar="DIR",
@@ -111,27 +121,34 @@ def describe(arguments, emulator):
 
 
 def sample(mode, workload, seconds):
+    if workload.warm_up:
+        workload.run(mode, seconds)
     before, began = mode.counts(), time.monotonic()
-    used_s = mode.cpu_s()
+    used_s, sent = mode.cpu_s(), mode.link_bytes()
     figures = workload.run(mode, seconds)
     for side, new, old in zip(report.SIDES, mode.cpu_s(), used_s):
         figures[side] = (new - old) / (time.monotonic() - began) * 100
+    if operations := figures.pop("operations", None):
+        figures["op_bytes"] = (mode.link_bytes() - sent) / operations
+        figures["op_us"] = (sum(mode.cpu_s()) - sum(used_s)) * 1e6 / operations
     if before:
         count, pages, size = (new - old
                               for new, old in zip(mode.counts(), before))
         figures["checkpoints_per_s"] = count / (time.monotonic() - began)
+        if operations:
+            figures["op_checkpoints"] = count / operations
         if pages:
             figures.update(pages=pages / count, bytes_per_page=size / pages)
     return figures
 
 
 class Run:
-    def __init__(self, arguments, directory, debian, pristine):
+    def __init__(self, arguments, directory, debian, emulators):
         self.arguments = arguments
         self.directory = directory
         self.debian = debian
         self.ours = str(build.emulator())
-        self.pristine = pristine
+        self.emulators = emulators
         self.active = {}
         self.step = None
         self.end = time.monotonic() + arguments.minutes * 60
@@ -169,12 +186,10 @@ class Run:
 
     def begin_all(self):
         saved = self.boot(self.arguments.gib[0])
-        for name, (kind, pristine) in MODES.items():
-            if name in (report.BASE, *self.arguments.modes):
-                self.begin(name, kind(saved,
-                                      self.pristine if pristine else self.ours))
+        for name, emulator in self.emulators.items():
+            self.begin(name, MODES[name][0](saved, emulator))
         for name, path, settings in self.arguments.other:
-            mode = modes.Shared(saved, path or self.ours)
+            mode = MODES[self.arguments.like][0](saved, path or self.ours)
             mode.settings = settings
             self.begin(name, mode)
         self.result["modes"] = list(self.active)
@@ -239,17 +254,16 @@ class Run:
 def main():
     arguments = parse_arguments()
     os.makedirs(arguments.output, exist_ok=True)
-    pristine = None
-    if any(MODES[name][1] for name in arguments.modes):
-        pristine = common.run(build.TOP / "qemu-patches/build", "--pristine")
-    debian = common.run(build.TESTS / "guest/debian")
+    emulators = {name: str(emulator()) for name, (_, emulator) in MODES.items()
+                 if name in (report.BASE, *arguments.modes)}
+    debian = str(postgres.guest())
     # COLO's QEMUs are stopped between their turns. In the caller's session they
     # would get SIGHUP when its shell ends.
     os.setsid()
     with tempfile.TemporaryDirectory(dir=arguments.directory) as directory, \
-            network.namespace():
+            network.namespace(), latency.preloaded():
         modes.make_network(arguments.link_mbit)
-        run = Run(arguments, directory, debian, pristine)
+        run = Run(arguments, directory, debian, emulators)
         try:
             run.begin_all()
             run.measure()

@@ -99,6 +99,19 @@ class Report:
                                         for figure in figures)))
                for mode in modes)] for workload in self.samples])
 
+    def operations(self):
+        return table(["workload", *self.modes], [
+            [WORKLOADS[workload].title,
+             *(" / ".join(self.median(workload, mode, figure) or "-" for figure
+                          in ("op_bytes", "op_checkpoints", "op_us"))
+               for mode in self.modes)]
+            for workload in self.workloads("op_us")])
+
+    def packets(self):
+        return table(["mode", "bytes"], [
+            [mode, share] for mode in self.modes if "out" in self.samples
+            and (share := self.median("out", mode, "packet_share"))])
+
     def processors(self):
         return table(["workload", *self.modes], [
             [WORKLOADS[workload].title,
@@ -152,6 +165,11 @@ class Report:
             self.synchronizations(),
             "## Checkpoints\n\nCheckpoints per second / pages per checkpoint / "
             "bytes sent per page.\n\n", self.checkpoints(),
+            "## Cost of an operation\n\nBytes on the link / checkpoints / "
+            "microseconds of CPU time in all QEMUs. For bulk\nTCP, an "
+            "operation is 1,000 bytes.\n\n", self.operations(),
+            "The checkpoints repeat this much of each byte of bulk TCP as held "
+            "packets:\n\n", self.packets(),
             "## CPU usage\n\nPercent of a core: the primary + the standby."
             "\n\n", self.processors(),
             "## Where a checkpoint's time goes\n\nMicroseconds, from trace "

@@ -3,7 +3,7 @@
  * These microbenchmarks measure the overhead of protection. overhead.py has
  * them compiled and run inside the Debian guest.
  *
- *   workload NAME SECONDS [NUMBER]   prints the operations per second
+ *   workload NAME SECONDS [NUMBER]   prints the operations, and their rate
  *   workload serve                   starts TCP echo, sink and source servers
  *
  * The compared configurations take turns each second. lmbench and fio need
@@ -25,7 +25,9 @@
 
 #define PAGE 4096
 #define MIB (1 << 20)
-#define DATA "/var/tmp/data" /* modes.py fills it. */
+#define DATA "/var/tmp/data"     /* modes.py fills it. */
+#define FILLED "/dev/shm/filled" /* modes.py fills it with random data. */
+#define SOURCE_BYTES (32 * MIB)  /* more than the window of zstd */
 #define DATA_PAGES (64 * MIB / PAGE)
 #define FSYNC_EACH 32
 #define ECHO_PORT 7001
@@ -84,6 +86,15 @@ static char *map(size_t bytes)
 
     check(area == MAP_FAILED ? -1 : 0, "mmap");
     check(madvise(area, bytes, MADV_NOHUGEPAGE), "madvise");
+    return area;
+}
+
+static char *map_filled(size_t bytes)
+{
+    char *area = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED,
+                      (int)check(open(FILLED, O_RDWR), FILLED), 0);
+
+    check(area == MAP_FAILED ? -1 : 0, "mmap");
     return area;
 }
 
@@ -171,11 +182,11 @@ static long switches(void)
     return count;
 }
 
-/* Changes one word in each page of `number` MiB, in a loop. */
+/* Changes one word in each page of `number` MiB of FILLED, in a loop. */
 static long dirty(void)
 {
     size_t bytes = (size_t)number * MIB;
-    char *area = map(bytes);
+    char *area = map_filled(bytes);
     long count = 0;
 
     /* Fault the pages in first, because faults() measures that cost. */
@@ -267,17 +278,18 @@ static long writes(void)
     return in_parallel(O_WRONLY);
 }
 
-static void serve_connection(int fd, int port)
+static void serve_connection(int fd, int port, const char *source)
 {
     /*
      * With a multiple of the page size, the same bytes would land at the same
      * offsets, and the pages would not change.
      */
     size_t chunk = sizeof(buffer) / 4 - 1;
+    static size_t at;
     ssize_t n = 1;
 
-    while (n > 0) {
-        n = port == SOURCE_PORT ? write(fd, buffer, chunk)
+    for (; n > 0; at = (at + chunk) % (SOURCE_BYTES - chunk)) {
+        n = port == SOURCE_PORT ? write(fd, source + at, chunk)
                                 : read(fd, buffer, chunk);
         if (n > 0 && port == ECHO_PORT) {
             n = write(fd, buffer, (size_t)n);
@@ -290,6 +302,7 @@ static void serve(int port)
     struct sockaddr_in address = { .sin_family = AF_INET,
                                    .sin_port = htons((uint16_t)port) };
     int server = (int)check(socket(AF_INET, SOCK_STREAM, 0), "socket");
+    const char *source = map_filled(SOURCE_BYTES);
     int on = port == ECHO_PORT;
 
     setsockopt(server, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
@@ -300,11 +313,10 @@ static void serve(int port)
         return;
     }
     signal(SIGPIPE, SIG_IGN);
-    fill(sizeof(buffer));
     for (;;) {
         int fd = (int)check(accept(server, NULL, NULL), "accept");
 
-        serve_connection(fd, port);
+        serve_connection(fd, port, source);
         close(fd);
     }
 }
@@ -336,7 +348,7 @@ int main(int argc, char **argv)
             duration_s = atof(argv[2]);
             number = argc > 3 ? atol(argv[3]) : 1;
             count = (double)benchmarks[i].run();
-            printf("%f\n", count / (now_s() - begin_s));
+            printf("%.0f %f\n", count, count / (now_s() - begin_s));
             return 0;
         }
     }

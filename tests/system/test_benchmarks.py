@@ -31,7 +31,7 @@ def run(*arguments):
 @pytest.mark.parametrize("name",
                          [*SHORTEST_RUNS, "blackout", "colo", "overhead",
                           "reprotection", "site", "migration", "asyncpf",
-                          "adopt"])
+                          "adopt", "stream", "demos"])
 def test_help(name):
     assert run(name, "--help").startswith(f"usage: tests/bench/run {name}")
 

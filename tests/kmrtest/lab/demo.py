@@ -109,30 +109,39 @@ def fail_over(name, client, interactive=False):
     title, inject = FAULTS[name]
     primary, standby = pair.sides()
     step(f"{title}: primary on {primary}, standby on {standby}")
-    at = inject(primary, standby)
-    # Frequent polls would take CPU time from the failover that is measured.
-    wait_for("answers", lambda: client.answers_since(at) > 5, 60, 1)
-    wait_for("a new primary", lambda: pair.primary() not in (None, primary),
-             60, 0.5)
-    if name == "vanish":
-        restore_power(primary, at, interactive)
-    status = pair.wait_protected()
+    with timeline.VcpuSampler(standby) as vcpu:
+        at = inject(primary, standby)
+        # Frequent polls would take CPU time from the failover that is measured.
+        wait_for("answers", lambda: client.answers_since(at) > 5, 60, 1)
+        wait_for("a new primary", lambda: pair.primary() not in (None, primary),
+                 60, 0.5)
+        if name == "vanish":
+            restore_power(primary, at, interactive)
+        status = pair.wait_protected()
     time.sleep(TRAFFIC_S)
     events = pair.events()
     # The guest keeps running while pcs and Pacemaker prepare a move.
     began = at if name != "move" else min(
         event["mono_us"] for event in events if event["mono_us"] >= at)
-    blackout, first = timeline.blackout(client.log, began)
+    resumed = timeline.resumed_us(events, at)
+    blackout, first = timeline.blackout(client.log, began, resumed)
+    later = timeline.later_gap_ms(client.log, first)
     steps = timeline.of_fault(events, at, first, primary, name == "node-kill")
     result = {"name": name, "blackout_ms": round(blackout, 1),
               "from": primary, "to": status["primary"]["node"],
-              "timeline": steps,
+              "timeline": steps, "later_gap_ms": round(later, 1),
               "replies_ms": timeline.replies_around(client.log, at, first)}
     for item in steps:
         print(f"  {item['ms']:9.1f} ms  {item['step']:<13} {item['text']}")
         if item["step"] == "fenced":
             result["fenced_ms"] = item["ms"]
     print(f"  blackout of the client: {blackout:.1f} ms")
+    if vcpu.samples:
+        ran, waited = vcpu.between(resumed, first)
+        result.update(emulation_ms=round(ran), core_wait_ms=round(waited))
+        print(f"    {ran:.0f} ms of that are emulation; the vCPU also waited "
+              f"{waited:.0f} ms for a core")
+    print(f"  longest wait afterward: {later:.1f} ms")
     return result
 
 

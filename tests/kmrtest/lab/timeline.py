@@ -4,7 +4,49 @@
 All times are microseconds of CLOCK_MONOTONIC unless a name says otherwise.
 """
 
-from kmrtest.lab import base
+import itertools
+import threading
+
+from kmrtest.lab import base, disks, pair
+from kmrtest.wait import now_us
+
+WATCH_US = 10_000_000
+RESENT_US = 20_000  # A reply so soon after the resume is from the checkpoint.
+
+
+class VcpuSampler:
+    """Samples how long a node's first vCPU has run, and waited for a core."""
+
+    PERIOD_S = 0.01
+
+    def __init__(self, node):
+        thread = pair.qmp(node, "query-cpus-fast")[0]["thread-id"]
+        self.path = disks.live_path(node, f"/proc/{thread}/schedstat")
+        self.samples = []
+        self.stopped = threading.Event()
+        self.thread = threading.Thread(target=self.sample)
+
+    def __enter__(self):
+        self.thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.stopped.set()
+        self.thread.join()
+
+    def sample(self):
+        while not self.stopped.wait(self.PERIOD_S):
+            try:
+                ran_ns, waited_ns, _ = map(int, self.path.read_text().split())
+            except OSError:  # The kernel has no such statistics.
+                return
+            self.samples.append((now_us(), ran_ns / 1e6, waited_ns / 1e6))
+
+    def between(self, since, until):
+        """Returns both times in ms. There must be samples."""
+        first, last = (min(self.samples, key=lambda each: abs(each[0] - time))
+                       for time in (since, until))
+        return last[1] - first[1], last[2] - first[2]
 
 
 def count_lines(path):
@@ -32,21 +74,36 @@ def replies_around(path, at, end):
             if at - 1_000_000 <= time <= end + 1_000_000]
 
 
-def blackout(path, at):
+def gaps(path, since, until):
+    """Lists (ms, end) of the gaps between replies that overlap this time."""
+    return [((now - before) / 1000, now)
+            for before, now in itertools.pairwise(reply_times(path))
+            if now >= since and before <= until]
+
+
+def blackout(path, at, resumed=None):
     """Returns the client's blackout in ms, and the time at which it ended.
 
     The blackout is the longest gap between two replies, over all connections,
-    that spans the fault or begins within 10 s after it.
+    that spans the fault or begins within 10 s after it. If the time is known at
+    which the guest has `resumed`, a gap counts only if it has begun by then.
     """
-    longest, end, before = 0, None, None
-    for now in reply_times(path):
-        if before is not None and now >= at and before <= at + 10000000 and \
-                now - before > longest:
-            longest, end = now - before, now
-        before = now
-    if end is None:
+    found = gaps(path, at, resumed + RESENT_US if resumed else at + WATCH_US)
+    if not found:
         raise base.LabError("no answer after the fault")
-    return longest / 1000, end
+    return max(found)
+
+
+def later_gap_ms(path, end):
+    """Returns the longest gap in the 10 s after the `end` of a blackout."""
+    return max(gaps(path, end + 1, end + WATCH_US), default=(0,))[0]
+
+
+def resumed_us(events, at):
+    for item in events:
+        if item["mono_us"] >= at and item["from"] == "TAKING_OVER":
+            return item["mono_us"]
+    raise base.LabError("kemarid's events tell of no takeover")
 
 
 def power_time(text, after=0):
