@@ -2,10 +2,10 @@
 /*
  * Fuzz target: delta-encoded checkpoints.
  *
- * Each input is used in four ways: as a stream from a peer; as a compressed
- * one; as a script of guest writes, after which the receiver must have the
- * sender's pages; and as a page that the AVX2 and the generic XBZRLE encoder
- * must encode alike.
+ * Each input is used in five ways: as a stream from a peer; as a compressed
+ * one; as the report of a backlog; as a script of guest writes, after which the
+ * receiver must have the sender's pages; and as a page that the AVX2 and the
+ * generic XBZRLE encoder must encode alike.
  */
 #include "qemu/osdep.h"
 
@@ -79,6 +79,20 @@ static void receive_compressed(const uint8_t *data, size_t size)
     kemari_channel_set_compressed(true);
     receive_input(copy, size, &unpacked);
     kemari_channel_set_compressed(false);
+}
+
+static void receive_progress(const uint8_t *data, size_t size)
+{
+    KemariProgress progress;
+    Error *err = NULL;
+    uint32_t limit;
+
+    fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
+    if (kemari_stream_recv_limit(&channel, &limit, &err) &&
+        kemari_stream_recv_progress(&channel, limit, &progress, &err)) {
+        check(progress.pending <= limit, "the backlog exceeds its limit");
+    }
+    fuzz_error_free(err);
 }
 
 /*
@@ -214,6 +228,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     kemari.version = size % 2 ? KEMARI_OLDEST_VERSION : KEMARI_VERSION;
     receive_input(data, size, &received);
     receive_compressed(data, size);
+    receive_progress(data, size);
     run_script(data, size);
     compare_encoders(data, size);
     return 0;
