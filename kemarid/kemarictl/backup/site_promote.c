@@ -187,6 +187,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     const char *from = kmr_ctl_command_value(op->args, "--from");
     const struct kmr_ctl_site *site = &op->vm.site;
     struct promotion *promotion = op->state;
+    g_autofree char *why = NULL;
     bool held;
     int err = kmr_ctl_site_ticket_held(site->ticket, false, &held, ret_error);
 
@@ -195,7 +196,10 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     printf("%s: asking the other site\n", site->vm);
     promotion->reachable =
-        kmr_ctl_site_record_peer(site, &promotion->peer, NULL) == 0;
+        kmr_ctl_site_record_peer(site, &promotion->peer, &why) == 0;
+    if (why) {
+        puts(why);
+    }
     if ((err = takes_over(site) ? check_takeover(op, from, ret_error)
                                 : check_restart(op, from, ret_error))) {
         return err;

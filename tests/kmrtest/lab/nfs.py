@@ -29,7 +29,9 @@ UNPRIVILEGED_QEMU = """
 sed -i '/^user/d; /^group/d' /etc/libvirt/qemu.conf
 systemctl restart libvirtd
 """
+# The tests also change the exports directly, so the server must cache nothing.
 CONFIG = f"""
+MDCACHE {{ Dir_Chunk = 0; }}
 NFS_CORE_PARAM {{ Enable_RQUOTA = false; Mount_Path_Pseudo = true; }}
 NFSv4 {{ Graceless = true; Lease_Lifetime = {LEASE_S};
          Only_Numeric_Owners = true; }}
