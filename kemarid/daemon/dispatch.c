@@ -48,6 +48,7 @@
 #include "daemon/qemu_events.h"
 #include "daemon/qemu_process.h"
 #include "daemon/replica_mismatch.h"
+#include "daemon/replica_watch.h"
 #include "daemon/self_fence.h"
 #include "daemon/standby_invite.h"
 #include "daemon/standby_queue.h"
@@ -56,7 +57,6 @@
 #include "daemon/storage_watch.h"
 #include "daemon/vm.h"
 #include "state/recorder.h"
-#include "daemon/replica_watch.h"
 
 #define SHUTDOWN_TIMEOUT_MS 2000u /* time for giving up the votes */
 #define TICK_MIN_MS 5u /* A past deadline must not cause a busy loop. */

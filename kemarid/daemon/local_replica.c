@@ -21,9 +21,9 @@
 #include "daemon/domain_config.h"
 #include "daemon/json_text.h"
 #include "daemon/replica_mismatch.h"
+#include "daemon/replica_watch.h"
 #include "hypervisor/xmltree.h"
 #include "state/replicajson.h"
-#include "daemon/replica_watch.h"
 
 #define STORE_RETRY_MS 100u /* the delay if too many stores are running */
 

@@ -27,8 +27,8 @@
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/qemu_binary.h"
-#include "daemon/vm.h"
 #include "daemon/replica_watch.h"
+#include "daemon/vm.h"
 
 #define IGNORED_LOG_INTERVAL_MS 60000u
 

@@ -19,10 +19,10 @@
 #include "daemon/memory_keeper.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_process.h"
+#include "daemon/replica_watch.h"
 #include "daemon/vm.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_event.h"
-#include "daemon/replica_watch.h"
 
 /*
  * Handles a change of the replication state. `instance` is the UUID of the QEMU

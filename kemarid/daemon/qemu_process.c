@@ -29,10 +29,10 @@
 #include "daemon/local_replica.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/replica_mismatch.h"
+#include "daemon/replica_watch.h"
 #include "daemon/storage_fence.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
-#include "daemon/replica_watch.h"
 
 struct kmr_qemu {
     struct kmr_virt_worker *worker; /* makes the blocking libvirt calls */

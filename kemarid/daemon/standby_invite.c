@@ -24,6 +24,7 @@
 #include "daemon/qemu_binary.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
+#include "daemon/replica_watch.h"
 #include "daemon/stream_setup.h"
 #include "hypervisor/domxml_backends.h"
 #include "hypervisor/domxml_disks.h"
@@ -35,7 +36,6 @@
 #include "hypervisor/virt.h"
 #include "hypervisor/xmltree.h"
 #include "storage/shareddisk.h"
-#include "daemon/replica_watch.h"
 
 struct kmr_standby_invite_state {
     struct kmr_qomwalk *walk;  /* the running device check, or NULL */

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Holds a guest's RAM in a detached process; see ram_holder.h. */
 #include "kemarictl/adopt/ram_holder.h"
-#include "kemarictl/util/program.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,6 +16,8 @@
 
 #include <glib.h>
 #include <gnutls/gnutls.h>
+
+#include "kemarictl/util/program.h"
 
 #define CLIENTS_MAX 64 /* Each further one replaces the oldest. */
 #define POLL_MS 500

@@ -8,11 +8,11 @@
 
 #include <glib.h>
 
+#include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/cib.h"
-#include "hypervisor/xmltree.h"
 
 #define TOOL_TIMEOUT_MS 10000u
 /* booth may look at a manual ticket only once a minute. */

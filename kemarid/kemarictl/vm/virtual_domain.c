@@ -17,13 +17,13 @@
 #include <unistd.h>
 
 #include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/placeholder.h"
-#include "hypervisor/domxml_tpm.h"
 
 #define RECORD_ID "kemari-former-%s"
 #define RECORD "resources/template[@id='" RECORD_ID "']"
