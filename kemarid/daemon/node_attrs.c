@@ -19,6 +19,7 @@
 #include "common/config.h"
 #include "common/loop.h"
 #include "core/ocf.h"
+#include "core/pair_timing.h"
 #include "core/vm_state.h"
 #include "daemon/disk_report.h"
 #include "daemon/status.h"
@@ -41,12 +42,13 @@
 #define ROUND_MAX_MS 15000u
 
 struct kmr_node_attrs {
-    struct kmr_timer round; /* delays the status until the next round */
+    struct kmr_timer round; /* delays the status further */
     struct kmr_timer timer; /* delays the next update */
     uint64_t since_ms;      /* when that update was first scheduled */
     bool needs_purge;       /* Attributes are set that the VM lacks at rest. */
     bool has_state;         /* kemari-VM-state is set. */
     bool has_disks;         /* kemari-VM-disks is set. */
+    struct kmr_inst owner;  /* at the last update */
 };
 
 /*
@@ -270,19 +272,31 @@ static unsigned next_round_in_ms(const struct kmr_daemon *daemon)
     return round_ms - (unsigned)(g_get_real_time() / 1000 % round_ms);
 }
 
-/* The promotion score never waits for a round. */
+/* After a takeover, the guest's first replies come before the status. */
+static unsigned status_delay_ms(struct kmr_vm *vm)
+{
+    const struct kmr_inst *owner = &vm->pair.consensus.record.owner;
+    bool moved = strcmp(vm->attrs->owner.node, owner->node) != 0;
+
+    vm->attrs->owner = *owner;
+    return MAX(moved ? KMR_SETTLE_MS - DELAY_MS : 0,
+               vm->daemon->vm_count > FEW_VMS ? next_round_in_ms(vm->daemon)
+                                              : 0);
+}
+
+/* Pacemaker decides by the promotion score, so that never waits longer. */
 static void publish(void *data)
 {
     struct kmr_vm *vm = data;
+    unsigned delay_ms = status_delay_ms(vm);
 
     if (vm->daemon->attr && vm->daemon->group.joined && vm->resource[0]) {
         kmr_attr_set_score(vm->daemon->attr, vm->resource, score_of(vm));
     }
-    if (vm->daemon->vm_count <= FEW_VMS || is_stopped(vm)) {
+    if (is_stopped(vm) || (!delay_ms && !vm->attrs->round.due_ms)) {
         publish_status(vm);
     } else if (!vm->attrs->round.due_ms) {
-        kmr_timer_start(&vm->attrs->round, next_round_in_ms(vm->daemon),
-                        publish_status, vm);
+        kmr_timer_start(&vm->attrs->round, delay_ms, publish_status, vm);
     }
 }
 

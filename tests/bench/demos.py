@@ -33,9 +33,10 @@ def older_demo(revision):
 
 
 def blackouts(command):
-    """Yields each fault's name, its longest gap, and a line of details.
+    """Yields each fault's name, its two figures, and a line of details.
 
-    Older demos report only the longest gap in 10 s, so that is compared.
+    An older demo's blackout is the longest gap in 10 s. So the second figure
+    is that gap in both revisions.
     """
     with tempfile.TemporaryDirectory() as directory:
         run(*command, "--json", f"{directory}/demo.json")
@@ -44,7 +45,7 @@ def blackouts(command):
     for fault in faults:
         ms = {step["step"]: step["ms"] for step in fault["timeline"]}
         fault["after_resume_ms"] = ms["first answer"] - ms["resumed"]
-        yield (fault["name"],
+        yield (fault["name"], fault["blackout_ms"],
                max(fault["blackout_ms"], fault.get("later_gap_ms", 0)),
                ", ".join(f"{key} {fault[key]:.0f}"
                          for key in DETAILS if key in fault))
@@ -60,9 +61,10 @@ def main():
     samples = collections.defaultdict(lambda: {name: [] for name in commands})
     for _ in range(arguments.runs):
         for name, command in commands.items():
-            for fault, ms, details in blackouts(command):
+            for fault, ms, longest_ms, details in blackouts(command):
                 print(f"{name}, {fault}: {details}", flush=True)
                 samples[fault][name].append(ms)
+                samples[f"{fault}, longest gap"][name].append(longest_ms)
     for fault, both in samples.items():
         if all(both.values()):
             old, new = map(statistics.median, both.values())

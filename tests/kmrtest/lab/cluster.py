@@ -21,6 +21,7 @@ PROGRAMS = {
     "record": ["relay/record.c"],
     "kmrdisk.so": ["-fPIC", "-shared", "storage/kmrdisk.c"],
 }
+FEW_ROTATIONS = 2
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,6 +37,9 @@ class Options:
     vm_kernel: str = ""
     # This is corosync's token timeout. With VM nodes it is at least 5000.
     token_ms: int = 1000
+    # The token circles so often after each message (seqno_unchanged_const).
+    # The lab's links have no latency, so that is real-time CPU load.
+    token_rotations: int = 30
     # corosync uses cluster-configs/corosync.conf, which has a second link.
     two_links: bool = False
     # This node has no hypervisor, as with the package kemari-voter.
@@ -106,11 +110,9 @@ def resolve_settings(options):
     if options.vm_nodes:
         chosen.update(kernel=vm.kernel(options.vm_kernel),
                       token_ms=max(options.token_ms, 5000))
-    # The token circles 30 times after each message (seqno_unchanged_const).
-    # The lab's links have no latency, so that is real-time CPU load. A lab
-    # that asks for a longer timeout is short of CPU already.
-    relaxed = chosen["token_ms"] > Options.token_ms
-    chosen["token_rotations"] = 2 if relaxed else 30
+    # A lab that asks for a longer timeout is short of CPU already.
+    if chosen["token_ms"] > Options.token_ms:
+        chosen["token_rotations"] = FEW_ROTATIONS
     return chosen
 
 

@@ -227,7 +227,8 @@ def in_browser(kind, client):
 def run(kind, scenario):
     began = time.monotonic()
     step("a cluster of three nodes")
-    cluster.up()
+    # On real hosts, the other nodes' Corosync would not preempt the guest.
+    cluster.up(cluster.Options(token_rotations=cluster.FEW_ROTATIONS))
     step("the protected VM")
     create_resource(kind)
     print(pair.on("node1", "crm_mon", "-1A"))
