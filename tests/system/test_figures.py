@@ -38,7 +38,8 @@ EVENTS = {
     "kill-primary": "The primary's QEMU is killed; all pages are compared",
     "full copy": "A full copy, without kept memory",
 }
-WORKLOADS = "cpu,pgbench,osync,fsync,in,out,dirty16,dirty128,echo,web"
+WORKLOADS = ("cpu,remote8,osync,fsync,in,out,dirty16,dirty64,dirty128,echo,"
+             "web,beside")
 
 
 def benchmark(*arguments):
@@ -77,9 +78,10 @@ def test_reprotection(tmp_path, record_property):
 
 def test_overhead(tmp_path, record_property):
     benchmark("overhead", "--modes=shared,replicated", "--gib=1",
-              f"--workloads={WORKLOADS}", "--rounds=10", "--seconds=0.4",
+              f"--workloads={WORKLOADS}", "--rounds=6", "--seconds=0.4",
               f"--output={tmp_path}")
     report = Report(json.loads((tmp_path / "overhead.json").read_text()))
     record_property("tables", {"throughput": report.rates(),
                                "latency": report.waits(),
+                               "operations": report.operations(),
                                "freeze": report.freezes()})
