@@ -27,6 +27,7 @@ struct kmr_stream_load {
     uint8_t bottleneck; /* enum kmr_bottleneck */
     uint8_t percent;    /* its share of the delay */
     bool compressed;
+    uint8_t period_ms; /* checkpoint_period_ms */
 };
 
 struct kmr_transport_status {

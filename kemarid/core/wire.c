@@ -308,6 +308,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_u8(walk, &pair->stream.bottleneck);
         walk_u8(walk, &pair->stream.percent);
         walk_bool(walk, &pair->stream.compressed);
+        walk_u8(walk, &pair->stream.period_ms);
     }
     end_part(walk, part);
 }

@@ -189,7 +189,8 @@ static void on_read(const struct kmr_child_result *result, void *user)
                "fabric_devices, heartbeat_port, heartbeat_interval_ms "
                "and heartbeat_ms take effect when kemarid restarts");
     }
-    /* Install the new settings, but keep the old node name. */
+    /* The UDP heartbeats keep their timeout, so the pairs must, too. */
+    config.vm.timeouts.heartbeat_ms = daemon->config.vm.timeouts.heartbeat_ms;
     kmr_text_set(config.node_name, sizeof(config.node_name),
                  daemon->config.node_name);
     daemon->config = config;

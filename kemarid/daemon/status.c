@@ -44,6 +44,7 @@ struct kmr_status {
     struct kmr_sync_progress progress;
     struct kmr_network_report network;
     struct kmr_transport_status transport;
+    int period_ms; /* of the stream; -1 if an earlier kemarid has started it */
     uint64_t compared; /* bytes that the resync had compared at the last poll */
     struct kmr_pair_status *members[KMR_GROUP_MAX]; /* as in group.members */
 };
@@ -93,6 +94,7 @@ void kmr_status_report_period(struct kmr_vm *vm)
 {
     char text[96];
 
+    vm->status->period_ms = (int)vm->config.checkpoint_period_ms;
     if (vm->config.checkpoint_period_ms &&
         !kmr_migration_uses_postcopy(vm->pair.migration)) {
         snprintf(text, sizeof(text),
@@ -220,6 +222,9 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->throttle = (uint32_t)status->engine.throttle;
     if (pair->phase == KMR_PHASE_PROTECTED) {
         ret->stream = status->engine.stream;
+        ret->stream.period_ms = status->period_ms < 0
+                                    ? (uint8_t)vm->config.checkpoint_period_ms
+                                    : (uint8_t)status->period_ms;
     }
     if (kmr_pair_owns(pair)) {
         ret->disks = status->engine.disks;
@@ -364,6 +369,7 @@ void kmr_status_send(struct kmr_daemon *daemon)
 void kmr_status_attach(struct kmr_vm *vm)
 {
     vm->status = g_new0(struct kmr_status, 1);
+    vm->status->period_ms = -1;
 }
 
 void kmr_status_detach(struct kmr_vm *vm)

@@ -68,7 +68,7 @@ bool kmr_status_update_progress(struct kmr_vm *vm,
 /* Forgets the progress of a synchronization that has ended. */
 void kmr_status_reset_progress(struct kmr_vm *vm);
 
-/* Adds an event if the stream that now starts has a fixed checkpoint period. */
+/* Notes a new stream's checkpoint period, with an event if it is fixed. */
 void kmr_status_report_period(struct kmr_vm *vm);
 
 /* Stores a copy of the report of group.members[member]. NULL deletes it. */

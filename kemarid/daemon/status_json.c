@@ -189,7 +189,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I, s:o,"
         " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I,"
-        " s:b, s:o, s:o, s:o, s:b}",
+        " s:b, s:o, s:o, s:o, s:b, s:i}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -210,7 +210,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
         "stale", is_stale(vm->daemon, &view), "stream", stream_json(vm),
         "voters", voters_json(&best->record), "bottleneck",
-        bottleneck_json(&best->stream), "compressed", best->stream.compressed);
+        bottleneck_json(&best->stream), "compressed", best->stream.compressed,
+        "checkpoint_period_ms", best->stream.period_ms);
 }
 
 /*

@@ -42,8 +42,9 @@ def test_period_follows_the_guest(vm, kind):
     admin.run("kemarictl handover vm0", vm.third)
     vm.assert_recovers(on=vm.standby)
     assert mean_period_ms() >= PERIOD_MS
-    pair.wait_for_output(vm.third, "kemarictl events",
-                         f"a checkpoint every {PERIOD_MS} ms", 20)
+    for command in "events", "status vm0":
+        pair.wait_for_output(vm.third, f"kemarictl {command}",
+                             f"a checkpoint every {PERIOD_MS} ms", 20)
 
     primary, standby = pair.sides()
     faults.signal_qemu(primary)

@@ -136,6 +136,18 @@ def test_missing_userfaultfd_is_named(verified):
         pair.shell(node, "umount --lazy /dev/userfaultfd")
 
 
+def test_doctor_names_restricted_userfaultfd(verified):
+    set_mode("postcopy")
+    for allowed in 0, 1:
+        text = pair.output("node1", f"""
+            echo {allowed} >/run/allowed
+            unshare --mount sh -ec '
+                mount --bind /run/allowed /proc/sys/vm/unprivileged_userfaultfd
+                mount --bind /dev/null /etc/libvirt/qemu.conf
+                kemarictl doctor --here'""")
+        assert ("restricts userfaultfd" in text) != allowed, text
+
+
 def test_doctor_names_an_invalid_mode(verified):
     set_mode("post-copy")
     pair.assert_kemarictl("node1", "doctor", None, "kemari-migration=post-copy")

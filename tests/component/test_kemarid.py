@@ -127,6 +127,13 @@ def test_sighup_reloads_configuration(kemarid):
     kemarid.wait_output(f"reloaded {CONFIG}")
 
 
+def test_reload_keeps_the_heartbeat_timeout(kemarid):
+    CONFIG.write_text("[node]\nname = node1\n[timeouts]\nheartbeat_ms = 90\n")
+    for count in 1, 2:  # The second reload still finds a difference.
+        kemarid.send_signal(signal.SIGHUP)
+        kemarid.wait_output("take effect when kemarid restarts", count)
+
+
 def test_reload_names_bad_line(kemarid):
     CONFIG.write_text(CONFIG.read_text() + "nonsense\n")
     kemarid.send_signal(signal.SIGHUP)

@@ -11,6 +11,7 @@
 
 #include <glib.h>
 
+#include "common/file.h"
 #include "core/migration.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/diagnosis.h"
@@ -19,6 +20,7 @@
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/unfinished.h"
+#include "storage/image.h"
 
 #define TEXT_MAX 128
 #define CRMSH_PAGE "docs/reference/crmsh.md"
@@ -122,6 +124,17 @@ static const xmlNode *check_definition(json_t *findings,
     return disks;
 }
 
+/* QEMU needs no permission if it runs as root. */
+static bool forbids_userfaultfd(void)
+{
+    char text[16];
+
+    return kmr_image_ownership() != KMR_IMAGE_OWNER_ANY &&
+           kmr_file_line(text, sizeof(text),
+                         "/proc/sys/vm/unprivileged_userfaultfd") &&
+           strcmp(text, "0") == 0;
+}
+
 static void check_migration(json_t *findings, const xmlNode *primitive,
                             const char *id, const char *obstacle)
 {
@@ -140,6 +153,12 @@ static void check_migration(json_t *findings, const xmlNode *primitive,
                               "%s cannot use post-copy, because it %s; run: "
                               "pcs resource meta %s kemari-migration=auto",
                               id, obstacle, id);
+    } else if (kmr_migration_uses_postcopy(mode) && forbids_userfaultfd()) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "resources",
+                              "%s asks for post-copy, but this node restricts "
+                              "userfaultfd; set the sysctl "
+                              "vm.unprivileged_userfaultfd=1 on every host",
+                              id);
     }
 }
 

@@ -98,7 +98,12 @@ static void print_instance(const json_t *pair, const char *role)
 static void print_stream(const json_t *pair)
 {
     const json_t *bottleneck = json_object_get(pair, "bottleneck");
+    json_int_t period_ms = kmr_ctl_json_int(pair, "checkpoint_period_ms");
 
+    if (period_ms) {
+        printf("  %-9s output waits for a checkpoint every %lld ms\n", "period",
+               period_ms);
+    }
     if (json_is_object(bottleneck)) {
         printf("  %-9s waits most for %s (%lld %% of the delay)\n", "output",
                kmr_ctl_json_str(bottleneck, "text"),
