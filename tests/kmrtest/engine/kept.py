@@ -5,9 +5,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from kmrtest.engine.qtest import TIMEOUT_S
 from kmrtest.engine.replicated import MIB, Node, Vm, differing
-from kmrtest.qmp import QemuError
 
 FREE = 16 * MIB  # The disk driver uses no memory from here on.
 
@@ -51,12 +49,6 @@ class KeepingNode(Node):
             self.ram = open_ram(machine)
         return machine
 
-    def retire(self):
-        with contextlib.suppress(QemuError):  # There is no reply.
-            self.machine.command("x-kemari-retire")
-        assert self.machine.process.wait(TIMEOUT_S) == 0
-        self.kill()
-
     def resident_bytes(self):
         return os.fstat(self.ram.fileno()).st_blocks * 512
 
@@ -88,28 +80,6 @@ class KeepingVm(Vm):
         if self.keys:
             self.keys.use(self.standby.machine, "server")
             self.keys.use(self.primary.machine, "client")
-
-    def hand_over(self):
-        self.command(self.primary, "handover")
-        self.primary.machine.wait_state("handed-over")
-        self.supersede()
-
-    def supersede(self):
-        """The standby takes over while the primary lives, as after a pause."""
-        self.take_over()
-        self.primary.retire()
-        self.swap_roles()
-
-    def fail_over(self):
-        self.primary.kill()
-        self.take_over()
-        self.swap_roles()
-
-    def sent_bytes(self):
-        """Returns what the last pre-copy and its checkpoints have sent."""
-        machine = self.primary.machine
-        return (machine.command("query-migrate")["ram"]["transferred"] +
-                machine.kemari()["bytes"])
 
     def assert_equal(self):
         """Compares the disks and all RAM, outside QEMU."""

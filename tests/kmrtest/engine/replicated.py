@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Nodes with replicated disks, and a guest that is simulated by qtest."""
 
+import contextlib
 import os
 import struct
 import uuid
@@ -80,6 +81,12 @@ class Node:
         self.machine.kill()
         if self.volatile_cache:
             self._lose_cache(rng)
+
+    def retire(self):
+        with contextlib.suppress(QemuError):  # There is no reply.
+            self.machine.command("x-kemari-retire")
+        assert self.machine.process.wait(TIMEOUT_S) == 0
+        self.kill()
 
     def _log(self):
         """Yields (offset, data) for each write, and None for each flush."""
@@ -291,13 +298,16 @@ class Vm:
             "query-migrate").get("status") in (None, "failed", "completed",
                                                "cancelled"))
 
+    def start_standby(self, node):
+        node.start(*INCOMING)
+
     def prepare(self, node, **settings):
         settings = {"timeout_ms": TIMEOUT_S * 1000, "interval_ms": 5,
                     "confirm": True, **settings}
         primary = self.primary.machine
         self.wait_unpaired()
         self.standby = node
-        node.start(*INCOMING)
+        self.start_standby(node)
         primary.clear_events()
         for one, other in (node, self.primary), (self.primary, node):
             self.command(one, "prepare", peer=other.machine.instance,
@@ -349,6 +359,28 @@ class Vm:
         del self.requests[len(self.requests) -
                           (len(self.requests) - made & 0xffff):]
         self.wait_done()
+
+    def hand_over(self):
+        self.command(self.primary, "handover")
+        self.primary.machine.wait_state("handed-over")
+        self.supersede()
+
+    def supersede(self):
+        """The standby takes over while the primary lives, as after a pause."""
+        self.take_over()
+        self.primary.retire()
+        self.swap_roles()
+
+    def fail_over(self):
+        self.primary.kill()
+        self.take_over()
+        self.swap_roles()
+
+    def sent_bytes(self):
+        """Returns what the last pre-copy and its checkpoints have sent."""
+        machine = self.primary.machine
+        return (machine.command("query-migrate")["ram"]["transferred"] +
+                machine.kemari()["bytes"])
 
     def assert_in_sync(self):
         self.flush()

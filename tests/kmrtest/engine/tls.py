@@ -70,6 +70,11 @@ class Keys:
 
         `endpoint` is "server" on the standby, and "client" on the primary.
         """
+        machine.command("migrate-set-parameters",
+                        tls_creds=self.add(machine, endpoint))
+
+    def add(self, machine, endpoint):
+        """Returns the ID of these credentials in `machine`."""
         name = f"{os.path.basename(self.directory)}-{endpoint}"
         objects = machine.command("qom-list", path="/objects")
         if not any(each["name"] == name for each in objects):
@@ -81,4 +86,4 @@ class Keys:
             machine.command("object-add", id=name, endpoint=endpoint,
                             qom_type=f"tls-creds-{self.kind}",
                             dir=self.directory, **more)
-        machine.command("migrate-set-parameters", tls_creds=name)
+        return name

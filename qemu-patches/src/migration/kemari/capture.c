@@ -37,6 +37,7 @@
 #include "capture.h"
 #include "checkpoint.h"
 #include "compat.h"
+#include "disks.h"
 #include "heartbeat.h"
 #include "iothreads.h"
 #include "journal.h"
@@ -46,6 +47,7 @@
 #include "primary.h"
 #include "ram-log.h"
 #include "resync.h"
+#include "spare-log.h"
 #include "state.h"
 #include "stats.h"
 #include "trigger.h"
@@ -163,7 +165,7 @@ static void stop_for_handover(void)
     }
     /* Leave incoming packets unread, for the QEMU that runs the guest next. */
     filter_kemari_listen(false);
-    vm_stop_force_state(RUN_STATE_FINISH_MIGRATE);
+    kemari_primary.flushed = !vm_stop_force_state(RUN_STATE_FINISH_MIGRATE);
     if (runstate_is_live(runstate_get())) {
         /*
          * The handover was canceled while the stop waited for the vCPUs without
@@ -440,6 +442,10 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     if (ok && kemari_primary.journaling) {
         if (c->flags & KEMARI_CKPT_FINAL) {
             kemari_write_intent_clear_unused();
+            if (kemari.version >= KEMARI_VERSION_CHANGE_LOG &&
+                kemari_primary.flushed && kemari_disks_are_settled()) {
+                c->flags |= KEMARI_CKPT_EQUAL;
+            }
         }
         /*
          * Add the journal's records to this checkpoint, except in two cases:
@@ -523,6 +529,7 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
         quiesced_us = g_get_monotonic_time();
         dirty = ram_checkpoint_sync();
         kemari_ram_log_synced();
+        kemari_spare_log_synced();
         if (needs_part(c, dirty)) {
             capture_part(c, &fz);
             return true;

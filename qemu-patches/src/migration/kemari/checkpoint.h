@@ -15,6 +15,7 @@
 enum {
     KEMARI_CKPT_RUNNING = 1,    /* The guest was running. */
     KEMARI_CKPT_FINAL = 2,      /* This is the last checkpoint of a handover. */
+    KEMARI_CKPT_SPARE_LOG = 512, /* A change log follows; see spare-log.h. */
 
     /* Only with replicated disks: */
     KEMARI_CKPT_RECORDS = 4,    /* Journal records follow; see records.h. */
@@ -25,6 +26,7 @@ enum {
     KEMARI_CKPT_MISMATCHES = 32, /* A list of differing blocks follows. */
     KEMARI_CKPT_SCAN = 64,      /* Digests are requested; see disk-scan.c. */
     KEMARI_CKPT_BACKLOG = 256,  /* The disks may lag; see backlog.h. */
+    KEMARI_CKPT_EQUAL = 1024,   /* With FINAL: the replicas end up equal. */
 
     /* Without any other flag: */
     KEMARI_CKPT_PART = 128,     /* There are only pages; see parts.h. */

@@ -24,10 +24,12 @@
 #include "blockers.h"
 #include "devices.h"
 #include "disks.h"
+#include "feed.h"
 #include "heartbeat.h"
 #include "kept-memory.h"
 #include "primary.h"
 #include "ram-compare.h"
+#include "spare.h"
 #include "state.h"
 #include "stats.h"
 #include "sync-channels.h"
@@ -177,7 +179,7 @@ void qmp_x_kemari_prepare(
         return;
     }
     /* Here and below, @data_id also serves as the flag "replicated disks". */
-    if (!kemari_devices_check(data_id, errp)) {
+    if (!kemari_devices_check(data_id, errp) || !kemari_spare_close(errp)) {
         return;
     }
     /* The argument "true" means "standby", which also activates the images. */
@@ -188,6 +190,8 @@ void qmp_x_kemari_prepare(
     if (!kemari.prepared) {
         kemari_backup_init();
     }
+    /* The devices may have changed, which the next hello will show. */
+    kemari_feed_cancel("the primary has got another standby");
     kemari_kept_memory_check_disks();
     kemari_ram_compare_register();
     kemari.replicated_disks = data_id;
@@ -221,6 +225,15 @@ void qmp_x_kemari_prepare(
     }
     kemari_set_state(standby ? KEMARI_ROLE_STANDBY : KEMARI_ROLE_PRIMARY,
                      KEMARI_STATE_PREPARING, "prepared, peer %s", peer);
+}
+
+KemariInfo *qmp_query_kemari(Error **errp)
+{
+    KemariInfo *info = kemari_stats_query();
+
+    info->spare = kemari_feed_query();
+    kemari_spare_query(info->spare);
+    return info;
 }
 
 void qmp_x_kemari_expedite(Error **errp)

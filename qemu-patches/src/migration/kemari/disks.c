@@ -61,6 +61,8 @@ void kemari_disks_forget(void)
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_disks.bitmap_data_id = (QemuUUID) {};
     kemari_resync_map_forget();
+    kemari_change_log_stop(&kemari_handover_log, NULL);
+    kemari_change_log_stop(&kemari_spare_log, "a snapshot was loaded");
     kemari_extents_forget();
 }
 
@@ -70,7 +72,44 @@ void kemari_disks_joined(void)
     kemari_disks.bitmap_data_id = kemari_disks.peer_data_id;
     kemari_disks.bitmap_suspect = false;
     kemari_resync_map_forget();
+    kemari_change_log_stop(&kemari_handover_log, NULL);
     kemari_extents_joined();
+}
+
+GArray *kemari_disks_list_areas(void)
+{
+    GArray *areas = g_array_new(false, false, sizeof(KemariArea));
+
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariArea area = {
+            .owner = kemari_disks.disk[i], .is_disk = true, .index = i,
+            .unit = KEMARI_LOG_DISK_UNIT, .size = kemari_disks.disk[i]->size,
+        };
+
+        g_array_append_val(areas, area);
+    }
+    return areas;
+}
+
+bool kemari_disks_are_settled(void)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        KemariDisk *disk = kemari_disks.disk[i];
+
+        if (disk->failed || !QLIST_EMPTY(&disk->writing)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void kemari_disks_log_handover(void)
+{
+    g_autoptr(GArray) areas = kemari_disks_list_areas();
+
+    kemari_change_log_start(&kemari_handover_log, &kemari_disks.peer_data_id,
+                            areas, false);
 }
 
 static void disk_removed(Notifier *notifier, void *data)
@@ -197,7 +236,10 @@ bool kemari_disks_attach(bool standby, Error **errp)
     g_ptr_array_sort(disks, compare_keys);
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
         for (unsigned i = 0; i < disks->len; i++) {
-            ((KemariDisk *)disks->pdata[i])->index = i;
+            KemariDisk *disk = disks->pdata[i];
+
+            disk->index = i;
+            disk->n_failed_writes = 0;
         }
         kemari_mismatch_renumber();
     }
@@ -264,6 +306,13 @@ void kemari_disk_clear_region(KemariDisk *disk, size_t region)
 void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
                          int ret)
 {
+    KemariSpan span = { disk, offset, bytes };
+
+    if (ret < 0 && disk->n_failed_writes++ < KEMARI_MAX_FAILED_WRITES) {
+        disk->failed_writes[disk->n_failed_writes - 1] = span;
+    }
+    kemari_change_log_add(&kemari_spare_log, span);
+    kemari_change_log_add(&kemari_handover_log, span);
     kemari_resync_map_invalidate(disk, offset, bytes);
     kemari_disk_verify_written(disk, offset, bytes, ret);
 }
@@ -271,6 +320,12 @@ void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
 int coroutine_fn kemari_disk_submit(KemariDisk *disk, const BlkOp *op)
 {
     if (op->kind == BLK_OP_WRITE || op->kind == BLK_OP_DISCARD) {
+        /* A takeover waits for this write, so it can be logged at once. */
+        kemari_change_log_add(&kemari_spare_log,
+                              (KemariSpan) { disk, op->offset, op->bytes });
+        WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+            disk->last_replayed = op->offset / KEMARI_REGION_SIZE;
+        }
         kemari_extents_mark(disk, op->offset, op->bytes);
     }
     return disk->blk ? blk_co_bypass(disk->blk, op) : -ENOMEDIUM;

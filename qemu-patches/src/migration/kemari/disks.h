@@ -28,12 +28,16 @@
 #include "qemu/thread.h"
 #include "qemu/uuid.h"
 #include "system/block-divert.h"
+#include "change-log.h"
 #include "mark-ahead.h"
 #include "records.h"
 #include "region.h"
 
 /* A resync also compares this many recently cleared regions. */
 #define KEMARI_LAST_CLEANED 8
+
+/* A disk with more failed writes cannot have a spare. */
+#define KEMARI_MAX_FAILED_WRITES 256
 
 #define KEMARI_FOREACH_REGION(r, offset, bytes)                 \
     for (size_t r = (offset) / KEMARI_REGION_SIZE;              \
@@ -60,6 +64,7 @@ typedef struct KemariDisk {
     uint64_t *resync_map;       /* see resync-map.h; may be NULL */
     size_t resync_sample;       /* see kemari_resync_map_choose_sample() */
     size_t last_cleaned[KEMARI_LAST_CLEANED];
+    size_t last_replayed;       /* the region of the standby's last write */
     QLIST_HEAD(, KemariEntry) writing; /* writes in flight */
     CoQueue overlapping;        /* writes that wait for one in @writing */
     uint64_t written;           /* number of journaled writes */
@@ -73,6 +78,8 @@ typedef struct KemariDisk {
     uint64_t clear_after;       /* @last_flush that a CLEAR awaits, or 0 */
     KemariMarkAhead ahead;
     bool failed;                /* After an I/O error, regions stay dirty. */
+    KemariSpan failed_writes[KEMARI_MAX_FAILED_WRITES];
+    uint64_t n_failed_writes;   /* in this stream; may exceed the array */
 
     /* Progress of the last resync, in bytes */
     Stat64 total, done, copied, unreadable;
@@ -151,8 +158,8 @@ void kemari_disk_clear_region(KemariDisk *disk, size_t region);
 /**
  * kemari_disk_written:
  *
- * Tell the resync and the verification that a guest's write has ended with
- * @ret.  Called with kemari_disks.lock held.
+ * Tell the resync, the verification and the change logs that a guest's write
+ * has ended with @ret.  Called with kemari_disks.lock held.
  */
 void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
                          int ret);
@@ -196,5 +203,28 @@ void kemari_block_digest(const uint8_t *data, size_t size,
  * Returns a new list for query-kemari.  Called with the BQL held.
  */
 KemariDiskInfoList *kemari_disks_query(void);
+
+/**
+ * kemari_disks_list_areas:
+ *
+ * Returns a new array with a KemariArea for each disk.
+ */
+GArray *kemari_disks_list_areas(void);
+
+/**
+ * kemari_disks_are_settled:
+ *
+ * Returns true if no write is in flight, and no request has failed.  The
+ * journal then covers all differences between the replicas.
+ */
+bool kemari_disks_are_settled(void);
+
+/**
+ * kemari_disks_log_handover:
+ *
+ * Log all further writes in kemari_handover_log, because the peer's replica is
+ * equal and flushed.  The log ends at the next join.
+ */
+void kemari_disks_log_handover(void);
 
 #endif

@@ -83,6 +83,7 @@ typedef struct KemariStamp {
 static RAMBlock *kept_ram;
 static KemariStamp *stamp;
 static bool was_stamped;        /* when the incoming migration began */
+static bool is_dedicated;       /* A change log relies on the RAM's content. */
 static bool has_small_pages;    /* The RAM is a memfd without huge pages. */
 
 static uint64_t ram_pages(const RAMBlock *rb)
@@ -262,6 +263,12 @@ void kemari_kept_memory_unstamp(void)
     }
 }
 
+void kemari_kept_memory_dedicate(void)
+{
+    kemari_kept_memory_unstamp();
+    is_dedicated = true;
+}
+
 void kemari_kept_memory_stamp(void)
 {
     if (stamp && kemari_ram_log_pair()) {
@@ -366,6 +373,8 @@ static bool coroutine_fn reuse_memory(int fd, uint32_t timeout_ms, Error **errp)
     if (!runstate_check(RUN_STATE_INMIGRATE) ||
         migration_incoming_get_current()->state != MIGRATION_STATUS_NONE) {
         error_setg(errp, "memory can be reused only before migrate-incoming");
+    } else if (is_dedicated) {
+        error_setg(errp, "a spare cannot replace its memory");
     } else if (!kept_ram) {
         error_setg(errp, "this QEMU does not keep its memory");
     } else if (!is_sealed_memfd(fd) || fstat(fd, &st) < 0) {

@@ -34,6 +34,13 @@ void kemari_kept_memory_stamp(void);
 void kemari_kept_memory_unstamp(void);
 
 /**
+ * kemari_kept_memory_dedicate:
+ *
+ * Remove the stamp, and refuse to replace the RAM, before a feed writes to it.
+ */
+void kemari_kept_memory_dedicate(void);
+
+/**
  * kemari_kept_memory_resume:
  *
  * Returns the log that the previous QEMU has stored for @pair, or NULL.  The

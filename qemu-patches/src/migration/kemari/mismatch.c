@@ -160,6 +160,11 @@ bool kemari_mismatch_add(const KemariDisk *disk, int64_t offset)
     return true;
 }
 
+bool kemari_mismatch_exists(void)
+{
+    return table.n;
+}
+
 uint64_t kemari_mismatch_unlisted(void)
 {
     Mismatch *m = find_unlisted();

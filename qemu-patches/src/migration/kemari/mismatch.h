@@ -47,6 +47,13 @@ bool kemari_mismatch_is_listed(const KemariDisk *disk, int64_t offset);
 bool kemari_mismatch_add(const KemariDisk *disk, int64_t offset);
 
 /**
+ * kemari_mismatch_exists:
+ *
+ * Returns true if any other replica is known to differ from the local one.
+ */
+bool kemari_mismatch_exists(void);
+
+/**
  * kemari_mismatch_unlisted:
  *
  * Returns how many bytes differ from the peer's but did not fit into the

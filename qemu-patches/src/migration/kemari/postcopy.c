@@ -216,7 +216,7 @@ void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
     ERRP_GUARD();
     static bool registered;
 
-    if (kemari.state != KEMARI_STATE_PREPARING || enabled ||
+    if (kemari.state != KEMARI_STATE_PREPARING || kemari.is_spare || enabled ||
         migration_is_running()) {
         error_setg(errp, "post-copy needs x-kemari-prepare first");
         return;

@@ -46,6 +46,7 @@
 #include "records.h"
 #include "resync.h"
 #include "shared-images.h"
+#include "spare-log.h"
 #include "state.h"
 #include "stats.h"
 #include "stream.h"
@@ -136,6 +137,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
                                           KEMARI_STATE_PROTECTED,
                          "checkpoint %" PRIu64 " acknowledged", c->seq);
     }
+    kemari_spare_log_acknowledged(c->seq);
     if (kemari.state == KEMARI_STATE_HANDING_OVER) {
         /* The handover was requested while this checkpoint was in flight. */
         kemari_output_release(epoch);
@@ -250,6 +252,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     bool ok;
 
     update_timeout(ioc);
+    kemari_spare_log_pack(c);
     if (kemari.replicated_disks) {
         kemari_journal_pack(c, &kemari_primary.records);
         c->flags |= kemari_primary.records.headers->len ? KEMARI_CKPT_RECORDS :
@@ -275,6 +278,8 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
           kemari_mismatch_send(ioc, errp)) &&
          (!(c->flags & KEMARI_CKPT_SCAN) ||
           kemari_disk_verify_send(ioc, errp)) &&
+         (!(c->flags & KEMARI_CKPT_SPARE_LOG) ||
+          kemari_spare_log_send(ioc, errp)) &&
          (!(c->flags & KEMARI_CKPT_BACKLOG) ||
           kemari_stream_send_limit(ioc, kemari_backlog_limit(), errp));
     ok = kemari_channel_uncork(ioc, ok, errp);
@@ -411,6 +416,7 @@ static bool capture(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
     bool ok = true;
 
     c->split = false;
+    kemari_spare_log_before_capture();
     while (ok && kemari.ioc && kemari_capture_checkpoint(c, bioc, f, errp)) {
         if (!(c->flags & KEMARI_CKPT_PART)) {
             return true;
@@ -486,12 +492,14 @@ static KemariReason wait_for_trigger(int64_t began_us)
 
     /* The heartbeats must not report this sleep as time spent blocked. */
     kemari_heartbeat_set_due(INT64_MAX);
+    qatomic_set(&kemari_primary.busy, false);
     /* The last millisecond of the interval is left for the checkpoint. */
     reason = kemari_trigger_wait_from(began_us + kemari.min_interval_ms * 1000,
                                       kemari_primary.may_verify ?
                                           MIN(ms,
                                               kemari_disk_verify_delay_ms()) :
                                           ms);
+    qatomic_set(&kemari_primary.busy, true);
     kemari_heartbeat_set_due(g_get_monotonic_time());
     if (kemari_backlog_is_congested()) {
         kemari_stats_add_delay(KEMARI_BOTTLENECK_DISK,

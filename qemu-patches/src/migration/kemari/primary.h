@@ -58,9 +58,13 @@ typedef struct KemariPrimary {
     bool buffering;             /* All output is being held. */
     aligned_uint64_t committed_epoch; /* the last epoch that may be released */
 
+    /* A checkpoint is under way, so the feed should yield; atomic */
+    bool busy;
+
     /* Protected by BQL */
     bool journaling;            /* Writes are being journaled. */
     bool handover;              /* The next checkpoint is the last. */
+    bool flushed;               /* The stop for it has flushed all disks. */
     bool was_running;           /* The guest ran before the handover. */
     bool paused_for_hold; /* output.c has paused the guest, and resumes it. */
     RunState run_state;         /* the run state before the handover */

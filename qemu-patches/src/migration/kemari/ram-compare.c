@@ -44,6 +44,7 @@
 #include "qemu/main-loop.h"
 #include "system/hostmem.h"
 #include "system/runstate.h"
+#include "change-log.h"
 #include "channel.h"
 #include "compat.h"
 #include "kept-memory.h"
@@ -456,6 +457,8 @@ void qmp_x_kemari_compare_ram(const char *peer, Error **errp)
         error_setg(errp, "peer '%s' is not a UUID", peer);
     } else if (migration_is_running()) {
         error_setg(errp, "a migration is running");
+    } else if (kemari_change_log_is_for(&kemari_spare_log, &uuid)) {
+        comparing_peer = (QemuUUID) {}; /* The spare's log is cheaper. */
     } else {
         comparing_peer = uuid;
     }

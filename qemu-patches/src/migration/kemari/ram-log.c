@@ -42,6 +42,7 @@ static struct {
     unsigned long *recent, *older;
     uint64_t older_seq;         /* No later checkpoint has a page in @older. */
     int64_t rotated_ms;
+    bool pinned;
 } ram_log;
 
 const QemuUUID *kemari_ram_log_pair(void)
@@ -53,8 +54,45 @@ void kemari_ram_log_forget(void)
 {
     if (kemari_ram_log_pair()) {
         ram_log.pair = (QemuUUID) {};
+        if (!ram_log.pinned) {
+            memory_global_dirty_log_stop(GLOBAL_DIRTY_KEMARI);
+        }
+    }
+}
+
+/* QEMU's and KVM's logs begin with all pages dirty. */
+static void clear_dirty_log(void)
+{
+    RAMBlock *rb;
+
+    memory_global_dirty_log_sync(false);
+    RCU_READ_LOCK_GUARD();
+    RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
+        memory_region_reset_dirty(rb->mr, 0, rb->used_length,
+                                  DIRTY_MEMORY_MIGRATION);
+    }
+}
+
+bool kemari_ram_log_pin(Error **errp)
+{
+    if (!ram_log.pinned && !kemari_ram_log_pair()) {
+        if (!memory_global_dirty_log_start(GLOBAL_DIRTY_KEMARI, errp)) {
+            return false;
+        }
+        if (kemari.role == KEMARI_ROLE_STANDBY) {
+            clear_dirty_log();
+        }
+    }
+    ram_log.pinned = true;
+    return true;
+}
+
+void kemari_ram_log_unpin(void)
+{
+    if (ram_log.pinned && !kemari_ram_log_pair()) {
         memory_global_dirty_log_stop(GLOBAL_DIRTY_KEMARI);
     }
+    ram_log.pinned = false;
 }
 
 static bool start(const QemuUUID *pair)
@@ -72,10 +110,7 @@ static bool start(const QemuUUID *pair)
 void kemari_ram_log_start_standby(void)
 {
     if (ram_log.rb && start(&kemari.instance)) {
-        /* QEMU's and KVM's logs begin with all pages dirty. */
-        memory_global_dirty_log_sync(false);
-        memory_region_reset_dirty(ram_log.rb->mr, 0, ram_log.rb->used_length,
-                                  DIRTY_MEMORY_MIGRATION);
+        clear_dirty_log();
     }
 }
 

@@ -72,4 +72,19 @@ const QemuUUID *kemari_ram_log_pair(void);
  */
 void kemari_ram_log_merge(unsigned long *pages);
 
+/**
+ * kemari_ram_log_pin:
+ *
+ * Keep QEMU's dirty log running, for the log of a spare.  This works without
+ * kemari_ram_log_init().
+ */
+bool kemari_ram_log_pin(Error **errp);
+
+/**
+ * kemari_ram_log_unpin:
+ *
+ * Undo all calls of kemari_ram_log_pin().
+ */
+void kemari_ram_log_unpin(void);
+
 #endif

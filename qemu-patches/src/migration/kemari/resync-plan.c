@@ -17,17 +17,22 @@
 #include "disks.h"
 #include "extents.h"
 #include "journal.h"
+#include "mismatch.h"
 #include "records.h"
 #include "resync-map.h"
 #include "resync-plan.h"
 #include "resync-read.h"
 #include "resync.h"
+#include "state.h"
 
 /* This many random regions of each disk are compared even if they are clean. */
 #define SAMPLES 4
 
 /* This many passes may fail to halve the remaining work. */
 #define MAX_FUTILE_PASSES 16
+
+/* Beyond so many ranges of a change log, their whole regions are compared. */
+#define MAX_LOGGED (1024 * 1024)
 
 static uint64_t region_bytes(const KemariDisk *disk, size_t region)
 {
@@ -39,11 +44,19 @@ static uint64_t region_bytes(const KemariDisk *disk, size_t region)
  * image differs where the guest wrote last, and an unrelated one almost
  * everywhere.
  */
-static void plan_samples(KemariDisk *disk, unsigned long *todo)
+static void plan_samples(const KemariResync *resync, KemariDisk *disk)
 {
-    set_bit(0, todo);
+    unsigned long *todo = resync->todo[disk->index];
+
     if (kemari_resync_map_choose_sample(disk)) {
         set_bit(disk->resync_sample, todo);
+    }
+    if (resync->log == &kemari_spare_log) {
+        return; /* A spare has had its images open all the time. */
+    }
+    set_bit(0, todo);
+    if (resync->log) {
+        set_bit(disk->last_replayed, todo);
     }
     for (int i = 0; i < KEMARI_LAST_CLEANED; i++) {
         set_bit(disk->last_cleaned[i], todo);
@@ -56,6 +69,9 @@ static void plan_samples(KemariDisk *disk, unsigned long *todo)
 static bool is_known_equal(const KemariResync *resync, const KemariDisk *disk,
                            size_t region)
 {
+    if (resync->log) {
+        return true; /* plan_logged() has covered the differences. */
+    }
     if (resync->use_extents) {
         return !kemari_extents_is_marked(disk, region);
     }
@@ -63,8 +79,60 @@ static bool is_known_equal(const KemariResync *resync, const KemariDisk *disk,
            disk->regions[region] == KEMARI_REGION_CLEAN;
 }
 
+/* Returns the change log that covers all differences, or NULL. */
+static KemariChangeLog *choose_log(const KemariResync *resync)
+{
+    g_autoptr(GArray) areas = kemari_disks_list_areas();
+
+    if (resync->suspect || kemari_mismatch_exists()) {
+        return NULL;
+    }
+    if (!resync->use_bitmap) {
+        return kemari_change_log_is_for(&kemari_spare_log, &kemari.peer) ?
+               &kemari_spare_log : NULL;
+    }
+    kemari_change_log_check_areas(&kemari_handover_log, areas);
+    return kemari_change_log_is_for(&kemari_handover_log,
+                                    &kemari_disks.peer_data_id) ?
+           &kemari_handover_log : NULL;
+}
+
+/*
+ * Selects the regions of @disk that the log has in full, and lists the other
+ * ranges block by block.  Returns the bytes of the latter.
+ */
+static uint64_t plan_logged(KemariResync *resync, KemariDisk *disk,
+                            uint64_t ticket)
+{
+    unsigned long *todo = resync->todo[disk->index];
+    KemariSpan span = { disk };
+    uint64_t bytes = 0;
+
+    while (kemari_change_log_next(resync->log, ticket, KEMARI_REGION_SIZE,
+                                  &span)) {
+        size_t region = span.offset / KEMARI_REGION_SIZE;
+
+        if (test_bit(region, todo) ||
+            kemari_resync_map_is_in_sync(disk, region)) {
+            continue;
+        }
+        if (span.bytes == KEMARI_REGION_SIZE ||
+            resync->logged->len == MAX_LOGGED) {
+            set_bit(region, todo);
+            continue;
+        }
+        span.bytes = MIN(span.bytes,
+                         KEMARI_BLOCK_SIZE - span.offset % KEMARI_BLOCK_SIZE);
+        g_array_append_val(resync->logged, span);
+        bytes += span.bytes;
+    }
+    return bytes;
+}
+
 void kemari_resync_plan(KemariResync *resync)
 {
+    uint64_t ticket = 0;
+
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     resync->planned = true;
     resync->disk = 0;
@@ -75,13 +143,22 @@ void kemari_resync_plan(KemariResync *resync)
     resync->use_bitmap = !qemu_uuid_is_null(&kemari_disks.bitmap_data_id) &&
                          qemu_uuid_is_equal(&kemari_disks.bitmap_data_id,
                                             &kemari_disks.peer_data_id);
-    resync->use_extents = !resync->use_bitmap && kemari_extents_plan();
+    resync->log = choose_log(resync);
+    if (resync->log) {
+        ticket = kemari_change_log_pause(resync->log);
+        kemari_change_log_merge(resync->log);
+    }
+    resync->use_extents = !resync->use_bitmap && !resync->log &&
+                          kemari_extents_plan();
     kemari_resync_map_begin();
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];
         uint64_t total = 0, resumed = 0;
 
-        plan_samples(disk, resync->todo[i]);
+        plan_samples(resync, disk);
+        if (resync->log) {
+            total = plan_logged(resync, disk, ticket);
+        }
         if (resync->use_extents) {
             set_bit(kemari_extents_sample(disk), resync->todo[i]);
         }

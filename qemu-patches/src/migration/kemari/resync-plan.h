@@ -14,7 +14,9 @@
  *    extents (extents.h), or else all regions.  It also compares a few clean
  *    regions as "samples", to detect a replaced image.  If a sample differs,
  *    the pass restarts with all regions.  What an interrupted resync has
- *    completed is skipped (resync-map.h).
+ *    completed is skipped (resync-map.h).  A change log (change-log.h) is finer
+ *    than the bitmaps.  Its ranges are copied without a comparison, unless
+ *    they are dense.
  *
  * 3. Meanwhile, the guest's new writes reach the target through the journal
  *    (journal.h).  Each further pass compares the regions of the writes that
@@ -56,6 +58,9 @@ struct KemariResync {
     bool planned;               /* The first pass has been planned. */
     bool use_bitmap;            /* The bitmaps refer to the peer's replica. */
     bool use_extents;           /* Only the bitmap files do (extents.h). */
+    KemariChangeLog *log;       /* It replaces both, unless it is NULL. */
+    GArray *logged;             /* KemariSpan: copied before the first pass */
+    unsigned n_copied;          /* of @logged */
     bool suspect;               /* A sample differed, so compare everything. */
     bool done;
     bool new_pass;              /* A pass starts after the next checkpoint. */

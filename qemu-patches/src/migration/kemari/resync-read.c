@@ -61,6 +61,16 @@ const KemariDigest *kemari_read_digests(KemariRead *read)
     return read->digests;
 }
 
+bool kemari_read_equals(KemariRead *read, int64_t at,
+                        const KemariDigest *digests)
+{
+    unsigned i = at / KEMARI_BLOCK_SIZE;
+
+    return digests ? !memcmp(&kemari_read_digests(read)[i], &digests[i],
+                             sizeof(*digests)) :
+                     !kemari_read_block(read, at);
+}
+
 /* Returns a bitmap of the blocks that are not known to be holes. */
 static uint64_t coroutine_fn find_data(const KemariRead *read)
 {

@@ -16,6 +16,9 @@
 /* Each side reads this many regions beyond the one that is being compared. */
 #define KEMARI_READ_AHEAD 3
 
+/* So many scattered blocks of a change log are read at a time. */
+#define KEMARI_READ_BATCH 32
+
 typedef struct KemariRead {
     KemariDisk *disk;
     int64_t offset, bytes;
@@ -82,5 +85,14 @@ const uint8_t *kemari_read_block(const KemariRead *read, int64_t at);
  * them.  They are computed now if necessary.
  */
 const KemariDigest *kemari_read_digests(KemariRead *read);
+
+/**
+ * kemari_read_equals:
+ *
+ * Returns true if the block @at bytes into @read matches its entry in @digests.
+ * NULL stands for a region of zeroes, which needs no local digests.
+ */
+bool kemari_read_equals(KemariRead *read, int64_t at,
+                        const KemariDigest *digests);
 
 #endif

@@ -67,6 +67,7 @@ KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq)
     resync->ioc = ioc;
     resync->seq = seq;
     resync->bad = g_array_new(false, false, sizeof(KemariBadSector));
+    resync->logged = g_array_new(false, false, sizeof(KemariSpan));
     resync->todo = g_new(unsigned long *, kemari_disks.n);
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         resync->todo[i] = bitmap_new(kemari_disks.disk[i]->n_regions + 1);
@@ -83,6 +84,7 @@ void kemari_resync_free(KemariResync *resync)
     }
     g_free(resync->todo);
     g_array_unref(resync->bad);
+    g_array_unref(resync->logged);
     g_clear_pointer(&resync->flush, g_atomic_rc_box_release);
     kemari_records_destroy(&resync->records);
     g_queue_clear_full(&resync->ahead, kemari_read_unref);
@@ -140,16 +142,16 @@ static KemariRead *take_read(KemariResync *resync, KemariDisk *disk)
 }
 
 /* Appends a record, or extends the last one if the two are adjacent. */
-static void add_record(KemariResync *resync, KemariRecordKind kind,
-                       uint8_t flags, int64_t offset, int64_t bytes)
+static void add_record(KemariResync *resync, KemariDisk *disk,
+                       KemariRecordKind kind, int64_t offset, int64_t bytes)
 {
     GArray *records = resync->records.headers;
     KemariRecord *last = records->len ? &g_array_index(records, KemariRecord,
                                                        records->len - 1) :
                                         NULL;
     KemariRecord record = {
-        .kind = kind, .flags = flags, .disk = resync->disk, .offset = offset,
-        .bytes = bytes,
+        .kind = kind, .disk = disk->index, .offset = offset, .bytes = bytes,
+        .flags = kind == KEMARI_RECORD_ZEROES ? KEMARI_RECORD_UNMAP : 0,
     };
 
     if (last && last->kind == kind && last->disk == record.disk &&
@@ -257,12 +259,11 @@ static void add_block(KemariResync *resync, KemariDisk *disk, int64_t offset,
             continue;
         }
         if (data) {
-            add_record(resync, KEMARI_RECORD_WRITE, 0, offset + at, bytes);
+            add_record(resync, disk, KEMARI_RECORD_WRITE, offset + at, bytes);
             kemari_records_add_data(&resync->records, data + at, bytes);
             stat64_add(&disk->copied, bytes);
         } else {
-            add_record(resync, KEMARI_RECORD_ZEROES, KEMARI_RECORD_UNMAP,
-                       offset + at, bytes);
+            add_record(resync, disk, KEMARI_RECORD_ZEROES, offset + at, bytes);
         }
     }
 }
@@ -271,7 +272,7 @@ static void add_block(KemariResync *resync, KemariDisk *disk, int64_t offset,
  * Returns true if the block must be sent.  A difference in a clean region is
  * recorded as a mismatch instead.  A new mismatch sets *@found, and so does a
  * difference in a region that an earlier attempt has brought in sync, or that
- * the bitmap files do not mark.
+ * the change log or the bitmap files do not mark.
  */
 static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
                         bool equal, bool *found)
@@ -285,6 +286,10 @@ static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
         *found |= !kemari_journal_is_writing(disk, offset, KEMARI_BLOCK_SIZE);
         kemari_resync_map_invalidate(disk, offset, KEMARI_BLOCK_SIZE);
     }
+    *found |= resync->log &&
+              !kemari_change_log_touches(resync->log, (KemariSpan) {
+                  disk, offset, KEMARI_BLOCK_SIZE }) &&
+              !kemari_journal_is_writing(disk, offset, KEMARI_BLOCK_SIZE);
     *found |= resync->use_extents &&
               !kemari_extents_is_marked(disk, resync->region) &&
               !kemari_mismatch_is_listed(disk, offset);
@@ -314,10 +319,8 @@ static bool add_differences(KemariResync *resync, KemariRead *read, bool empty)
     for (int64_t at = 0; at < read->bytes; at += KEMARI_BLOCK_SIZE) {
         int64_t bytes = MIN(KEMARI_BLOCK_SIZE, read->bytes - at);
         const uint8_t *data = kemari_read_block(read, at);
-        unsigned i = at / KEMARI_BLOCK_SIZE;
-        bool equal = empty ? !data :
-                             !memcmp(&kemari_read_digests(read)[i],
-                                     &resync->theirs[i], sizeof(KemariDigest));
+        bool equal = kemari_read_equals(read, at,
+                                        empty ? NULL : resync->theirs);
 
         if (should_send(resync, read->disk, read->offset + at, equal, &found)) {
             add_block(resync, read->disk, read->offset + at, bytes, data);
@@ -488,7 +491,7 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
     }
     retry_bad_sectors(resync, disk);
     read = take_read(resync, disk);
-    add_record(resync, KEMARI_RECORD_COMPARE, 0, read->offset, read->bytes);
+    add_record(resync, disk, KEMARI_RECORD_COMPARE, read->offset, read->bytes);
     if (!send_records(resync, errp)) {
         return false;
     }
@@ -515,6 +518,7 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
             kemari_disks.bitmap_suspect |= resync->use_bitmap;
             kemari_resync_map_forget();
             kemari_extents_distrust();
+            kemari_change_log_stop(&kemari_handover_log, NULL);
         }
         if (!check_mismatches(errp)) {
             return false;
@@ -533,10 +537,47 @@ static bool compare_region(KemariResync *resync, KemariDisk *disk, Error **errp)
     return true;
 }
 
+/* Copies the next ranges of the change log, without a comparison. */
+static bool copy_logged(KemariResync *resync, Error **errp)
+{
+    unsigned n = MIN(resync->logged->len - resync->n_copied, KEMARI_READ_BATCH);
+    KemariRead *reads[KEMARI_READ_BATCH];
+
+    for (unsigned i = 0; i < n; i++) {
+        KemariSpan span = g_array_index(resync->logged, KemariSpan,
+                                        resync->n_copied++);
+
+        reads[i] = kemari_read_start(span.owner, span.offset, span.bytes,
+                                     false);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        g_autoptr(KemariRead) read = reads[i];
+
+        kemari_read_wait(read);
+        if (read->ret < 0) {
+            /* The first pass salvages what it can. */
+            set_bit(read->offset / KEMARI_REGION_SIZE,
+                    resync->todo[read->disk->index]);
+        } else {
+            add_block(resync, read->disk, read->offset, read->bytes,
+                      kemari_read_block(read, 0));
+        }
+        stat64_add(&read->disk->done, read->bytes);
+        resync->unflushed += read->bytes;
+    }
+    if (resync->unflushed >= FLUSH_MIN_BYTES) {
+        add_flush(resync);
+    }
+    return kemari_resync_drain(resync, errp);
+}
+
 bool kemari_resync_step(KemariResync *resync, Error **errp)
 {
     if (!resync->planned) {
         return kemari_resync_prepare(resync, errp);
+    }
+    if (resync->n_copied < resync->logged->len) {
+        return copy_logged(resync, errp);
     }
     for (; resync->disk < kemari_disks.n; resync->disk++, resync->region = 0) {
         KemariDisk *disk = kemari_disks.disk[resync->disk];

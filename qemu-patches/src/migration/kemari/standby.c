@@ -44,6 +44,7 @@
 #include "ram-log.h"
 #include "replay.h"
 #include "shared-images.h"
+#include "spare-log.h"
 #include "standby.h"
 #include "state.h"
 #include "stats.h"
@@ -55,7 +56,7 @@ KemariStandby kemari_standby;
 
 bool kemari_standby_start(Error **errp)
 {
-    if (kemari.role != KEMARI_ROLE_STANDBY ||
+    if (kemari.role != KEMARI_ROLE_STANDBY || kemari.is_spare ||
         kemari.state != KEMARI_STATE_PREPARING) {
         error_setg(errp, "protection needs x-kemari-prepare first");
         return false;
@@ -318,6 +319,10 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         /* Adopt the primary's list of blocks in which the replicas differ. */
         kemari_mismatch_commit();
     }
+    kemari_spare_log_apply(c);
+    if (c->flags & KEMARI_CKPT_EQUAL) {
+        kemari_disks_log_handover();
+    }
     if (c->flags & KEMARI_CKPT_RECORDS) {
         kemari_replay_begin(kemari_standby.replay,
                             c->flags & KEMARI_CKPT_BACKLOG);
@@ -376,6 +381,7 @@ static bool process_part(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
     if (kemari_standby.replay) {
         kemari_flash_note_pages(c);
     }
+    kemari_spare_log_apply(c);
     kemari_stats_add_pages(c);
     kemari_checkpoint_trim(c);
     return kemari_stream_send_ack(ioc, 0, errp);
@@ -397,6 +403,8 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
          !kemari_mismatch_recv(ioc, errp)) ||
         (c->flags & KEMARI_CKPT_SCAN &&
          !kemari_disk_scan_recv_request(ioc, errp)) ||
+        (c->flags & KEMARI_CKPT_SPARE_LOG &&
+         !kemari_spare_log_recv(ioc, errp)) ||
         !(c->flags & KEMARI_CKPT_BACKLOG ?
               kemari_stream_recv_limit(ioc, &limit, errp) :
               wait_for_disks(ioc, 0, errp))) {

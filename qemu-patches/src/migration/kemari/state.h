@@ -55,6 +55,7 @@ typedef struct KemariVM {
     KemariRole role;
     KemariState state;
     bool prepared;              /* x-kemari-prepare has succeeded. */
+    bool is_spare;              /* x-kemari-spare has followed it. */
     uint64_t generation;        /* generation of the last accepted command */
     char *reason;               /* explanation of the last state change */
     KemariCause cause;          /* why the stream failed; atomic, no BQL */

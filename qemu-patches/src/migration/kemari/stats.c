@@ -10,7 +10,6 @@
 #include "qemu/osdep.h"
 #include "exec/target_page.h"
 #include "net/filter-kemari.h"
-#include "qapi/qapi-commands-kemari.h"
 #include "qapi/util.h"
 #include "qemu/host-utils.h"
 #include "qemu/timer.h"
@@ -173,7 +172,7 @@ static KemariTimes *summarize_samples(const KemariSamples *samples)
     return times;
 }
 
-KemariInfo *qmp_query_kemari(Error **errp)
+KemariInfo *kemari_stats_query(void)
 {
     KemariInfo *info = g_new0(KemariInfo, 1);
     int64_t committed_ms = stat64_get(&kemari.committed_ms);

@@ -80,4 +80,11 @@ void kemari_stats_add_delay(KemariBottleneck cause, int64_t us);
  */
 void kemari_stats_add_transfer(int64_t began_us, int64_t disk_us);
 
+/**
+ * kemari_stats_query:
+ *
+ * Returns a new status without its member @spare.  Called with the BQL held.
+ */
+KemariInfo *kemari_stats_query(void);
+
 #endif

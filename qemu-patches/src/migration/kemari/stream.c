@@ -311,9 +311,9 @@ static bool handle_heartbeat(uint64_t ms, Error **errp)
  * Returns true for a valid combination of the flags in checkpoint.h:
  * - a resync message has exactly RESYNC, RECORDS and UNSYNCED;
  * - a part has only PART;
- * - any other may have RUNNING and FINAL;
+ * - any other may have RUNNING, FINAL and SPARE_LOG;
  * - replicated disks also allow RECORDS and UNSYNCED, and without UNSYNCED also
- *   MISMATCHES, SCAN and BACKLOG.
+ *   MISMATCHES, SCAN, BACKLOG and EQUAL.
  */
 static bool check_flags(uint32_t flags)
 {
@@ -329,9 +329,10 @@ static bool check_flags(uint32_t flags)
     }
     if (disk_flags && !(flags & KEMARI_CKPT_UNSYNCED)) {
         disk_flags |= KEMARI_CKPT_MISMATCHES | KEMARI_CKPT_SCAN |
-                      KEMARI_CKPT_BACKLOG;
+                      KEMARI_CKPT_BACKLOG | KEMARI_CKPT_EQUAL;
     }
-    return !(flags & ~(KEMARI_CKPT_RUNNING | KEMARI_CKPT_FINAL | disk_flags));
+    return !(flags & ~(KEMARI_CKPT_RUNNING | KEMARI_CKPT_FINAL |
+                       KEMARI_CKPT_SPARE_LOG | disk_flags));
 }
 
 bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,

@@ -36,7 +36,7 @@
  * Kemari 0.1.0 has version 22.  Version 23 differs only in its oldest version,
  * which is part of the hello: peers of one version must agree on it.
  */
-#define KEMARI_VERSION 25
+#define KEMARI_VERSION 26
 #define KEMARI_OLDEST_VERSION 22
 
 /* From this version on, each vCPU of KVM has a section "kvm-extra". */
@@ -47,6 +47,9 @@
 #define KEMARI_VERSION_MARK_AHEAD 25    /* mark-ahead.h */
 #define KEMARI_VERSION_TAGGED_CACHE 25  /* delta.c */
 #define KEMARI_VERSION_ZSTD 25          /* compress.h */
+
+/* KEMARI_CKPT_SPARE_LOG and KEMARI_CKPT_EQUAL */
+#define KEMARI_VERSION_CHANGE_LOG 26
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
