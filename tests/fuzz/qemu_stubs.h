@@ -190,6 +190,7 @@ struct NetClientState {
     NetClientInfo *info;
     char *name;
     NetClientState *peer;
+    int vnet_hdr_len;
 };
 typedef struct NICConf {
     struct {

@@ -99,7 +99,8 @@ static ssize_t filter_kemari_receive_iov(NetFilterState *nf,
     s->n_held++;
     s->held_bytes += size;
     trace_filter_kemari_hold(nf->netdev_id, packet->epoch, size);
-    held_cb();
+    held_cb(iov, iovcnt,
+            flags & QEMU_NET_PACKET_FLAG_RAW ? 0 : nf->netdev->vnet_hdr_len);
     /* Report the packet as consumed.  Zero would pass it on. */
     return MAX(size, 1);
 }

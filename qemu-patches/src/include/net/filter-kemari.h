@@ -9,7 +9,9 @@
 #ifndef NET_FILTER_KEMARI_H
 #define NET_FILTER_KEMARI_H
 
-typedef void FilterKemariHeldFunc(void);
+/* The packet's Ethernet frame begins @offset bytes into @iov. */
+typedef void FilterKemariHeldFunc(const struct iovec *iov, int iovcnt,
+                                  size_t offset);
 
 /*
  * Install a filter on the backend of each NIC.  @held is called whenever a

@@ -38,6 +38,7 @@
 #include "checkpoint.h"
 #include "compat.h"
 #include "disks.h"
+#include "group-commit.h"
 #include "heartbeat.h"
 #include "iothreads.h"
 #include "journal.h"
@@ -568,6 +569,7 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
         int64_t now_us = g_get_monotonic_time();
 
         c->large = live > 0;
+        kemari_group_commit_begin(now_us - began_us);
         kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, now_us - began_us);
         kemari_stats_add_sample(&kemari.freeze,
                                 fz.before_us + now_us - fz.since_us);

@@ -24,6 +24,7 @@ system_ss.add(files(
   'feed-rounds.c',
   'feed-wire.c',
   'flash.c',
+  'group-commit.c',
   'guest-recovery.c',
   'handshake.c',
   'heartbeat.c',

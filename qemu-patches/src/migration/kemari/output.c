@@ -28,6 +28,7 @@
 #include "system/tpm_store.h"
 #include "backlog.h"
 #include "devices.h"
+#include "group-commit.h"
 #include "journal.h"
 #include "output.h"
 #include "primary.h"
@@ -82,8 +83,9 @@ static void write_held(void)
     output_held(KEMARI_REASON_WRITE);
 }
 
-static void packet_held(void)
+static void packet_held(const struct iovec *iov, int iovcnt, size_t offset)
 {
+    kemari_group_commit_note_packet(iov, iovcnt, offset);
     output_held(KEMARI_REASON_PACKET);
 }
 

@@ -45,6 +45,7 @@
 #include "system/tcg.h"
 #include "channel.h"
 #include "checkpoint.h"
+#include "group-commit.h"
 #include "overload.h"
 #include "state.h"
 #include "stats.h"
@@ -57,6 +58,7 @@
 #define HOLD_US 25000           /* Throttled vCPUs are held this long, */
 #define RUN_US 500              /* and then run for this long, */
 #define RUN_PART 256            /* or for 1/256 of KemariHeadroom.hard. */
+#define REST_US 10000           /* see needs_checkpoint() */
 #define WINDOW_US 1000000       /* period of the throttle percentage */
 #define OVERLOAD_PERCENT 5      /* threshold for KEMARI_OVERLOAD */
 
@@ -72,6 +74,7 @@ static struct {
     QEMUBH *alarm;              /* resumes polling; see may_stop_polling() */
     bool on;
     KemariPhase phase;
+    int64_t phase_us;           /* when it began */
     const KemariCheckpoint *c;
     bool freezing;              /* The stream thread controls the vCPUs. */
 
@@ -294,22 +297,14 @@ static KemariHeadroom headroom(int64_t dirty)
 /*
  * Returns true if the vCPUs have run since KVM's dirty log was last read.
  * Reading it is expensive for a large guest, and useless while the vCPUs are
- * halted.  They halt in the kernel, so only their threads' CPU time shows it.
+ * halted.
  */
 static bool vcpus_have_run(void)
 {
-    int64_t us = 0;
-    CPUState *cpu;
+    int64_t us = kemari_vcpus_time_us();
 
-    CPU_FOREACH(cpu) {
-        struct timespec time;
-        clockid_t clock;
-
-        if (pthread_getcpuclockid(cpu->thread->thread, &clock) ||
-            clock_gettime(clock, &time)) {
-            return true;
-        }
-        us += time.tv_sec * G_USEC_PER_SEC + time.tv_nsec / SCALE_US;
+    if (us < 0) {
+        return true;
     }
     if (us >= overload.vcpus_us && us < overload.vcpus_us + IDLE_US) {
         return false;
@@ -370,6 +365,18 @@ static bool may_stop_polling(uint64_t dirty, KemariHeadroom room)
     }
     dirty_memory_set_alarm(threshold, overload.alarm);
     return false;
+}
+
+/*
+ * Each checkpoint write-protects the working set again.  So while there is
+ * room, the guest gets some time without faults after an acknowledgement.
+ */
+static bool needs_checkpoint(uint64_t dirty, int64_t now)
+{
+    bool rests = overload.phase == KEMARI_PHASE_SENDING ||
+                 now < overload.phase_us + REST_US;
+
+    return dirty >= staging_pages() / 16 * (rests ? 3 : 2);
 }
 
 /*
@@ -441,7 +448,7 @@ static void poll_dirty_pages(void *opaque)
     }
     /* Only a checkpoint reports a memory error, and the next may be far off. */
     if (overload.phase != KEMARI_PHASE_PRECOPY &&
-        (dirty >= staging_pages() / 8 || kvm_hwpoisoned_mem())) {
+        (needs_checkpoint(dirty, now) || kvm_hwpoisoned_mem())) {
         kemari_trigger_request(KEMARI_REASON_MEMORY);
     }
     /* Poll rarely if the alarm is armed, and quickly close to the limit. */
@@ -501,6 +508,7 @@ void kemari_overload_state_changed(void)
 void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c)
 {
     overload.phase = phase;
+    overload.phase_us = g_get_monotonic_time();
     overload.freezing = phase == KEMARI_PHASE_CAPTURING;
     overload.c = c;
 }

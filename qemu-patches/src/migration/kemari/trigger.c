@@ -12,6 +12,7 @@
 #include "qemu/osdep.h"
 #include "migration/trace.h"
 #include "qemu/lockable.h"
+#include "group-commit.h"
 #include "primary.h"
 #include "trigger.h"
 
@@ -59,6 +60,10 @@ KemariReason kemari_trigger_wait_from(int64_t earliest_us, uint32_t ms)
     QEMU_LOCK_GUARD(&kemari_trigger.lock);
     wait_until(&kemari_trigger.urgent, earliest_us);
     wait_until(&kemari_trigger.requested, end_us);
+    while (!kemari_trigger.urgent && g_get_monotonic_time() < end_us &&
+           kemari_group_commit_should_wait()) {
+        qemu_cond_timedwait(&kemari_trigger.cond, &kemari_trigger.lock, 1);
+    }
     reason = kemari_trigger.requested ? kemari_trigger.reason :
                                         KEMARI_REASON_INTERVAL;
     kemari_trigger.requested = kemari_trigger.urgent = false;

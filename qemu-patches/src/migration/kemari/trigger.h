@@ -42,14 +42,14 @@ void kemari_trigger_request(KemariReason reason);
  *
  * Wait up to @ms for a request, consume it, and return its cause.  A request
  * for held output does not end the wait before the monotonic time
- * @earliest_us.
+ * @earliest_us, or during a group commit (group-commit.h).
  */
 KemariReason kemari_trigger_wait_from(int64_t earliest_us, uint32_t ms);
 
 /**
  * kemari_trigger_wait:
  *
- * Like kemari_trigger_wait_from(), but any request ends the wait at once.
+ * Like kemari_trigger_wait_from(), but without an earliest time.
  */
 KemariReason kemari_trigger_wait(uint32_t ms);
 
