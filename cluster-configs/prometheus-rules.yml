@@ -26,6 +26,15 @@ groups:
           summary: "{{ $labels.vm }} has had no standby for 5 minutes"
           description: "A host failure would reboot the VM. For the cause, run: kemarictl status {{ $labels.vm }}"
 
+      - alert: KemariVmAtRisk
+        expr: max by (vm) (kemari_vm_critical_nodes and on (instance) kemari_quorate == 1) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "one more failure would stop {{ $labels.vm }}, although it has a standby"
+          description: "Bring the missing node back. For details, run: kemarictl status {{ $labels.vm }}"
+
       - alert: KemariVmThrottled
         expr: max by (vm) (kemari_vm_throttled_ratio) > 0.2
         for: 10m

@@ -30,6 +30,10 @@ function headline({ problem, verdict, counts, hosts, pairs }) {
     if (counts.protected < counts.expected) {
         return `${are(counts.expected - counts.protected)} not protected`;
     }
+    const atRisk = pairs.filter((pair) => pair.critical_nodes?.length).length;
+    if (atRisk > 0) {
+        return `One more failure would stop ${count(atRisk, "VM", "VMs")}`;
+    }
     if (verdict !== "ok") {
         const lost = hosts.filter(({ state }) =>
             ["offline", "unclean"].includes(state),

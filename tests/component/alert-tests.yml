@@ -70,6 +70,27 @@ tests:
         alertname: KemariReplicasDiffer
         exp_alerts: []
 
+  - name: one of three nodes is off for ten minutes
+    interval: 1m
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x15'
+      - series: 'kemari_vm_critical_nodes{instance="node1",vm="vm0"}'
+        values: '2x10 0x4'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KemariVmAtRisk
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm0
+            exp_annotations:
+              summary: "one more failure would stop vm0, although it has a standby"
+              description: "Bring the missing node back. For details, run: kemarictl status vm0"
+      - eval_time: 12m
+        alertname: KemariVmAtRisk
+        exp_alerts: []
+
   - name: a VM without its standby, and an inquorate node with stale data
     interval: 15s
     input_series:

@@ -54,9 +54,10 @@ def overview():
 
 @pytest.fixture(autouse=True)
 def pacemaker(fake_command):
-    def configure(resource=CLONE, node2="online='true'"):
+    def configure(resource=CLONE, node2="online='true'", policy="freeze"):
         fake_command("crm_mon", "echo " + shlex.quote(
             f"<pacemaker-result><nodes><node name='node2' {node2}/></nodes>"
+            f"<summary><cluster_options no-quorum-policy='{policy}'/></summary>"
             f"<resources>{resource}</resources></pacemaker-result>"))
 
     fake_command("corosync-quorumtool", f"echo '{VOTES}'")
@@ -89,6 +90,36 @@ def test_drain_does_not_restart_a_dependent_vm(cib, node):
     assert "vm0 would be stopped" in kemarictl("drain", node, "--dry-run",
                                                status=1)
     assert "standby" not in path.read_text()
+
+
+def critical_nodes():
+    """Also asserts that all outputs agree."""
+    found = overview()["pairs"][0]["critical_nodes"]
+    full = json.loads(kemarictl("status", "--full", "--output-as=json"))
+    assert full["pairs"][0]["critical_nodes"] == found
+    assert overview()["verdict"] == ("warning" if found else "ok")
+    assert f'critical_nodes{{vm="vm0"}} {len(found)}' in kemarictl("metrics")
+    for command in ["status"], ["status", "vm0"]:
+        text = kemarictl(*command, status=int(bool(found)))
+        assert bool(found) == (f"{' or '.join(found)} would stop" in text)
+    return found
+
+
+def test_online_node_without_a_vote_is_a_risk():
+    set_status()
+    assert not critical_nodes()
+    set_status(missing_voters=["node3"])
+    assert critical_nodes() == ["node1", "node2"]
+
+
+@cases("policy, reserved, expected", reserved=("freeze", True, []),
+       shared=("freeze", False, ["node1"]), stop=("stop", True, NODES))
+def test_one_of_four_nodes_is_off(pacemaker, fake_command, policy, reserved,
+                                  expected):
+    fake_command("corosync-quorumtool", f"echo 'Quorum: 3\n{VOTES}'")
+    pacemaker(policy=policy)
+    set_status(reserved=reserved)
+    assert critical_nodes() == expected
 
 
 def test_protect_waits_for_a_fresh_report(spawn):

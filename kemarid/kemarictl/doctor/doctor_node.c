@@ -437,6 +437,7 @@ json_t *kmr_ctl_doctor_node_report(void)
         }
     }
     kmr_ctl_doctor_quorum_two_nodes(findings);
+    kmr_ctl_doctor_quorum_maintenance(findings);
     check_fencing(findings);
     kmr_ctl_doctor_resources_check(findings);
     check_corosync(findings);

@@ -15,6 +15,7 @@
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/pacemaker.h"
 
 #define TOOL_TIMEOUT_MS 5000u
 #define SBD_CONFIG "/etc/default/sbd"
@@ -227,4 +228,43 @@ bool kmr_ctl_doctor_quorum_watchdog(json_t *findings)
                               assumed_s);
     }
     return true;
+}
+
+const char *kmr_ctl_doctor_quorum_loss_fault(void)
+{
+    const xmlNode *options =
+        kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
+    long sbd_s = sbd_timeout_s();
+
+    if (!kmr_xml_prop_is(options, "no-quorum-policy", "freeze") &&
+        !kmr_xml_prop_is(options, "no-quorum-policy", "ignore")) {
+        return "Pacemaker stops them without quorum; run: pcs property set no-quorum-policy=freeze";
+    }
+    return sbd_s && pacemaker_watchdog_timeout_s(sbd_s)
+               ? "SBD resets a node without quorum; add a fifth node"
+               : NULL;
+}
+
+void kmr_ctl_doctor_quorum_maintenance(json_t *findings)
+{
+    long nodes = kmr_cmap_count_nodes();
+    const char *fault;
+
+    if (nodes == 3) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_OK, "quorum",
+            "three nodes; to survive a failure while one is off, add a vote-only node");
+    } else if (nodes != 4 || has_qdevice() ||
+               !kmr_ctl_pacemaker_section("summary")) {
+        return;
+    } else if ((fault = kmr_ctl_doctor_quorum_loss_fault())) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "quorum",
+            "a failure while one node is off can end all guests, because %s",
+            fault);
+    } else {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_OK, "quorum",
+            "four nodes; guests with replicated or reserved disks survive a failure while one is off");
+    }
 }

@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_DOCTOR_DOCTOR_QUORUM_H
 
 /*
- * The part of `kemarictl doctor` for a site with two hosts. The results are
+ * The part of `kemarictl doctor` for small sites. The results are
  * appended to `findings` (diagnosis.h).
  */
 
@@ -16,6 +16,15 @@ void kmr_ctl_doctor_quorum_vote_only(json_t *findings, const char *node);
 
 /* Checks that a cluster of two nodes keeps its quorum if one of them fails. */
 void kmr_ctl_doctor_quorum_two_nodes(json_t *findings);
+
+/* Checks what a failure does while one of three or four nodes is off. */
+void kmr_ctl_doctor_quorum_maintenance(json_t *findings);
+
+/*
+ * Returns why a loss of Corosync's quorum would end the guests, as a static
+ * string, or NULL if it would not. It may wait for Pacemaker.
+ */
+const char *kmr_ctl_doctor_quorum_loss_fault(void);
 
 /*
  * Returns whether Pacemaker relies on SBD's watchdog for fencing. If so, checks

@@ -8,7 +8,6 @@
 
 #include <glib.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -41,7 +40,18 @@ static const struct {
     [NONE] = { .verdict = KMR_CTL_OK },
 };
 
-/* Returns what the next ownership record would wait for, or NONE (R3, R5). */
+static enum effect delay_of_fencing(const struct kmr_ctl_host_loss *loss)
+{
+    return loss->quorum == KMR_CTL_QUORUM_LOST ||
+                   kmr_ctl_pacemaker_fencing_is_disabled()
+               ? WAITS
+               : WAITS_FOR_FENCING;
+}
+
+/*
+ * Returns what the next ownership record would wait for, or NONE (R3, R5). A
+ * majority of the voters needs no quorum of Corosync.
+ */
 static enum effect delay_of_vote(const struct kmr_ctl_host_loss *loss,
                                  const json_t *pair)
 {
@@ -55,16 +65,15 @@ static enum effect delay_of_vote(const struct kmr_ctl_host_loss *loss,
 
         if (strcmp(name, loss->node) == 0) {
             loses_voter = true;
-        } else {
+        } else if (!kmr_ctl_json_contains(json_object_get(pair,
+                                                          "missing_voters"),
+                                          voter)) {
             left += kmr_ctl_json_bool(kmr_ctl_json_find(members, "name", name),
                                       "responsive");
         }
     }
-    if (loss->quorum == KMR_CTL_QUORUM_LOST) {
-        return WAITS;
-    }
     if (json_array_size(voters) == 2 && loses_voter && left == 1) {
-        return WAITS_FOR_FENCING;
+        return delay_of_fencing(loss);
     }
     return 2 * left > json_array_size(voters) ? NONE : WAITS;
 }
@@ -97,11 +106,15 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
     enum effect delay = delay_of_vote(loss, pair);
 
     if (!kmr_ctl_pair_status_is(pair, "protected")) {
-        return delay != WAITS && can_boot_elsewhere(loss, pair) ? REBOOTS
-                                                                : DOWN;
+        return delay != WAITS && loss->quorum != KMR_CTL_QUORUM_LOST &&
+                       can_boot_elsewhere(loss, pair)
+                   ? REBOOTS
+                   : DOWN;
     }
-    if (*kmr_ctl_pair_status_fencing_fault(pair)) {
-        return WAITS;
+    /* Only fencing keeps the old primary from writing to shared disks (R6). */
+    if (!kmr_ctl_pair_status_disks(pair) &&
+        !kmr_ctl_json_bool(pair, "reserved")) {
+        delay = MIN(delay, delay_of_fencing(loss));
     }
     /* The guest would run, but might lack its clients or its disks. */
     if (*kmr_ctl_pair_status_network_fault(pair) ||
@@ -109,39 +122,12 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
         kmr_ctl_json_is(pair, "reason_code", "standby-storage")) {
         return MIN(delay, UNKNOWN);
     }
-    /* Only fencing keeps the old primary from writing to shared disks (R6). */
-    if (!kmr_ctl_pair_status_disks(pair) &&
-        !kmr_ctl_json_bool(pair, "reserved")) {
-        return MIN(delay, WAITS_FOR_FENCING);
-    }
     return MIN(delay, TAKEOVER);
 }
 
-static bool stops_without_quorum(void)
+static enum effect effect_of_role(const struct kmr_ctl_host_loss *loss,
+                                  const json_t *pair)
 {
-    const xmlNode *options =
-        kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
-
-    return !kmr_xml_prop_is(options, "no-quorum-policy", "freeze") &&
-           !kmr_xml_prop_is(options, "no-quorum-policy", "ignore");
-}
-
-static enum effect effect_on(const struct kmr_ctl_host_loss *loss,
-                             const json_t *pair)
-{
-    if (kmr_ctl_pair_status_is(pair, "stopped") ||
-        kmr_ctl_pair_status_is(pair, "failed")) {
-        return NONE;
-    }
-    if (loss->quorum == KMR_CTL_QUORUM_LOST && stops_without_quorum()) {
-        return DOWN;
-    }
-    if (loss->quorum == KMR_CTL_QUORUM_UNKNOWN ||
-        kmr_ctl_json_bool(pair, "stale") ||
-        kmr_ctl_pair_status_is(pair, "holding") ||
-        kmr_ctl_pair_status_is(pair, "migrating")) {
-        return UNKNOWN;
-    }
     if (strcmp(kmr_ctl_pair_status_node(pair, "primary"), loss->node) == 0) {
         return lose_primary(loss, pair);
     }
@@ -154,14 +140,42 @@ static enum effect effect_on(const struct kmr_ctl_host_loss *loss,
                : LOSES_STANDBY;
 }
 
+static enum effect effect_on(const struct kmr_ctl_host_loss *loss,
+                             const json_t *pair)
+{
+    if (kmr_ctl_pair_status_is(pair, "stopped") ||
+        kmr_ctl_pair_status_is(pair, "failed")) {
+        return NONE;
+    }
+    if (loss->quorum == KMR_CTL_QUORUM_FATAL) {
+        return DOWN;
+    }
+    if (kmr_ctl_json_bool(pair, "stale") ||
+        kmr_ctl_pair_status_is(pair, "holding") ||
+        kmr_ctl_pair_status_is(pair, "migrating")) {
+        return UNKNOWN;
+    }
+    return MIN(effect_of_role(loss, pair),
+               loss->quorum == KMR_CTL_QUORUM_UNKNOWN ? UNKNOWN : NONE);
+}
+
+bool kmr_ctl_host_loss_defeats(const struct kmr_ctl_host_loss *loss,
+                               const json_t *pair)
+{
+    return kmr_ctl_pair_status_is_fresh(pair, "protected") &&
+           effect_on(loss, pair) <= WAITS;
+}
+
 json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss)
 {
-    bool loses_quorum = loss->quorum == KMR_CTL_QUORUM_LOST;
+    bool loses_quorum = loss->quorum == KMR_CTL_QUORUM_LOST ||
+                        loss->quorum == KMR_CTL_QUORUM_FATAL;
     g_autoptr(GString) text =
         g_string_new(loses_quorum ? "quorum would be lost" : "");
     json_t *vms = json_array(), *pair;
     unsigned counts[NONE] = { 0 };
-    enum effect worst = loses_quorum ? WAITS : NONE;
+    /* A loss of quorum is at least a warning. */
+    enum effect worst = loses_quorum ? WAITS_FOR_FENCING : NONE;
     size_t i;
 
     json_array_foreach(json_object_get(loss->status, "pairs"), i, pair) {

@@ -4,12 +4,15 @@
 
 /* Predicts what would happen to the VMs if one node lost its power now. */
 
+#include <stdbool.h>
+
 #include <jansson.h>
 
 enum kmr_ctl_quorum {
     KMR_CTL_QUORUM_UNKNOWN,
     KMR_CTL_QUORUM_KEPT,
-    KMR_CTL_QUORUM_LOST,
+    KMR_CTL_QUORUM_LOST, /* The guests go on, but nothing is fenced or booted. */
+    KMR_CTL_QUORUM_FATAL, /* It is lost, and that ends all guests. */
 };
 
 struct kmr_ctl_host_loss {
@@ -21,5 +24,9 @@ struct kmr_ctl_host_loss {
 
 /* Returns the `loss` of a host in the overview, as a new object. */
 json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss);
+
+/* Returns true if `pair` is protected, and its guest would stop nevertheless. */
+bool kmr_ctl_host_loss_defeats(const struct kmr_ctl_host_loss *loss,
+                               const json_t *pair);
 
 #endif

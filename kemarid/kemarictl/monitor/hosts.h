@@ -16,4 +16,13 @@ char *kmr_ctl_hosts_query_votes(void);
 json_t *kmr_ctl_hosts_list(const json_t *status, const json_t *health,
                            const char *votes);
 
+/*
+ * Gives each pair of `status` its "critical_nodes": those whose failure would
+ * stop the guest although it is protected. `votes` may be NULL.
+ */
+void kmr_ctl_hosts_mark_critical(json_t *status, const char *votes);
+
+/* Prints a warning for each VM that has a critical node while `node` is off. */
+void kmr_ctl_hosts_warn_of_shutdown(const char *node);
+
 #endif

@@ -10,6 +10,8 @@
 #include <stdio.h>
 
 #include "common/file.h"
+#include "kemarictl/monitor/hosts.h"
+#include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -142,6 +144,13 @@ static void print_vms(const json_t *pairs)
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_verdict", pair, NULL, NULL,
                      kmr_ctl_pair_status_verdict(pair));
+    }
+    print_family(
+        "kemari_vm_critical_nodes", "gauge",
+        "Number of nodes whose failure would stop the protected guest.");
+    json_array_foreach(pairs, i, pair) {
+        print_sample("kemari_vm_critical_nodes", pair, NULL, NULL,
+                     (double)kmr_ctl_summary_critical_nodes(pair));
     }
     print_family("kemari_vm_unprotected_seconds_total", "counter",
                  "Time for which the guest has run without a standby.");
@@ -304,6 +313,7 @@ static int metrics_main(const struct kmr_ctl_args *args)
     printf("kemari_up %d\n", status != NULL);
     if (status) {
         json_t *pairs = json_object_get(status, "pairs");
+        g_autofree char *votes = kmr_ctl_hosts_query_votes();
 
         for (size_t i = json_array_size(pairs); i > 0; i--) {
             if (kmr_ctl_pair_status_is_deleted(json_array_get(pairs, i - 1))) {
@@ -321,6 +331,7 @@ static int metrics_main(const struct kmr_ctl_args *args)
         printf("kemari_state_filesystem_used_ratio %g\n",
                kmr_file_used_percent(KMR_LOCALSTATEDIR "/lib/kemari", NULL) /
                    100.0);
+        kmr_ctl_hosts_mark_critical(status, votes);
         print_vms(pairs);
         print_sites(kmr_ctl_site_record_cached());
         print_operations(kmr_ctl_unfinished_cached());

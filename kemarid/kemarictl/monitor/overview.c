@@ -181,6 +181,7 @@ json_t *kmr_ctl_overview_collect(void)
         return new_overview(err == -ENOTCONN ? "no-kemarid" : "no-answer",
                             kmr_ctl_client_strerror(err));
     }
+    kmr_ctl_hosts_mark_critical(status, votes);
     overview = describe(status, health, votes);
     incidents = kmr_ctl_incident_list(events);
     while (json_array_size(incidents) > INCIDENTS_MAX) {

@@ -16,6 +16,7 @@
 
 #include <glib.h>
 
+#include "kemarictl/monitor/hosts.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
@@ -229,6 +230,7 @@ static void print_details(const json_t *pair)
     const char *standby = kmr_ctl_pair_status_node(pair, "standby");
     const char *reason = kmr_ctl_pair_status_reason(pair);
     const char *unmanaged = kmr_ctl_json_str(pair, "unmanaged_on");
+    g_autofree char *risk = kmr_ctl_summary_risk(pair);
     char when[32];
 
     printf("%s: %s", kmr_ctl_json_str(pair, "name"),
@@ -264,6 +266,9 @@ static void print_details(const json_t *pair)
     if (*kmr_ctl_pair_status_fencing_fault(pair)) {
         printf("  %-9s %s\n", "WARNING",
                kmr_ctl_pair_status_fencing_fault(pair));
+    }
+    if (risk) {
+        printf("  %-9s %s\n", "WARNING", risk);
     }
     print_transport(pair);
     print_network(pair);
@@ -414,6 +419,13 @@ static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
     return kmr_ctl_summary_verdict(pair);
 }
 
+static void add_critical_nodes(json_t *reply)
+{
+    g_autofree char *votes = kmr_ctl_hosts_query_votes();
+
+    kmr_ctl_hosts_mark_critical(reply, votes);
+}
+
 /* This is optional, because JSON and XML otherwise never wait for Pacemaker. */
 static void add_from_pacemaker(json_t *reply)
 {
@@ -425,6 +437,7 @@ static void add_from_pacemaker(json_t *reply)
 
         json_object_set_new(pair, "last_backup", json_integer(began));
     }
+    add_critical_nodes(reply);
     json_object_set(reply, "sites", kmr_ctl_site_record_cached());
     json_object_set(reply, "operations", kmr_ctl_unfinished_cached());
 }
@@ -437,7 +450,8 @@ static int request_status(const struct kmr_ctl_args *args,
         kmr_ctl_command_flag(args, "--full") ||
                 kmr_ctl_command_flag(args, "--backups")
             ? add_from_pacemaker
-            : NULL,
+        : args->format == KMR_CTL_TEXT ? add_critical_nodes
+                                       : NULL,
         print_text);
 }
 
@@ -512,7 +526,7 @@ static int watch_main(const struct kmr_ctl_args *args)
 
 static const struct kmr_ctl_option status_options[] = {
     { "--all", NULL, "Include VMs whose resource was deleted", false },
-    { "--full", NULL, "Add backups, sites and operations to JSON or XML",
+    { "--full", NULL, "Add risks, backups, sites, operations to JSON or XML",
       false },
     { "--backups", NULL, NULL, false },
     { 0 },

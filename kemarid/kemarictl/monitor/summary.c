@@ -33,6 +33,35 @@ static bool replicas_differ(const json_t *pair)
            kmr_ctl_pair_status_unreadable_bytes(pair) > 0;
 }
 
+size_t kmr_ctl_summary_critical_nodes(const json_t *pair)
+{
+    return json_array_size(json_object_get(pair, "critical_nodes"));
+}
+
+static void append_nodes(GString *text, const char *before, const json_t *nodes)
+{
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        g_string_append_printf(text, "%s%s", i ? " or " : before,
+                               json_string_value(json_array_get(nodes, i)));
+    }
+}
+
+char *kmr_ctl_summary_risk(const json_t *pair)
+{
+    GString *text;
+
+    if (kmr_ctl_summary_critical_nodes(pair) == 0) {
+        return NULL;
+    }
+    text = g_string_new(NULL);
+    append_nodes(text, "a failure of ",
+                 json_object_get(pair, "critical_nodes"));
+    g_string_append(text, " would stop the guest");
+    append_nodes(text, "; no vote from ",
+                 json_object_get(pair, "missing_voters"));
+    return g_string_free(text, false);
+}
+
 static const json_t *operation_of(const json_t *pair)
 {
     return kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm",
@@ -56,8 +85,10 @@ enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair)
     enum kmr_ctl_verdict operation = judge_operation(operation_of(pair), pair);
 
     verdict = MAX(verdict, operation);
-    return verdict == KMR_CTL_OK && replicas_differ(pair) ? KMR_CTL_WARNING
-                                                          : verdict;
+    return verdict == KMR_CTL_OK && (replicas_differ(pair) ||
+                                     kmr_ctl_summary_critical_nodes(pair) > 0)
+               ? KMR_CTL_WARNING
+               : verdict;
 }
 
 const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict)
@@ -88,6 +119,9 @@ static char *first_remark(const json_t *pair)
     }
     if (*kmr_ctl_pair_status_fencing_fault(pair)) {
         return g_strdup(kmr_ctl_pair_status_fencing_fault(pair));
+    }
+    if (kmr_ctl_summary_critical_nodes(pair) > 0 && !*reason) {
+        return kmr_ctl_summary_risk(pair);
     }
     if (protected && throttle > 0 && !*fault) {
         return g_strdup_printf("throttled %lld %% of the time", throttle);
@@ -151,6 +185,7 @@ static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
 
     totals->unprotected += verdict == KMR_CTL_WARNING;
     totals->mismatched += replicas_differ(pair);
+    totals->at_risk += kmr_ctl_summary_critical_nodes(pair) > 0;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
     if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
@@ -225,11 +260,13 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
         totals.protected = 0; /* No standby can take over. */
     }
     totals.verdict = !quorate || totals.down ? KMR_CTL_CRITICAL
-                     : totals.unprotected || totals.mismatched ? KMR_CTL_WARNING
-                                                               : KMR_CTL_OK;
+                     : totals.unprotected || totals.mismatched || totals.at_risk
+                         ? KMR_CTL_WARNING
+                         : KMR_CTL_OK;
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
                     totals.expected);
     append_count(text, totals.down, "down");
+    append_count(text, totals.at_risk, "that one more failure would stop");
     append_count(text, count_unfinished(pairs, &totals.verdict),
                  "with an unfinished operation");
     append_count(text, not_started, "not started");

@@ -14,6 +14,7 @@ struct kmr_ctl_summary {
     char text[256];    /* such as "2 of 2 VMs protected; 3 nodes, quorate" */
     unsigned expected; /* VMs that should be protected */
     unsigned protected, unprotected, down, nonpromotable, mismatched, outdated;
+    unsigned at_risk; /* protected VMs that have a critical node */
 };
 
 /* Returns a new, sorted array of the pairs. Only `all` includes deleted VMs. */
@@ -28,6 +29,12 @@ void kmr_ctl_summary_print(const char *verdict, const char *text);
 
 /* Returns the verdict on one VM, including its replicas and operations. */
 enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair);
+
+/* Counts the nodes that kmr_ctl_hosts_mark_critical() has given to `pair`. */
+size_t kmr_ctl_summary_critical_nodes(const json_t *pair);
+
+/* Returns a warning that names those nodes, to g_free(), or NULL. */
+char *kmr_ctl_summary_risk(const json_t *pair);
 
 /* Returns "ok", "warning", "critical" or "unknown". */
 const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict);

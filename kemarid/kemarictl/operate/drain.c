@@ -10,6 +10,7 @@
 #include <glib.h>
 
 #include "hypervisor/xmltree.h"
+#include "kemarictl/monitor/hosts.h"
 #include "kemarictl/monitor/overview.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -182,6 +183,7 @@ static int check_guests(const json_t *overview, const xmlDoc *plan,
                                  "%s cannot be drained now:%s", node,
                                  errors->str);
     }
+    kmr_ctl_hosts_warn_of_shutdown(node);
     printf("%s can be drained\n", node);
     return 0;
 }

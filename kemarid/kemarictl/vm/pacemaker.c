@@ -40,6 +40,12 @@ const xmlNode *kmr_ctl_pacemaker_section(const char *name)
     return kmr_xml_child(doc ? xmlDocGetRootElement(doc) : NULL, name);
 }
 
+bool kmr_ctl_pacemaker_fencing_is_disabled(void)
+{
+    return kmr_xml_find(kmr_ctl_pacemaker_section("summary"),
+                        "cluster_options[@stonith-enabled='false']") != NULL;
+}
+
 bool kmr_ctl_pacemaker_is_down_on(const char *node)
 {
     g_autofree char *path =

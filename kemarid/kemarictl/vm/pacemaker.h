@@ -48,4 +48,7 @@ unsigned kmr_ctl_pacemaker_count_promotable(void);
 /* Returns the intended state of `pair`, an entry of kemarid's status. */
 enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair);
 
+/* Returns true if the cluster property stonith-enabled is false. */
+bool kmr_ctl_pacemaker_fencing_is_disabled(void);
+
 #endif

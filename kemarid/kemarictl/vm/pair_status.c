@@ -4,7 +4,6 @@
 
 #include <string.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
 
@@ -85,8 +84,7 @@ const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair)
                  !kmr_ctl_pair_status_disks(pair) &&
                  !kmr_ctl_json_bool(pair, "reserved");
 
-    return needs && kmr_xml_find(kmr_ctl_pacemaker_section("summary"),
-                                 "cluster_options[@stonith-enabled='false']")
+    return needs && kmr_ctl_pacemaker_fencing_is_disabled()
                ? "a takeover of shared disks needs fencing, which is disabled"
                : "";
 }
