@@ -11,6 +11,7 @@ kemari_core_sources = \
 	kemarid/core/effect.h \
 	kemarid/core/engine.h \
 	kemarid/core/event.h \
+	kemarid/core/force_quorum.c kemarid/core/force_quorum.h \
 	kemarid/core/group.c kemarid/core/group.h \
 	kemarid/core/guest_fault.c kemarid/core/guest_fault.h \
 	kemarid/core/guest_shutdown.c kemarid/core/guest_shutdown.h \
@@ -113,6 +114,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
 	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
+	kemarid/daemon/quorum_request.c kemarid/daemon/quorum_request.h \
 	kemarid/daemon/rebalance_request.c kemarid/daemon/rebalance_request.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \

@@ -46,13 +46,9 @@ static bool may_leave(const struct kmr_pair *pair,
 {
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
         const struct kmr_voter *voter = &record->voters[i];
-        const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
 
-        /* A voter that reports another ID has lost the recorded state file. */
         if (!kmr_text_equal(voter->node, pair->node) &&
-            (!peer || !peer->present ||
-             !kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
-                             voter->id))) {
+            !kmr_pair_can_vote(pair, voter)) {
             return false;
         }
     }
@@ -60,26 +56,31 @@ static bool may_leave(const struct kmr_pair *pair,
 }
 
 /*
- * Removes one voter that is no longer in corosync's node list. That is known
- * only while all listed nodes are online. Returns true if `next` has changed.
+ * Removes one offline voter, and then returns true. There are two reasons:
+ * - It is no longer in corosync's node list. That is known only while all
+ *   listed nodes are online.
+ * - The number of voters is even, so a majority then needs one vote less. Each
+ *   majority of the old voters contains one of the new, so nothing is lost.
  */
-static bool remove_unlisted_voter(const struct kmr_pair *pair,
-                                  struct kmr_record *next)
+static bool remove_offline_voter(const struct kmr_pair *pair,
+                                 struct kmr_record *next)
 {
-    unsigned online = 1;
+    unsigned voters = kmr_record_voters(next), online = 1;
+    bool even = voters > 2 && voters % 2 == 0 && pair->keep_voters_ms == 0;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         online += pair->peers[i].node[0] != '\0' && pair->peers[i].present;
     }
-    if (pair->consensus.nodes == 0 || online < pair->consensus.nodes) {
+    if (!even &&
+        (pair->consensus.nodes == 0 || online < pair->consensus.nodes)) {
         return false;
     }
-    for (unsigned i = 0; i < kmr_record_voters(next); i++) {
-        const char *node = next->voters[i].node;
-        const struct kmr_peer *peer = kmr_pair_peer(pair, node);
+    for (unsigned i = 0; i < voters; i++) {
+        /* This is a copy, because the removal moves the other voters. */
+        struct kmr_voter voter = next->voters[i];
 
-        if (!kmr_text_equal(node, pair->node) && (!peer || !peer->present)) {
-            kmr_record_remove_voter(next, node);
+        if (!kmr_pair_is_online(pair, voter.node)) {
+            kmr_record_remove_voter(next, voter.node);
             return true;
         }
     }
@@ -119,7 +120,7 @@ static bool change_voters(const struct kmr_pair *pair, struct kmr_record *next)
             return true;
         }
     }
-    return remove_unlisted_voter(pair, next);
+    return remove_offline_voter(pair, next);
 }
 
 /*
@@ -235,20 +236,45 @@ bool kmr_claim_may_force(struct kmr_step *step)
     return true;
 }
 
+static void install(struct kmr_step *step, const struct kmr_record *record,
+                    struct kmr_override override)
+{
+    struct kmr_consensus_out out = { .count = 0 };
+
+    step->pair->claim = KMR_CLAIM_NONE;
+    kmr_consensus_force(&step->pair->consensus, record, override,
+                        step->event->fresh, &out);
+    kmr_claim_apply_output(step, &out);
+}
+
+void kmr_claim_force_owner(struct kmr_step *step, bool paired,
+                           const struct kmr_data_version *data)
+{
+    struct kmr_record record;
+
+    make_record(step->pair, KMR_CLAIM_DEGRADED, &record);
+    record.data = *data;
+    if (paired) {
+        record.mode = KMR_MODE_PAIRED;
+        record.standby = step->pair->consensus.record.standby;
+    }
+    install(step, &record, step->event->force_quorum);
+}
+
 void kmr_claim_force(struct kmr_step *step, const struct kmr_data_version *data)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_consensus_out out = { .count = 0 };
+    struct kmr_record record = { .mode = KMR_MODE_DOWN };
 
-    pair->claim = KMR_CLAIM_NONE;
+    if (pair->disks.replicated || pair->consensus.record.replicated) {
+        /* A dead owner on this node makes its replica the only current one. */
+        record.replicated = record.owner.dead = true;
+        record.data = *data;
+        kmr_text_set(record.owner.node, KMR_NODE_MAX, pair->node);
+        kmr_text_set(record.owner.id, KMR_UUID_MAX, step->event->fresh);
+    }
     pair->instance[0] = '\0';
-    kmr_consensus_force(&pair->consensus,
-                        pair->disks.replicated ||
-                                pair->consensus.record.replicated
-                            ? data
-                            : NULL,
-                        step->event->fresh, &out);
-    kmr_claim_apply_output(step, &out);
+    install(step, &record, pair->override);
     kmr_step_log(
         step, "FORCED: an operator declared the VM stopped; data may be lost");
 }
@@ -290,8 +316,7 @@ void kmr_claim_probe(struct kmr_step *step)
     }
 }
 
-/* R5: a claim waits until enough voters are present to decide it. */
-static bool majority_is_online(const struct kmr_pair *pair)
+bool kmr_claim_has_majority(const struct kmr_pair *pair)
 {
     const struct kmr_consensus *consensus = &pair->consensus;
     unsigned voters = kmr_record_voters(&consensus->record);
@@ -303,14 +328,7 @@ static bool majority_is_online(const struct kmr_pair *pair)
                consensus->online > consensus->nodes / 2;
     }
     for (unsigned i = 0; i < voters; i++) {
-        const struct kmr_voter *voter = &consensus->record.voters[i];
-        const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
-
-        /* An online voter counts only with the state file in the record. */
-        online += (kmr_text_equal(voter->node, pair->node) ||
-                   (peer && peer->present)) &&
-                  kmr_text_equal(kmr_consensus_id_of(consensus, voter->node),
-                                 voter->id);
+        online += kmr_pair_can_vote(pair, &consensus->record.voters[i]);
     }
     /* One of two voters can suffice if the other is fenced (consensus.h). */
     return online > voters / 2 || kmr_consensus_fenced_peer(consensus);
@@ -366,7 +384,7 @@ enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
         blocker = kmr_record_may_take_over(record, pair->instance);
         break;
     }
-    if (blocker == KMR_BLOCKER_NONE && !majority_is_online(pair)) {
+    if (blocker == KMR_BLOCKER_NONE && !kmr_claim_has_majority(pair)) {
         blocker = KMR_BLOCKER_NO_MAJORITY;
     }
     return blocker;

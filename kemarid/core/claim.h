@@ -20,6 +20,9 @@
 enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
                                    enum kmr_claim claim);
 
+/* R5: returns true if enough voters are online to decide a claim. */
+bool kmr_claim_has_majority(const struct kmr_pair *pair);
+
 /* Shows in the status why `claim` has to wait, and logs it if that is new. */
 void kmr_claim_report_blocker(struct kmr_step *step, enum kmr_claim claim,
                               enum kmr_blocker blocker);
@@ -58,5 +61,12 @@ bool kmr_claim_may_force(struct kmr_step *step);
  */
 void kmr_claim_force(struct kmr_step *step,
                      const struct kmr_data_version *data);
+
+/*
+ * Makes the local QEMU the owner without consensus, for a FORCE_QUORUM event.
+ * With `paired`, it keeps the recorded standby.
+ */
+void kmr_claim_force_owner(struct kmr_step *step, bool paired,
+                           const struct kmr_data_version *data);
 
 #endif

@@ -302,23 +302,41 @@ void kmr_consensus_claim(struct kmr_consensus *self,
     }
 }
 
+/*
+ * Each second has a range of generations, and each node a slot in that range.
+ * Any 32-bit time fits into the 48 bits of a disk's reservation key.
+ */
+#define FORCED_SLOT 1000u
+#define FORCED_SLOTS 32u
+
+static uint64_t forced_generation(uint64_t last, struct kmr_override override)
+{
+    uint64_t least =
+        (last + KMR_FORCED_GENERATIONS) / (FORCED_SLOT * FORCED_SLOTS) + 1;
+    uint64_t range = override.wall_s > least ? override.wall_s : least;
+
+    return (range * FORCED_SLOTS + override.nodeid % FORCED_SLOTS) *
+           FORCED_SLOT;
+}
+
+bool kmr_consensus_may_be_forced(const struct kmr_consensus *self)
+{
+    return self->record.generation % FORCED_SLOT == 0 &&
+           kmr_record_voters(&self->record) == 1;
+}
+
 void kmr_consensus_force(struct kmr_consensus *self,
-                         const struct kmr_data_version *data, const char *fresh,
+                         const struct kmr_record *wanted,
+                         struct kmr_override override, const char *fresh,
                          struct kmr_consensus_out *out)
 {
-    struct kmr_record record = { .mode = KMR_MODE_DOWN };
+    struct kmr_record record = *wanted;
 
     if (self->id[0] == '\0') {
         kmr_text_set(self->id, sizeof(self->id), fresh);
     }
-    record.generation = self->record.generation + KMR_FORCED_GENERATIONS;
-    if (data) {
-        /* A dead owner on this node makes its replica the only current one. */
-        record.replicated = record.owner.dead = true;
-        record.data = *data;
-        kmr_text_set(record.owner.node, KMR_NODE_MAX, self->node);
-        kmr_text_set(record.owner.id, KMR_UUID_MAX, fresh);
-    }
+    record.generation = forced_generation(self->record.generation, override);
+    memset(record.voters, 0, sizeof(record.voters));
     kmr_record_add_voter(&record, self->node, self->id);
     learn(self, &record, fresh, out);
     send_decided(self, out);

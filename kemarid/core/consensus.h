@@ -177,13 +177,27 @@ void kmr_consensus_probe(struct kmr_consensus *self, uint64_t now_ms,
 /* A forced record skips more generations than a partition could decide. */
 #define KMR_FORCED_GENERATIONS 1000000u
 
+/* When and where an operator overrides the record. */
+struct kmr_override {
+    uint32_t wall_s; /* seconds since 1970 */
+    uint32_t nodeid; /* corosync's ID of this node */
+};
+
 /*
- * Installs a record without consensus, for force-boot: the VM is down, and this
- * node is its only voter. `data` is NULL with shared disks.
+ * Installs `wanted` without consensus, with this node as its only voter. Of two
+ * overrides that know nothing of each other, the later one gets the higher
+ * generation.
  */
 void kmr_consensus_force(struct kmr_consensus *self,
-                         const struct kmr_data_version *data, const char *fresh,
+                         const struct kmr_record *wanted,
+                         struct kmr_override override, const char *fresh,
                          struct kmr_consensus_out *out);
+
+/*
+ * Returns true if the record may be a forced one. Unlike a decided record, that
+ * need not be on any disk yet.
+ */
+bool kmr_consensus_may_be_forced(const struct kmr_consensus *self);
 
 /* Returns the other of two voters if condition 2 is not met yet, or NULL. */
 const struct kmr_voter *kmr_consensus_unprobed_peer(

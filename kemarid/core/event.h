@@ -66,6 +66,8 @@
     X(LEAVE, "leave")                                                      \
     /* The operator declares the VM stopped on all nodes. */               \
     X(FORCE_BOOT, "force-boot")                                            \
+    /* The operator lets the local QEMU go on without a majority. */       \
+    X(FORCE_QUORUM, "force-quorum")                                        \
     /* The operator allows the local replica to be overwritten. */         \
     X(DISCARD, "discard")                                                  \
     /* The closed images, or the owner's disks, may have changed. */       \
@@ -326,6 +328,7 @@ struct kmr_event_damage {
 
 /* The local replica is to become the only current one. */
 struct kmr_event_force_boot {
+    struct kmr_override override;
     bool keep_others; /* Nobody has consented to overwrite another replica. */
 };
 
@@ -373,6 +376,7 @@ struct kmr_event {
         struct kmr_event_replica replica;
         struct kmr_event_damage damage;
         struct kmr_event_force_boot force_boot;
+        struct kmr_override force_quorum;
         struct kmr_event_network network;
     };
 };

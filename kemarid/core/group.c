@@ -59,6 +59,16 @@ unsigned kmr_group_online(const struct kmr_group *group)
     return count;
 }
 
+bool kmr_group_is_complete(const struct kmr_group *group)
+{
+    unsigned reported = 0;
+
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        reported += group->members[i].reported && group->members[i].up;
+    }
+    return group->synced && reported == group->up_count;
+}
+
 uint16_t kmr_group_wire_version(const struct kmr_group *group, uint16_t latest)
 {
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {

@@ -99,6 +99,9 @@ struct kmr_member *kmr_group_by_name(struct kmr_group *group, const char *name);
 /* Returns the number of kemarids in the group, including this one. */
 unsigned kmr_group_online(const struct kmr_group *group);
 
+/* Returns true if each member of corosync has a kemarid that has reported. */
+bool kmr_group_is_complete(const struct kmr_group *group);
+
 /*
  * Returns the newest wire version, up to `latest`, that all members support.
  * Only those with a status count, because any user in haclient can join.

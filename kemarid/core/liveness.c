@@ -117,6 +117,10 @@ void kmr_liveness_on_peer(struct kmr_step *step)
          peer->replica.meta.discarded != event->peer.replica.meta.discarded)) {
         peer->avoid_until_ms = 0; /* An operator has fixed its images. */
     }
+    if (peer->present && !event->peer.present &&
+        kmr_record_voters(&step->pair->consensus.record) > 3) {
+        step->pair->keep_voters_ms = event->now_ms + KMR_KEEP_VOTER_MS;
+    }
     /* struct kmr_event_peer describes these members. */
     peer->replica = event->peer.replica;
     peer->present = event->peer.present;

@@ -78,7 +78,10 @@ static void reconcile_degraded(struct kmr_step *step)
         kmr_placement_wait_for_kept_memory(step, best)) {
         return;
     }
-    if (best) {
+    if (best && !kmr_claim_has_majority(pair)) {
+        /* R1: the output would be held until the standby is recorded. */
+        kmr_claim_report_blocker(step, KMR_CLAIM_PAIR, KMR_BLOCKER_NO_MAJORITY);
+    } else if (best) {
         kmr_placement_invite_or_queue(step, best);
     } else {
         kmr_wait_reason_no_standby(step);
@@ -208,6 +211,21 @@ static void reconcile_protected(struct kmr_step *step)
     }
 }
 
+/*
+ * Returns true while the record is a forced one, which a crash of kemarid could
+ * lose. The guest waits for a vote on its successor, which is durable (R3).
+ */
+static bool awaits_vote_after_override(struct kmr_step *step)
+{
+    if (!kmr_consensus_may_be_forced(&step->pair->consensus)) {
+        return false;
+    }
+    if (step->pair->claim != KMR_CLAIM_DEGRADED) {
+        kmr_claim_propose(step, KMR_CLAIM_DEGRADED);
+    }
+    return true;
+}
+
 /* R1: gets the standby out of the record, and only then releases output. */
 static void reconcile_holding(struct kmr_step *step)
 {
@@ -217,7 +235,8 @@ static void reconcile_holding(struct kmr_step *step)
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
-    if (pair->command != KMR_COMMAND_NONE || pair->retry_ms != 0) {
+    if (pair->command != KMR_COMMAND_NONE || pair->retry_ms != 0 ||
+        awaits_vote_after_override(step)) {
         return;
     }
     /* If we have `proposed` a standby, that vote could still succeed. */
@@ -243,6 +262,9 @@ static void reconcile_claimed(struct kmr_step *step)
     enum kmr_blocker blocker = kmr_record_may_resume(record, pair->instance);
     const char *reason = "no earlier primary can write to the disks any more";
 
+    if (awaits_vote_after_override(step)) {
+        return;
+    }
     /*
      * With reserved disks, the storage locks the old owner out. With plain
      * shared disks, wait until it is dead or has handed over. With replicated

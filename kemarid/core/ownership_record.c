@@ -114,7 +114,7 @@ bool kmr_record_is_current(const struct kmr_record *record, const char *node)
            kmr_text_equal(record->standby.node, node);
 }
 
-/* kmr_consensus_force() records an owner that has no boot ID. */
+/* kmr_claim_force() records an owner that has no boot ID. */
 bool kmr_record_is_forced(const struct kmr_record *record)
 {
     return record->mode == KMR_MODE_DOWN && record->owner.boot == 0;

@@ -66,7 +66,7 @@ struct kmr_voter {
  */
 struct kmr_data_version {
     /*
-     * These are IDs. A boot without a record, or force-boot, begins a new
+     * These are IDs. A boot without a record, or an override, begins a new
      * timeline, as a recovery does in PostgreSQL.
      */
     uint64_t vm, timeline;

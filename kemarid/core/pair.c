@@ -134,6 +134,21 @@ const struct kmr_peer *kmr_pair_peer(const struct kmr_pair *pair,
     return NULL;
 }
 
+bool kmr_pair_is_online(const struct kmr_pair *pair, const char *node)
+{
+    const struct kmr_peer *peer = kmr_pair_peer(pair, node);
+
+    return kmr_text_equal(node, pair->node) || (peer && peer->present);
+}
+
+bool kmr_pair_can_vote(const struct kmr_pair *pair,
+                       const struct kmr_voter *voter)
+{
+    return kmr_pair_is_online(pair, voter->node) &&
+           kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
+                          voter->id);
+}
+
 bool kmr_pair_is_dormant(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {

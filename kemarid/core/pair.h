@@ -143,6 +143,8 @@ struct kmr_pair {
     char duplicate_warning[KMR_REASON_MAX]; /* reports such a domain */
     bool takeover_requested; /* This standby was asked to take over. */
     bool leaving;            /* This node is giving up its vote. */
+    uint64_t keep_voters_ms; /* Until then, an offline node keeps its vote. */
+    struct kmr_override override; /* that of the last force-boot */
     /* This owner was stopped, but the record does not say so yet. */
     char down_id[KMR_UUID_MAX];
     char announced[KMR_UUID_MAX]; /* the instance in the last DEATH message */
@@ -248,6 +250,13 @@ bool kmr_pair_handover_pending(const struct kmr_pair *pair);
 
 /* Returns a node that runs an unmanaged domain with the VM's name, or NULL. */
 const char *kmr_pair_unmanaged_node(const struct kmr_pair *pair);
+
+/* Returns true if `node` is the local node, or its kemarid is in the group. */
+bool kmr_pair_is_online(const struct kmr_pair *pair, const char *node);
+
+/* Returns true if `voter` is online, with the state file in the record. */
+bool kmr_pair_can_vote(const struct kmr_pair *pair,
+                       const struct kmr_voter *voter);
 
 /* Returns true if the VM is stopped on all nodes, and nothing is pending. */
 bool kmr_pair_is_dormant(const struct kmr_pair *pair);

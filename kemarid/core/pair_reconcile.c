@@ -65,14 +65,9 @@ static bool maintains_voters(const struct kmr_pair *pair)
     }
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
         const struct kmr_voter *voter = &record->voters[i];
-        const struct kmr_peer *peer = kmr_pair_peer(pair, voter->node);
-        bool ours = kmr_text_equal(voter->node, pair->node);
 
-        /* Find the first online voter that has its recorded state file. */
-        if ((ours || (peer && peer->present)) &&
-            kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
-                           voter->id)) {
-            return ours;
+        if (kmr_pair_can_vote(pair, voter)) {
+            return kmr_text_equal(voter->node, pair->node);
         }
     }
     return false;
@@ -112,6 +107,9 @@ static void reconcile_common(struct kmr_step *step)
         pair->drain_ms = step->event->now_ms + KMR_DRAIN_MS;
     } else if (step->event->now_ms >= pair->drain_ms) {
         pair->drain_ms = 0;
+    }
+    if (step->event->now_ms >= pair->keep_voters_ms) {
+        pair->keep_voters_ms = 0;
     }
     /* Report dead instances, and ask the voters for any missed decision. */
     kmr_liveness_announce_deaths(step);

@@ -15,6 +15,7 @@
 
 #include "core/adopt.h"
 #include "core/claim.h"
+#include "core/force_quorum.h"
 #include "core/guest_fault.h"
 #include "core/guest_shutdown.h"
 #include "core/liveness.h"
@@ -80,6 +81,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
+    earliest(&when, pair->keep_voters_ms);
     earliest(&when, pair->drain_ms);
     earliest(&when, pair->disks.due_ms);
     earliest(&when, pair->promote_next_ms);
@@ -437,6 +439,9 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_LEAVE:
         on_leave(step);
+        break;
+    case KMR_EVENT_FORCE_QUORUM:
+        kmr_force_quorum_apply(step);
         break;
     case KMR_EVENT_FORCE_BOOT:
     case KMR_EVENT_DISCARD:

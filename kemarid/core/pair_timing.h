@@ -18,6 +18,11 @@
 /* A QEMU's death is announced at this interval until it is recorded. */
 #define KMR_ANNOUNCE_MS 2000u
 
+/*
+ * An offline node keeps its vote for this long. The takeovers that its failure
+ * has caused come first, and a restart of kemarid changes no record.
+ */
+#define KMR_KEEP_VOTER_MS 3000u
 /* A former primary has this long to store its dirty log and to exit. */
 #define KMR_RETIRE_MS 500u
 

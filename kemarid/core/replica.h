@@ -15,7 +15,7 @@
  *
  * A timeline is a stretch of the data's life during which the consensus knew
  * which replicas were current. A first boot, a boot without a record and
- * force-boot each begin one. An epoch counts the changes of roles within it.
+ * an override each begin one. An epoch counts the changes of roles within it.
  * The pair (timeline, epoch) does the job of DRBD's generation identifier. The
  * history grows only at a fork, as PostgreSQL's timeline history does, so a
  * replica that was offline for a thousand takeovers is still recognized.

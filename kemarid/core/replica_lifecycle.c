@@ -256,6 +256,7 @@ static void on_force_boot(struct kmr_step *step)
     if (!kmr_claim_may_force(step)) {
         return;
     }
+    step->pair->override = step->event->force_boot.override;
     if (!step->pair->disks.replicated) {
         kmr_claim_force(step, &(struct kmr_data_version){ 0 });
     } else if (!kmr_pair_force_refusal(step->pair)) {
@@ -435,6 +436,20 @@ static const struct kmr_metadata *find_partner(const struct kmr_pair *pair)
 }
 
 /*
+ * Follows the timeline that force-quorum has begun under a running QEMU. The
+ * last epoch of the old one is left out: the peer may have gone on from there
+ * without storing a later epoch. So its replica counts as diverged (R9), and
+ * after a discard no write-intent bitmap applies to it.
+ */
+static void fork_in_use(struct kmr_metadata *meta, uint64_t timeline)
+{
+    memmove(&meta->history[1], meta->history,
+            sizeof(meta->history) - sizeof(meta->history[0]));
+    meta->history[0].id = timeline;
+    meta->history[1].epoch -= meta->history[1].epoch != 0;
+}
+
+/*
  * Updates `meta` with the state of the other current replica, the record's
  * epoch, and any write by another process. Returns true if `meta` has changed.
  */
@@ -462,6 +477,9 @@ static bool update_metadata(const struct kmr_pair *pair,
      * - we have quorum and all nodes' status, so the record is up to date.
      */
     if (kmr_replica_boot_epoch_lags(pair)) {
+        if (meta->history[0].id != data->timeline) {
+            fork_in_use(meta, data->timeline);
+        }
         meta->history[0].epoch = data->min_epoch;
         meta->outdated = false;
         meta->source = 0;
@@ -505,6 +523,8 @@ static void reconcile_store(struct kmr_step *step, bool due)
 
     if (meta.open && !kmr_pair_replica_is_open(pair)) {
         meta.open = false;
+        /* The lost records may have had a later epoch for that QEMU. */
+        meta.crashed |= pair->consensus.record.generation == 0;
         meta.serial++;
         /* Replicas that were equal still are if the guest never ran. */
         meta.in_sync |= disks->boot.unstarted == meta.instance &&

@@ -87,6 +87,9 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
     unsigned voters = kmr_record_voters(record), online = 0;
     const char *missing = NULL, *lost = lost_voter(&pair->consensus);
     const struct kmr_peer *peer;
+    const char *last_resort = kmr_phase_has_qemu(pair->phase)
+                                  ? "; the last resort is force-quorum"
+                                  : "";
 
     for (unsigned i = 0; i < voters; i++) {
         const char *node = record->voters[i].node;
@@ -101,16 +104,17 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
     /* An offline voter may have a newer record, so it should return first. */
     if (lost && !missing) {
         append(text, "no majority, because ", lost);
-        append(text,
-               " has lost its state file; if the VM runs nowhere, run: "
-               "kemarictl force-boot ",
-               pair->vm);
+        append(text, " has lost its state file; ",
+               kmr_phase_has_qemu(pair->phase)
+                   ? "run: kemarictl force-quorum "
+                   : "if the VM runs nowhere, run: kemarictl force-boot ");
+        append(text, pair->vm, "");
         return;
     }
     /* Name a node only if its vote alone would complete the majority. */
     if (!missing || online + 1 <= voters / 2) {
         append(text, "most nodes are offline; run: pcs cluster start --all",
-               "");
+               last_resort);
         return;
     }
     peer = kmr_pair_peer(pair, missing);
@@ -138,6 +142,7 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
                missing);
     } else {
         append(text, ": pcs cluster start ", missing);
+        append(text, last_resort, "");
     }
 }
 

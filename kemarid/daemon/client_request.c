@@ -24,6 +24,7 @@
 #include "daemon/peer_fence.h"
 #include "daemon/pending_request.h"
 #include "daemon/qemu_binary.h"
+#include "daemon/quorum_request.h"
 #include "daemon/rebalance_request.h"
 #include "daemon/replica_admin.h"
 #include "daemon/resource_action.h"
@@ -258,6 +259,12 @@ static void force_boot(const struct request *req)
                                  has_option(req, "--accept-data-loss"));
 }
 
+static void force_quorum(const struct request *req)
+{
+    kmr_quorum_request_force(req->vm, req->client,
+                             req->argc > 1 ? req->argv[1] : NULL);
+}
+
 static void forget(const struct request *req)
 {
     int err = kmr_vm_forget(req->daemon, req->argv[0]);
@@ -383,6 +390,7 @@ static const struct route {
     { "events", events, .args = 0, .vm = true, .haclient = always },
     { "fence", fence, .args = 0, .haclient = to_query },
     { "force-boot", force_boot, .args = 1, .vm = true },
+    { "force-quorum", force_quorum, .args = 1, .vm = true },
     { "forget", forget, .args = 1 },
     { "handover", handover, .args = 1, .vm = true, .haclient = always },
     { "hardware", hardware, .args = 0 },

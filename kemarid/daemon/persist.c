@@ -400,7 +400,8 @@ static bool adopt_from_pid_file(struct kmr_vm *vm, const char *saved_instance)
     return vm->lifecycle.unsaved || kmr_phase_has_qemu(vm->pair.phase);
 }
 
-int kmr_persist_log_force_boot(const struct kmr_vm *vm)
+int kmr_persist_log_override(const struct kmr_vm *vm, const char *command,
+                             struct kmr_override *ret_override)
 {
     const struct kmr_record *record = &vm->pair.consensus.record;
     FILE *file = fopen(KMR_STATE_DIR "/forced.log", "ae");
@@ -411,12 +412,16 @@ int kmr_persist_log_force_boot(const struct kmr_vm *vm)
     }
     fprintf(file,
             "%" PRIu64 " us: %s: generation %" PRIu64 " (%s, owner %s %s, "
-            "standby %s %s) overruled on %s\n",
+            "standby %s %s) overruled on %s by %s\n",
             kmr_wall_us(), vm->pair.vm, record->generation,
             kmr_mode_text(record->mode), record->owner.node, record->owner.id,
-            record->standby.node, record->standby.id, vm->pair.node);
+            record->standby.node, record->standby.id, vm->pair.node, command);
     err = fflush(file) == 0 && fsync(fileno(file)) == 0 ? 0 : -errno;
     fclose(file);
+    if (!err) {
+        ret_override->wall_s = (uint32_t)(kmr_wall_us() / G_USEC_PER_SEC);
+        ret_override->nodeid = vm->daemon->group.nodeid;
+    }
     return err;
 }
 

@@ -429,14 +429,17 @@ static void on_force_boot_done(struct kmr_vm *vm, void *client)
 /* Overrides the ownership record. */
 static void override(struct kmr_vm *vm, void *client, bool keep_others)
 {
-    const struct kmr_event event = { .type = KMR_EVENT_FORCE_BOOT,
-                                     .force_boot.keep_others = keep_others };
+    struct kmr_event event = { .type = KMR_EVENT_FORCE_BOOT,
+                               .force_boot.keep_others = keep_others };
     int err;
 
     if (!may_force_boot(vm, client)) {
         return;
     }
-    if ((err = kmr_persist_log_force_boot(vm))) {
+    if ((err = kmr_persist_log_override(vm,
+                                        keep_others ? "choose-replica"
+                                                    : "force-boot",
+                                        &event.force_boot.override))) {
         reply(client, FAILED, "cannot write the audit log forced.log: %s",
               strerror(-err));
     } else {

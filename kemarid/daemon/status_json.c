@@ -158,12 +158,17 @@ static json_t *bottleneck_json(const struct kmr_stream_load *load)
                  : json_null();
 }
 
-static json_t *voters_json(const struct kmr_record *record)
+/* The local record is newer than the one in the owner's last report. */
+static json_t *voters_json(const struct kmr_pair *pair, bool only_missing)
 {
+    const struct kmr_record *record = &pair->consensus.record;
     json_t *voters = json_array();
 
-    for (unsigned i = 0; i < KMR_VOTERS_MAX && record->voters[i].node[0]; i++) {
-        json_array_append_new(voters, kmr_json_text(record->voters[i].node));
+    for (unsigned i = 0; i < kmr_record_voters(record); i++) {
+        if (!only_missing || !kmr_pair_can_vote(pair, &record->voters[i])) {
+            json_array_append_new(voters,
+                                  kmr_json_text(record->voters[i].node));
+        }
     }
     return voters;
 }
@@ -209,7 +214,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_reason_code_text(cause->reason_code), "suspended_s",
         (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
         "stale", is_stale(vm->daemon, &view), "stream", stream_json(vm),
-        "voters", voters_json(&best->record), "bottleneck",
+        "voters", voters_json(&vm->pair, false), "bottleneck",
         bottleneck_json(&best->stream), "compressed", best->stream.compressed,
         "checkpoint_period_ms", best->stream.period_ms);
 }
@@ -292,6 +297,8 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
 
             json_object_set_new(pair, "unmanaged_on",
                                 kmr_json_text(unmanaged ? unmanaged : ""));
+            json_object_set_new(pair, "missing_voters",
+                                voters_json(&daemon->vms[i]->pair, true));
             json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
             json_object_set_new(pair, "unprotected_ms",
                                 json_integer((json_int_t)unprotected_ms));

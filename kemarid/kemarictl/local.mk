@@ -86,6 +86,7 @@ kemarictl_SOURCES = \
 	%D%/operate/cd.c \
 	%D%/operate/device_change.c %D%/operate/device_change.h \
 	%D%/operate/drain.c \
+	%D%/operate/force_quorum.c \
 	%D%/operate/grow.c \
 	%D%/operate/handover.c \
 	%D%/operate/hotplug.c \

@@ -41,10 +41,10 @@ PIN = """<rsc_location id='kemari-transfer-vm0' rsc='vm0-clone'>
 OPERANDS = {"VM": "vm0", "FILE": "/run/vm0.xml", "DISK": "vdb", "DRIVE": "sda",
             "SIZE": "1G", "DIRECTORY": "/run", "IN": "/run", "OUT": "/run",
             "NODE": "node1"}
-# kemarid alone decides on the first six. The next two change no single VM.
+# kemarid alone decides on the first seven. The next two change no single VM.
 # The last one has to stop a guest that another site has taken over.
 ALWAYS = {"handover", "takeover", "drill", "reset", "resync", "protect",
-          "import", "rebalance", "site sync"}
+          "force-quorum", "import", "rebalance", "site sync"}
 QUERIES = {"status", "events", "health", "rebalance"}
 
 

@@ -27,6 +27,7 @@
 
 #define STATUS_SOON_MS 5
 #define STATUS_MS 5000
+#define START_WALL_S 1800000000u
 
 /* ---- The state file ---- */
 
@@ -273,8 +274,17 @@ static void place(struct sim *sim, unsigned n)
 
 void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
 {
+    struct kmr_override override = { .wall_s = (uint32_t)(START_WALL_S +
+                                                          sim->now_ms / 1000),
+                                     .nodeid = SIM_NODEID(n) };
+
     if (event->type == KMR_EVENT_INVITE) {
         event->invite.load = sim->node[n].load;
+    }
+    if (event->type == KMR_EVENT_FORCE_BOOT) {
+        event->force_boot.override = override;
+    } else if (event->type == KMR_EVENT_FORCE_QUORUM) {
+        event->force_quorum = override;
     }
     sim_world_new_uuid(sim, event->fresh);
     step(sim, n, event);

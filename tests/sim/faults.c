@@ -35,8 +35,8 @@ bool sim_faults_may_lose_state_file(const struct sim *sim, unsigned n)
         }
         if (m != n && (!sim->node[m].kemarid || !sim->node[m].has_file ||
                        consensus->record.generation == 0 ||
-                       sim_invariants_generation_index(
-                           consensus->record.generation) != sim->newest ||
+                       consensus->record.generation !=
+                           sim->decided[sim->newest].generation ||
                        sim->node[m].disk.record.generation !=
                            consensus->record.generation ||
                        !kmr_consensus_is_voter(consensus))) {

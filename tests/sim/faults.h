@@ -21,6 +21,7 @@ struct sim_faults {
     bool files;          /* State files are lost. */
     bool slow_disk;      /* State files and metadata are written slowly. */
     bool mistakes;       /* The operator damages images; see mistakes.h. */
+    bool disasters;      /* A majority can be lost; see disaster.h. */
     bool memory;         /* A primary has memory failures. */
     bool guest_faults;   /* There are panics, I/O errors and internal errors. */
     bool health;         /* Nodes turn yellow, red and green. */

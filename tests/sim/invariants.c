@@ -70,11 +70,16 @@ static void check_phase(struct sim *sim, unsigned n)
     }
 }
 
-/* The factor 2 leaves room for a generation that the forcing node missed. */
-uint64_t sim_invariants_generation_index(uint64_t generation)
+/* Returns the index of a generation in `decided`, or else the first free one. */
+static uint64_t find_decided(const struct sim *sim, uint64_t generation)
 {
-    return generation % KMR_FORCED_GENERATIONS +
-           2 * (generation / KMR_FORCED_GENERATIONS);
+    uint64_t index = 1;
+
+    while (index < SIM_GENERATIONS && sim->decided[index].value != 0 &&
+           sim->decided[index].generation != generation) {
+        index++;
+    }
+    return index;
 }
 
 /* Invariant 4: each generation has one value. */
@@ -83,9 +88,9 @@ static void check_decided(struct sim *sim, unsigned n)
     const struct kmr_record *record = &sim->node[n].pair.consensus.record;
     struct sim_decided *decided;
     uint64_t value = hash_record(record);
-    uint64_t index = sim_invariants_generation_index(record->generation);
+    uint64_t index = find_decided(sim, record->generation);
 
-    if (index == 0 || index >= SIM_GENERATIONS) {
+    if (record->generation == 0 || index >= SIM_GENERATIONS) {
         return;
     }
     decided = &sim->decided[index];
@@ -99,6 +104,7 @@ static void check_decided(struct sim *sim, unsigned n)
         return;
     }
     decided->value = value;
+    decided->generation = record->generation;
     decided->mode = record->mode;
     decided->owner = sim_qemu_find(sim, record->owner.id);
     decided->standby = sim_qemu_find(sim, record->standby.id);
@@ -106,7 +112,7 @@ static void check_decided(struct sim *sim, unsigned n)
         sim_replica_on_paired(sim, decided->standby);
         sim->insts[decided->standby].named = true;
     }
-    if (index > sim->newest) {
+    if (record->generation > sim->decided[sim->newest].generation) {
         sim->newest = index;
     }
     sim_trace_log(sim, "%s decided %" PRIu64 ": %s i%u i%u, %u voters",
@@ -329,6 +335,17 @@ static void supersede(struct sim *sim, int index)
     }
 }
 
+void sim_invariants_choose_history(struct sim *sim, int index)
+{
+    struct sim_inst *inst = &sim->insts[index];
+
+    inst->superseded = sim->node[inst->node].stale = false;
+    inst->release_rank = 0;
+    sim->visible = -1;
+    sim->seen = 0;
+    sim->data.tip = 0;
+}
+
 bool sim_invariants_track_output(struct sim *sim, int index, uint32_t number)
 {
     const struct sim_inst *inst = &sim->insts[index];
@@ -391,7 +408,8 @@ void sim_invariants_check_takeover(struct sim *sim, int index)
     if (sim->replicated || sim->reserved) {
         supersede(sim, index);
     }
-    for (uint64_t g = 1; g <= sim->newest; g++) {
+    for (uint64_t g = 1; g < SIM_GENERATIONS && sim->decided[g].value != 0;
+         g++) {
         owner |= sim->decided[g].owner == index;
     }
     if (!inst->named || !owner) {

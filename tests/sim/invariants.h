@@ -20,6 +20,7 @@ struct sim;
 
 /* The ownership record that was chosen for one generation. */
 struct sim_decided {
+    uint64_t generation;
     uint64_t value; /* its hash, or 0 if none was seen yet */
     enum kmr_mode mode;
     int owner, standby;
@@ -59,9 +60,9 @@ bool sim_invariants_track_output(struct sim *sim, int index, uint32_t number);
 bool sim_invariants_continues(const struct sim *sim, int index, int from);
 
 /*
- * Returns a generation's index into `decided`. The gaps that force-boot leaves
- * between generations are closed.
+ * Makes the history of instance `index` the only one. The operator has given up
+ * whatever another instance has released since they parted.
  */
-uint64_t sim_invariants_generation_index(uint64_t generation);
+void sim_invariants_choose_history(struct sim *sim, int index);
 
 #endif

@@ -7,6 +7,7 @@ tests_sim_libsim_a_SOURCES = \
 	tests/sim/command.c tests/sim/command.h \
 	tests/sim/corosync.c tests/sim/corosync.h \
 	tests/sim/daemon.c tests/sim/daemon.h \
+	tests/sim/disaster.c tests/sim/disaster.h \
 	tests/sim/faults.c tests/sim/faults.h \
 	tests/sim/heartbeat.c tests/sim/heartbeat.h \
 	tests/sim/invariants.c tests/sim/invariants.h \

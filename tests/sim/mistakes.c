@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "core/claim.h"
 #include "daemon.h"
 #include "faults.h"
 #include "node.h"
@@ -248,24 +249,6 @@ static bool is_certain(const struct sim_node *node)
                    node->pair.consensus.record.data.min_epoch)));
 }
 
-/*
- * A third node can give up its vote before it notices that another has lost
- * power. If that one is reinstalled, no majority is left.
- */
-static bool one_of_two_voters_is_lost(const struct sim *sim)
-{
-    for (unsigned n = 0; n < sim->nodes; n++) {
-        const struct kmr_consensus *consensus = &sim->node[n].pair.consensus;
-
-        if (kmr_record_voters(&consensus->record) == 2 &&
-            kmr_record_voter(&consensus->record, sim->node[n].name) &&
-            !kmr_consensus_is_voter(consensus)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Forces a boot if the replicas or a lost voter block it on every node. */
 static void answer_boot(struct sim *sim)
 {
@@ -273,7 +256,8 @@ static void answer_boot(struct sim *sim)
     struct kmr_event event = { .type = KMR_EVENT_FORCE_BOOT };
     unsigned best = 0;
     bool all = true, current = false;
-    bool lost = sim->faults.mistakes && one_of_two_voters_is_lost(sim);
+    bool lost = (sim->faults.mistakes || sim->faults.disasters) &&
+                !kmr_claim_has_majority(&sim->node[0].pair);
 
     for (unsigned n = 0; n < sim->nodes; n++) {
         const struct sim_node *node = &sim->node[n];
@@ -287,7 +271,7 @@ static void answer_boot(struct sim *sim)
         all &= is_certain(node);
         current |= is_certain(node) && record->data.min_epoch != 0 &&
                    kmr_record_is_current(record, node->name);
-        if (sim->faults.mistakes
+        if (sim->faults.mistakes || sim->faults.disasters
                 ? !image->empty && (chosen->empty || sim_rng_chance(sim, 50))
                 : kmr_record_is_current(record, node->name)) {
             best = n;
@@ -312,6 +296,7 @@ static void answer_boot(struct sim *sim)
             replica->image.doubtful = replica->backup.doubtful = true;
         }
     }
+    sim->node[best].stale &= !sim->faults.disasters;
     sim_daemon_step(sim, best, &event);
 }
 
@@ -350,7 +335,7 @@ void sim_mistakes_resolve(struct sim *sim)
             sim->insts[owner->qemu].powers_off = true;
             return;
         }
-        for (unsigned m = 0; m < sim->nodes; m++) {
+        for (unsigned m = 0; sim->replicated && m < sim->nodes; m++) {
             answer_discard(sim, m, sim->insts[owner->qemu].data);
         }
     }

@@ -11,6 +11,7 @@
 
 #include "agent.h"
 #include "daemon.h"
+#include "disaster.h"
 #include "faults.h"
 #include "invariants.h"
 #include "mistakes.h"
@@ -27,11 +28,14 @@
 #define PROTECTED_MS 1800000
 #define ANSWER_S 300 /* the interval between the operator's answers */
 #define ROUNDS 8     /* the rounds of faults and repair with --mistakes */
+#define DISASTERS 3  /* the same with --disasters */
+#define DISASTER_STEPS 1000 /* the most steps with faults before each */
 #define VANISHED_MS 90000
 
 static struct sim sim;
 static enum sim_kind kind = SIM_KIND_COUNT;
 static bool replicated, reserved, mistakes, suspensions, loads, postcopy;
+static bool disasters;
 
 static enum sim_kind kind_for_seed(uint64_t seed)
 {
@@ -50,7 +54,10 @@ static bool await_recovery(bool protected, uint64_t ms)
     uint64_t end_ms = sim.now_ms + ms;
 
     for (unsigned s = 1; sim.now_ms < end_ms; s++) {
-        if (replicated && s % ANSWER_S == 0) {
+        if (disasters && s % ANSWER_S == 0) {
+            sim_disaster_resolve(&sim);
+        }
+        if ((replicated || disasters) && s % ANSWER_S == 0) {
             sim_mistakes_resolve(&sim);
         }
         if (!sim_scheduler_run(&sim, 1000)) {
@@ -176,6 +183,9 @@ static bool faults_and_repair(uint64_t steps)
            sim.last_uuid + 20000 < SIM_IDS && sim.inst_count + 60 < SIM_INSTS) {
         sim_scheduler_step(&sim);
     }
+    if (disasters && sim.failure[0] == '\0') {
+        sim_disaster_strike(&sim);
+    }
     if (sim.failure[0] != '\0') {
         return false;
     }
@@ -191,7 +201,7 @@ static bool faults_and_repair(uint64_t steps)
 static bool episode(uint64_t seed, unsigned nodes)
 {
     static const uint32_t means[] = { 400, 1500, 5000, 20000 };
-    unsigned rounds = mistakes ? ROUNDS : 1;
+    unsigned rounds = mistakes ? ROUNDS : disasters ? DISASTERS : 1;
 
     sim_world_init(&sim, nodes, seed, kind_for_seed(seed));
     if (nodes == 0) {
@@ -213,6 +223,7 @@ static bool episode(uint64_t seed, unsigned nodes)
     sim.faults.mistakes = mistakes;
     sim.faults.suspensions = suspensions;
     sim.faults.loads = loads;
+    sim.faults.disasters = disasters;
     sim.faults.postcopy = postcopy;
     sim.pcmk.freezes = sim_rng_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_rng_below(&sim, 4)];
@@ -228,7 +239,8 @@ static bool episode(uint64_t seed, unsigned nodes)
     /* The mask leaves out the kept seeds. */
     sim.faults.heartbeats = 0x9eedc411u >> seed % 32 & 1;
     for (unsigned round = 0; round < rounds; round++) {
-        if (!faults_and_repair(EPISODE_STEPS / rounds)) {
+        if (!faults_and_repair(disasters ? sim_rng_below(&sim, DISASTER_STEPS)
+                                         : EPISODE_STEPS / rounds)) {
             return false;
         }
     }
@@ -248,6 +260,7 @@ int main(int argc, char **argv)
     unsigned nodes = 0, episodes = 0;
     bool keep_going = false, trace = false;
     unsigned failed = 0, mistake_count = 0, questions = 0;
+    unsigned forced = 0, diverged = 0;
 
     for (int i = 1; i < argc; i++) {
         if (strcmp(argv[i], "--trace") == 0) {
@@ -256,6 +269,8 @@ int main(int argc, char **argv)
             replicated = true;
         } else if (strcmp(argv[i], "--mistakes") == 0) {
             replicated = mistakes = true;
+        } else if (strcmp(argv[i], "--disasters") == 0) {
+            disasters = true;
         } else if (strcmp(argv[i], "--reserved") == 0) {
             reserved = true;
         } else if (strcmp(argv[i], "--suspensions") == 0) {
@@ -277,12 +292,13 @@ int main(int argc, char **argv)
                    sim_world_parse_kind(argv[i + 1]) != SIM_KIND_COUNT) {
             kind = sim_world_parse_kind(argv[++i]);
         } else {
-            fprintf(stderr,
-                    "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
-                    "[--kind promotable|nonpromotable|elections] "
-                    "[--replicated|--mistakes|--reserved] [--trace] "
-                    "[--suspensions] [--loads] [--postcopy] [--keep-going]\n",
-                    argv[0]);
+            fprintf(
+                stderr,
+                "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
+                "[--kind promotable|nonpromotable|elections] "
+                "[--replicated|--mistakes|--reserved] [--disasters] [--trace] "
+                "[--suspensions] [--loads] [--postcopy] [--keep-going]\n",
+                argv[0]);
             return 2;
         }
     }
@@ -301,13 +317,14 @@ int main(int argc, char **argv)
                 sim_trace_print_nodes(&sim);
                 printf("seed %" PRIu64 ", step %" PRIu64
                        ": %s\nto reproduce: %s "
-                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s%s%s\n",
+                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
                        sim_world_kind_text(sim.kind),
                        mistakes     ? " --mistakes"
                        : replicated ? " --replicated"
                        : reserved   ? " --reserved"
                                     : "",
+                       disasters ? " --disasters" : "",
                        suspensions ? " --suspensions" : "",
                        loads ? " --loads" : "", postcopy ? " --postcopy" : "",
                        nodes ? " --nodes " : "",
@@ -322,10 +339,15 @@ int main(int argc, char **argv)
         done += sim.steps;
         mistake_count += sim.data.mistakes;
         questions += sim.data.questions;
+        forced += sim.data.forced;
+        diverged += sim.data.diverged;
         virtual_ms += sim.now_ms;
     }
     if (trace) {
         sim_trace_print();
+    }
+    if (disasters) {
+        printf("%u forced quorums, %u after a divergence; ", forced, diverged);
     }
     if (replicated) {
         printf("%u mistakes, %u questions; ", mistake_count, questions);

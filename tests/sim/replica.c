@@ -5,6 +5,8 @@
  */
 #include "replica.h"
 
+#include <string.h>
+
 #include "daemon.h"
 #include "qemu.h"
 #include "rng.h"
@@ -201,6 +203,7 @@ void sim_replica_on_boot(struct sim *sim, int index)
 void sim_replica_on_resync_begin(struct sim *sim, int source, int target)
 {
     struct sim_image *image = image_of(sim, target);
+    const struct sim_node *node = &sim->node[sim->insts[target].node];
 
     if (!image) {
         return;
@@ -211,7 +214,17 @@ void sim_replica_on_resync_begin(struct sim *sim, int source, int target)
             sim_world_fail(sim, "invariant 15: i%u overwrites %s data on %s",
                            sim->insts[source].id,
                            image->foreign ? "foreign" : "acknowledged",
-                           sim->node[sim->insts[target].node].name);
+                           node->name);
+        }
+        if (node->replica.store.meta.copy !=
+                node->replica.store.meta.instance &&
+            strcmp(sim->node[sim->insts[source].node].pair.disks.last_node,
+                   node->name) == 0 &&
+            !sim->faults.mistakes) {
+            sim_world_fail(
+                sim,
+                "invariant 19: i%u trusts its bitmap for a diverged replica",
+                sim->insts[source].id);
         }
         image->state = 0;
     }

@@ -51,6 +51,8 @@ struct sim_data {
     uint16_t tip;     /* the state that still receives writes */
     uint16_t holders; /* the nodes that have `tip` */
     unsigned mistakes, questions;
+    unsigned forced,
+        diverged; /* uses of force-quorum; those that lost output */
 };
 
 /* Gives the first node an image with data, and the others empty images. */

@@ -53,6 +53,14 @@ def test_postcopy(options, seed, runs, record_property):
                                         seed * 100000, runs or 20))
 
 
+@cases("options", shared_disks=[], replicated_disks=["--replicated"],
+       reserved_disks=["--reserved"])
+def test_disasters(options, seed, runs, record_property):
+    summary = simulate([*options, "--disasters"], seed * 100000, runs or 10)
+    record_property("summary", summary)
+    assert not summary.startswith("0 forced")
+
+
 def test_200_vms_on_16_nodes(record_property):
     record_property("summary", run(program("tests/sim/site"), 200, 16).strip())
 

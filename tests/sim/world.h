@@ -66,7 +66,7 @@ struct sim {
 
     /* The history against which the invariants are checked. */
     struct sim_decided decided[SIM_GENERATIONS];
-    uint64_t newest;    /* the highest used index of `decided` */
+    uint64_t newest;    /* the index of the highest generation */
     int visible;        /* the instance that released output last */
     uint32_t seen;      /* the highest released output */
     uint32_t releasers; /* the number of instances that have released output */

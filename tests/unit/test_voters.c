@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Tests how the voters of the ownership record change when nodes leave, return
- * or are reinstalled, and how force-boot overrules them.
+ * or are reinstalled, and how force-boot and force-quorum overrule them.
  */
+#include <string.h>
 
 #include "tests/sim/scenario.h"
+#include "tests/sim/disaster.h"
+#include "tests/sim/stream.h"
 
 static unsigned voters(unsigned node)
 {
@@ -214,6 +217,213 @@ static void test_fencing_during_claim(void **state)
     assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_DEGRADED);
 }
 
+static void protect_replicated(unsigned nodes)
+{
+    scenario_init(nodes);
+    sim.replicated = true;
+    for (unsigned n = 0; n < nodes; n++) {
+        sim_daemon_set_disks(&sim, n);
+    }
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(100);
+    scenario_protect();
+}
+
+static void shut_down(unsigned node)
+{
+    scenario_event(node, KMR_EVENT_LEAVE);
+    scenario_run(100);
+    scenario_power_off(node);
+}
+
+static void expect_phase(unsigned node, enum kmr_phase phase)
+{
+    scenario_run(20000);
+    assert_string_equal(kmr_phase_text(scenario_pair(node)->phase),
+                        kmr_phase_text(phase));
+}
+
+static void expect_refusal(unsigned node, const char *reason)
+{
+    uint64_t generation = scenario_pair(node)->consensus.record.generation;
+
+    scenario_clear_log();
+    scenario_event(node, KMR_EVENT_FORCE_QUORUM);
+    assert_non_null(strstr(scenario_log(), reason));
+    assert_int_equal(scenario_pair(node)->consensus.record.generation,
+                     generation);
+}
+
+/* No node is ever fenced here, and corosync loses its quorum. */
+static void test_four_nodes_survive_two_failures(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        unsigned survivor = i % 2;
+
+        protect_replicated(4);
+        (i < 2 ? scenario_power_off : shut_down)(2);
+        scenario_run(KMR_KEEP_VOTER_MS + 100);
+        assert_int_equal(voters(0), 3);
+        scenario_power_off(1 - survivor);
+        expect_phase(survivor, KMR_PHASE_DEGRADED);
+        scenario_power_on(1 - survivor);
+        scenario_power_on(2);
+        scenario_run(20000);
+        assert_int_equal(voters(survivor), 4);
+    }
+}
+
+/* The peer goes on alone with node3, before both are lost. */
+static void diverge(unsigned survivor)
+{
+    sim.cluster[survivor] = sim.repl[survivor] = 1;
+    sim_corosync_links_changed(&sim, true);
+    sim_stream_links_changed(&sim);
+    expect_phase(1 - survivor, KMR_PHASE_DEGRADED);
+    scenario_power_off(2);
+    scenario_power_off(1 - survivor);
+    sim.cluster[survivor] = sim.repl[survivor] = 0;
+    expect_phase(survivor,
+                 survivor ? KMR_PHASE_PRIMARY_LOST : KMR_PHASE_HOLDING);
+}
+
+static void test_force_quorum_keeps_diverged_replica(void **state)
+{
+    (void)state;
+    for (unsigned survivor = 0; survivor < 2; survivor++) {
+        unsigned peer = 1 - survivor;
+        struct sim_replica *replica = &sim.node[peer].replica;
+        uint64_t copy;
+
+        protect_replicated(3);
+        copy = replica->store.meta.copy;
+        diverge(survivor);
+        assert_true(sim_disaster_force_quorum(&sim, survivor));
+        expect_phase(survivor, KMR_PHASE_DEGRADED);
+        expect_refusal(survivor, "a majority of the voters is online");
+
+        scenario_power_on(peer);
+        scenario_power_on(2);
+        scenario_event(peer, KMR_EVENT_START);
+        expect_phase(survivor, KMR_PHASE_DEGRADED);
+        assert_non_null(strstr(scenario_log(), "has diverged"));
+        replica->image.consent = true;
+        scenario_event(peer, KMR_EVENT_DISCARD);
+        expect_phase(survivor, KMR_PHASE_PROTECTED);
+        assert_int_equal(voters(survivor), 3);
+        assert_int_not_equal(replica->store.meta.copy, copy);
+    }
+}
+
+static void test_force_quorum_refuses_newer_shared_disks(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    diverge(1);
+    expect_refusal(1, "the shared disks may be newer");
+}
+
+/* One of two voters is reinstalled. The disks are shared. */
+static void test_force_quorum_after_lost_file(void **state)
+{
+    (void)state;
+    for (unsigned survivor = 0; survivor < 2; survivor++) {
+        scenario_init(3);
+        scenario_protect();
+        shut_down(2);
+        scenario_power_off(1 - survivor);
+        sim.node[1 - survivor].has_file = false;
+        scenario_power_on(1 - survivor);
+        scenario_power_on(2);
+        scenario_event(2, KMR_EVENT_START);
+        scenario_run(20000);
+        assert_non_null(strstr(scenario_log(), "kemarictl force-quorum vm0"));
+        expect_refusal(2, survivor ? "on node2" : "on node1");
+        assert_true(sim_disaster_force_quorum(&sim, survivor));
+        expect_phase(survivor, KMR_PHASE_PROTECTED);
+        assert_int_equal(voters(survivor), 3);
+    }
+}
+
+static void lose_two_files(void)
+{
+    for (unsigned n = 1; n < 3; n++) {
+        scenario_kill_daemon(n);
+        sim.node[n].has_file = false;
+    }
+    scenario_start_daemon(1);
+    scenario_start_daemon(2);
+}
+
+/* A standby that cannot be recorded would hold the guest's output for good. */
+static void test_no_standby_without_majority(void **state)
+{
+    (void)state;
+    protect_replicated(3);
+    scenario_event(1, KMR_EVENT_STOP);
+    expect_phase(0, KMR_PHASE_DEGRADED);
+    lose_two_files();
+    scenario_event(1, KMR_EVENT_START);
+    expect_phase(0, KMR_PHASE_DEGRADED);
+    assert_true(sim_disaster_force_quorum(&sim, 0));
+    expect_phase(0, KMR_PHASE_PROTECTED);
+}
+
+static void test_force_quorum_keeps_standby(void **state)
+{
+    (void)state;
+    protect_replicated(3);
+    lose_two_files();
+    expect_phase(1, KMR_PHASE_SYNCHRONIZED);
+    expect_refusal(1, "run the command on node1");
+    scenario_clear_log();
+    assert_true(sim_disaster_force_quorum(&sim, 0));
+    scenario_run(20000);
+    scenario_expect(
+        "node1 FORCED: an operator made this node the only voter\n");
+    assert_int_equal(voters(0), 3);
+}
+
+static void test_forced_guest_waits_for_state_file(void **state)
+{
+    (void)state;
+    for (unsigned survivor = 0; survivor < 2; survivor++) {
+        protect_replicated(3);
+        diverge(survivor);
+        sim.node[survivor].disk_full = true;
+        assert_true(sim_disaster_force_quorum(&sim, survivor));
+        expect_phase(survivor,
+                     survivor ? KMR_PHASE_CLAIMED : KMR_PHASE_HOLDING);
+        sim.node[survivor].disk_full = false;
+        expect_phase(survivor, KMR_PHASE_DEGRADED);
+    }
+}
+
+/* The first override builds on the newer record, and has the higher node ID. */
+static void test_later_override_wins(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_power_off(0);
+    scenario_confirm_fencing(0);
+    expect_phase(1, KMR_PHASE_DEGRADED);
+    scenario_power_off(2);
+    assert_true(sim_disaster_force_quorum(&sim, 1));
+    scenario_run(2000);
+    scenario_power_off(1);
+    scenario_power_on(0);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_event(0, KMR_EVENT_FORCE_BOOT);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    expect_phase(0, KMR_PHASE_DEGRADED);
+    scenario_power_on(1);
+    expect_phase(0, KMR_PHASE_DEGRADED);
+    assert_int_equal(voters(1), 2);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -226,6 +436,14 @@ int main(void)
         cmocka_unit_test(test_force_boot),
         cmocka_unit_test(test_force_boot_refused),
         cmocka_unit_test(test_fencing_during_claim),
+        cmocka_unit_test(test_four_nodes_survive_two_failures),
+        cmocka_unit_test(test_force_quorum_keeps_diverged_replica),
+        cmocka_unit_test(test_force_quorum_refuses_newer_shared_disks),
+        cmocka_unit_test(test_force_quorum_after_lost_file),
+        cmocka_unit_test(test_no_standby_without_majority),
+        cmocka_unit_test(test_force_quorum_keeps_standby),
+        cmocka_unit_test(test_forced_guest_waits_for_state_file),
+        cmocka_unit_test(test_later_override_wins),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -222,7 +222,7 @@ static void add_notice(struct history *history, const struct event *e)
     bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
                      equals(e->from, "memory") || equals(e->from, "bitmap") ||
                      equals(e->from, "checkpoints") ||
-                     equals(e->from, "migration");
+                     equals(e->from, "migration") || equals(e->from, "quorum");
 
     begin_incident(history, &unrelated,
                    is_notice ? KMR_INCIDENT_NOTICE : KMR_INCIDENT_HEALTH, e)

@@ -21,7 +21,8 @@ PCS = re.compile(r"pcs resource (enable|disable)")
 UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor|start trial)"
                       r"|\b[A-Z]{3,}\b")
 REPAIRS = ("move-aside", "empty-image")
-DESTRUCTIVE = ("discard", "force-boot", "restore", "site promote")
+DESTRUCTIVE = ("discard", "force-boot", "force-quorum", "restore",
+               "site promote")
 
 
 def _step(node, command):
