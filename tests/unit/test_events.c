@@ -109,6 +109,24 @@ static void test_failover(void **state)
     expect(TAKES_OVER, "2026-02-03 12:00:27 vm0: protected by node3\n");
 }
 
+static void test_qemu_dies_before_the_guest_runs(void **state)
+{
+    (void)state;
+    expect("1 node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
+           "2 node1 BOOTING -> IDLE (QEMU died)\n",
+           "2026-02-03 12:00:01 vm0: did not boot on node1 (QEMU died)\n");
+    expect(BOOT "20 node2 PRIMARY_LOST -> CLAIMED (the record says so)\n"
+                "21 node2 CLAIMED -> IDLE (QEMU died)\n",
+           BOOTED "2026-02-03 12:00:20 vm0: node1 was lost; node2 failed to "
+                  "take over (QEMU died)\n");
+    expect(BOOT "20 node1 PROTECTED -> HANDING_OVER (requested)\n"
+                "20 node2 SYNCHRONIZED -> CLAIMED (the record says so)\n"
+                "20 node2 CLAIMED -> TAKING_OVER (no earlier owner writes)\n"
+                "21 node2 TAKING_OVER -> KILLING (it hangs)\n",
+           BOOTED "2026-02-03 12:00:20 vm0: left node1 (requested); node2 "
+                  "failed to take over (it hangs)\n");
+}
+
 static void test_standby_lost(void **state)
 {
     (void)state;
@@ -171,6 +189,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failover),
+        cmocka_unit_test(test_qemu_dies_before_the_guest_runs),
         cmocka_unit_test(test_standby_lost),
         cmocka_unit_test(test_handover_and_shutdown),
         cmocka_unit_test(test_non_promotable_boot_expects_no_standby),

@@ -75,6 +75,12 @@ static bool is_phase_change(const struct event *e)
     return e->vm[0] != '\0' && !islower((unsigned char)e->to[0]);
 }
 
+static bool ends_qemu(const struct event *e)
+{
+    return equals(e->to, "KILLING") || equals(e->to, "IDLE") ||
+           equals(e->to, "STOPPED");
+}
+
 /* ---- Grouping transitions ---- */
 
 /* Returns the state of `vm`, which is added if new; NULL if out of slots. */
@@ -285,12 +291,17 @@ static bool follow_start(struct history *history, struct guest *guest,
         incident = begin_incident(history, guest, KMR_INCIDENT_BOOT, e);
         /* A non-promotable VM never gets a standby. */
         incident->closed = has_reason(e, KMR_REASON_NONPROMOTABLE_START);
-    } else if (equals(e->from, "BOOTING") && equals(e->to, "KILLING")) {
+    } else if (equals(e->from, "BOOTING") && ends_qemu(e)) {
         /* The boot has failed. Its beginning may have left the log. */
         if (!incident) {
             incident = begin_incident(history, guest, KMR_INCIDENT_BOOT, e);
         }
         incident->failure = e->reason;
+        incident->closed = true;
+    } else if ((equals(e->from, "CLAIMED") || equals(e->from, "TAKING_OVER")) &&
+               ends_qemu(e) && incident &&
+               equals(incident->new_primary, e->node)) {
+        incident->takeover_failure = e->reason;
         incident->closed = true;
     } else if (equals(e->from, "BOOTING") || equals(e->from, "TAKING_OVER")) {
         if (equals(e->to, "DEGRADED") && incident) {
@@ -366,8 +377,7 @@ static void on_transition(struct history *history, struct guest *guest,
         if (guest->incident && !guest->incident->closed) {
             guest->incident->failure = e->reason;
         }
-    } else if (equals(e->to, "KILLING") || equals(e->to, "IDLE") ||
-               equals(e->to, "STOPPED")) {
+    } else if (ends_qemu(e)) {
         on_qemu_gone(history, guest, e);
     }
 }

@@ -40,6 +40,14 @@ static void append_standby(GString *text, const struct kmr_incident *incident)
     }
 }
 
+static void append_failed_takeover(GString *text,
+                                   const struct kmr_incident *incident)
+{
+    g_string_append_printf(text, "; %s failed to take over",
+                           incident->new_primary);
+    append_reason(text, incident->takeover_failure);
+}
+
 static void append_incident(GString *text, const struct kmr_incident *incident)
 {
     const char *node = incident->node ? incident->node : "an unknown node";
@@ -74,6 +82,8 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
             append_milestone(text, "; taken over by ", incident->new_primary,
                              incident->start_s, incident->running_s);
             append_standby(text, incident);
+        } else if (incident->takeover_failure) {
+            append_failed_takeover(text, incident);
         } else if (incident->new_primary) {
             g_string_append_printf(text, "; %s is waiting to take over",
                                    incident->new_primary);
@@ -82,6 +92,12 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
         }
         break;
     case KMR_INCIDENT_HANDOVER:
+        if (incident->takeover_failure) {
+            g_string_append_printf(text, "left %s", node);
+            append_reason(text, incident->reason);
+            append_failed_takeover(text, incident);
+            break;
+        }
         g_string_append_printf(text, "moved from %s to %s", node,
                                incident->new_primary);
         append_reason(text, incident->reason);
@@ -121,6 +137,7 @@ static const char *severity_of(const struct kmr_incident *incident)
     bool guest_is_down =
         incident->running_s == 0 &&
         (incident->kind == KMR_INCIDENT_FAILOVER ||
+         incident->takeover_failure ||
          (incident->kind == KMR_INCIDENT_BOOT && incident->failure));
 
     if (guest_is_down || g_strcmp0(incident->outcome, "red") == 0) {

@@ -31,7 +31,8 @@ struct kmr_incident {
     const char *new_primary, *standby; /* the nodes afterwards */
     const char *outcome;               /* HEALTH: the color or the decision */
     const char *symptom;               /* FAILOVER: what the standby noticed */
-    const char *failure; /* why the boot or a new standby failed */
+    const char *takeover_failure; /* why the new primary has ended, or NULL */
+    const char *failure;          /* why the boot or a new standby failed */
     double start_s;
     double running_s;   /* when the guest booted or resumed */
     double protected_s; /* when it had a standby again */
