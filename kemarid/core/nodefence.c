@@ -236,7 +236,8 @@ static bool has_request(const struct kmr_fenced *fenced, const char *id)
 static unsigned refuse(struct kmr_fenced *fenced, const char *id,
                        const char *reason)
 {
-    kmr_text_set(fenced->refused, sizeof(fenced->refused), id);
+    kmr_text_set(fenced->refused[0], KMR_UUID_MAX, id);
+    fenced->refused_count = 1;
     fenced->refusal = reason;
     return KMR_FENCED_DO_REFUSE;
 }
@@ -287,8 +288,11 @@ static unsigned on_inhibited(struct kmr_fenced *fenced,
     }
     /* Nothing is killed, and Pacemaker tries its next level. */
     fenced->phase = KMR_FENCED_IDLE;
+    memcpy(fenced->refused, fenced->ids, sizeof(fenced->refused));
+    fenced->refused_count = fenced->count;
+    fenced->refusal = "cannot inhibit VM starts";
     fenced->count = 0;
-    return refuse(fenced, fenced->ids[0], "cannot inhibit VM starts");
+    return KMR_FENCED_DO_REFUSE;
 }
 
 static unsigned self_fence(struct kmr_fenced *fenced)

@@ -184,7 +184,7 @@ enum kmr_fenced_effect {
     KMR_FENCED_DO_INHIBIT = 1, /* Inhibit starts until a reboot. */
     KMR_FENCED_DO_KILL = 2,    /* Kill all QEMUs, and report ALL_DEAD. */
     KMR_FENCED_DO_DONE = 4,    /* Send DONE for each of `ids`. */
-    KMR_FENCED_DO_REFUSE = 8,  /* Send REFUSE for `refused`. */
+    KMR_FENCED_DO_REFUSE = 8,  /* Send REFUSE for each of `refused`. */
     KMR_FENCED_DO_DOWN = 16    /* Leave the group, and carry out `action`. */
 };
 
@@ -194,7 +194,8 @@ struct kmr_fenced {
     enum kmr_fence_action action;
     char ids[KMR_FENCE_IDS_MAX][KMR_UUID_MAX];
     unsigned count; /* the number of requests in `ids` */
-    char refused[KMR_UUID_MAX];
+    char refused[KMR_FENCE_IDS_MAX][KMR_UUID_MAX];
+    unsigned refused_count;
     const char *refusal;            /* the reason for REFUSE, a static string */
     uint64_t deadline_ms, again_ms; /* when to self-fence, and to kill again */
 };

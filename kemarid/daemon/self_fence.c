@@ -219,12 +219,14 @@ static void step(struct kmr_daemon *daemon, struct kmr_fenced_event *event)
                kmr_fenced_phase_text(fence->state.phase));
     }
     if (actions & KMR_FENCED_DO_REFUSE) {
-        /* `refused` is the request's ID, and `refusal` is the reason. */
         qb_log(LOG_ERR, "fence: refused the request from %s: %s",
                fence->requester, fence->state.refusal);
-        kmr_broadcast_fence(daemon, KMR_FENCE_REFUSE, daemon->config.node_name,
-                            fence->state.boot, fence->state.refused,
-                            fence->state.action, fence->state.refusal);
+        for (unsigned i = 0; i < fence->state.refused_count; i++) {
+            kmr_broadcast_fence(daemon, KMR_FENCE_REFUSE,
+                                daemon->config.node_name, fence->state.boot,
+                                fence->state.refused[i], fence->state.action,
+                                fence->state.refusal);
+        }
     }
     if (actions & KMR_FENCED_DO_DONE) {
         confirm_kills(daemon);

@@ -254,12 +254,15 @@ static void test_refused(void **state)
     assert_int_equal(target(1000, F(REQUEST), ID_A, BOOT - 1, false),
                      KMR_FENCED_DO_REFUSE);
     assert_int_equal(fenced.phase, KMR_FENCED_IDLE);
-    assert_string_equal(fenced.refused, ID_A);
+    assert_string_equal(fenced.refused[0], ID_A);
     assert_int_equal(target(1000, F(REQUEST), ID_B, BOOT, false),
                      KMR_FENCED_DO_INHIBIT);
+    assert_int_equal(target(1000, F(REQUEST), ID_A, BOOT, false), 0);
     assert_int_equal(target(1000, F(INHIBITED), NULL, 0, false),
                      KMR_FENCED_DO_REFUSE);
-    assert_string_equal(fenced.refused, ID_B);
+    assert_int_equal(fenced.refused_count, 2);
+    assert_string_equal(fenced.refused[0], ID_B);
+    assert_string_equal(fenced.refused[1], ID_A);
     assert_int_equal(fenced.phase, KMR_FENCED_IDLE);
     assert_int_equal(target(1000, F(ALL_DEAD), NULL, 0, false), 0);
     assert_int_equal(target(1000, F(GO), ID_B, 0, false), 0);
