@@ -42,7 +42,7 @@ static bool peer_may_have_written(const struct kmr_pair *pair)
              !kmr_inst_is(&consensus->value.owner, pair->instance)));
 }
 
-/* Returns the recorded QEMU that is online and has the newest state, or NULL. */
+/* Returns the online QEMU with the newest recorded state, or NULL. */
 static const struct kmr_inst *find_survivor(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
@@ -116,10 +116,11 @@ bool kmr_force_quorum_is_allowed(const struct kmr_pair *pair, char *ret_reason)
     /* Old memory on newer disks would corrupt the guest's file systems. */
     if (kmr_force_quorum_abandons_peer(pair) &&
         !pair->consensus.record.replicated && peer_may_have_written(pair)) {
-        return refuse(
-            ret_reason,
-            "the shared disks may be newer than the guest's memory here; bring a voter back, or end this QEMU with `virsh destroy`, and run: kemarictl force-boot ",
-            pair->vm);
+        return refuse(ret_reason,
+                      "the shared disks may be newer than the guest's memory "
+                      "here; bring a voter back, or end this QEMU with `virsh "
+                      "destroy`, and run: kemarictl force-boot ",
+                      pair->vm);
     }
     return true;
 }

@@ -36,7 +36,8 @@ static char *list_risks(const struct kmr_pair *pair)
     if (record->replicated && kmr_force_quorum_abandons_peer(pair)) {
         g_string_append_printf(
             text,
-            "If the guest went on alone on %s, that work is lost. The replica there is kept.\n",
+            "If the guest went on alone on %s, that work is lost. The"
+            " replica there is kept.\n",
             pair->peer_node[0] ? pair->peer_node : "its other node");
     }
     return g_string_free(text, false);
@@ -59,10 +60,10 @@ void kmr_quorum_request_force(struct kmr_vm *vm, struct kmr_ipc_client *client,
     int err;
 
     if (!kmr_group_is_complete(&vm->daemon->group)) {
-        refuse(
-            client,
-            "each node that is on needs Corosync and a kemarid that responds; see: kemarictl overview",
-            "");
+        refuse(client,
+               "each node that is on needs Corosync and a kemarid that "
+               "responds; see: kemarictl overview",
+               "");
     } else if (!kmr_force_quorum_is_allowed(&vm->pair, reason)) {
         refuse(client, reason, "");
     } else if (!accepted) {

@@ -51,7 +51,7 @@ byte i;
 #else
 #define REMOVES (COUNT(voters[R]) == 4)
 #endif
-#ifdef NOT_OFF /* A node that is only cut off counts as lost. */
+#ifdef NOT_OFF /* A node that is only isolated counts as lost. */
 #define SEEN BIT(n)
 #else
 #define SEEN on

@@ -2,7 +2,7 @@
 #ifndef KMR_TESTS_SIM_DISASTER_H
 #define KMR_TESTS_SIM_DISASTER_H
 
-/* The loss of any set of nodes and state files, and `kemarictl force-quorum`. */
+/* The loss of any set of nodes and state files, and force-quorum. */
 
 #include <stdbool.h>
 

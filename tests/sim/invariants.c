@@ -70,7 +70,7 @@ static void check_phase(struct sim *sim, unsigned n)
     }
 }
 
-/* Returns the index of a generation in `decided`, or else the first free one. */
+/* Returns the index of a generation in `decided`, or the first free one. */
 static uint64_t find_decided(const struct sim *sim, uint64_t generation)
 {
     uint64_t index = 1;

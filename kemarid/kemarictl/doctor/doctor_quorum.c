@@ -238,7 +238,8 @@ const char *kmr_ctl_doctor_quorum_loss_fault(void)
 
     if (!kmr_xml_prop_is(options, "no-quorum-policy", "freeze") &&
         !kmr_xml_prop_is(options, "no-quorum-policy", "ignore")) {
-        return "Pacemaker stops them without quorum; run: pcs property set no-quorum-policy=freeze";
+        return "Pacemaker stops them without quorum; run: pcs property "
+               "set no-quorum-policy=freeze";
     }
     return sbd_s && pacemaker_watchdog_timeout_s(sbd_s)
                ? "SBD resets a node without quorum; add a fifth node"
@@ -253,7 +254,8 @@ void kmr_ctl_doctor_quorum_maintenance(json_t *findings)
     if (nodes == 3) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_OK, "quorum",
-            "three nodes; to survive a failure while one is off, add a vote-only node");
+            "three nodes; to survive a failure while one is off, add "
+            "a vote-only node");
     } else if (nodes != 4 || has_qdevice() ||
                !kmr_ctl_pacemaker_section("summary")) {
         return;
@@ -265,6 +267,7 @@ void kmr_ctl_doctor_quorum_maintenance(json_t *findings)
     } else {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_OK, "quorum",
-            "four nodes; guests with replicated or reserved disks survive a failure while one is off");
+            "four nodes; guests with replicated or reserved disks "
+            "survive a failure while one is off");
     }
 }

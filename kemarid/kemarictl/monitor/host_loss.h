@@ -11,7 +11,7 @@
 enum kmr_ctl_quorum {
     KMR_CTL_QUORUM_UNKNOWN,
     KMR_CTL_QUORUM_KEPT,
-    KMR_CTL_QUORUM_LOST, /* The guests go on, but nothing is fenced or booted. */
+    KMR_CTL_QUORUM_LOST,  /* Nothing can be fenced or booted. */
     KMR_CTL_QUORUM_FATAL, /* It is lost, and that ends all guests. */
 };
 
@@ -25,7 +25,7 @@ struct kmr_ctl_host_loss {
 /* Returns the `loss` of a host in the overview, as a new object. */
 json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss);
 
-/* Returns true if `pair` is protected, and its guest would stop nevertheless. */
+/* Returns true if `pair` is protected, and its guest would still stop. */
 bool kmr_ctl_host_loss_defeats(const struct kmr_ctl_host_loss *loss,
                                const json_t *pair);
 

@@ -191,7 +191,7 @@ void kmr_ctl_hosts_mark_critical(json_t *status, const char *votes)
     mark_critical(status, votes, NULL);
 }
 
-/* Returns the name of a host that could get a further QEMU of `pair`, or NULL. */
+/* Returns the name of a host that has no QEMU of `pair`, or NULL. */
 static json_t *find_third_host(const json_t *members, const json_t *pair)
 {
     const json_t *member;

@@ -59,7 +59,8 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     return err ? err
                : kmr_ctl_error_set(
                      ret_error, -ETIMEDOUT,
-                     "the vote is overridden, but the guest does not run yet; see: kemarictl status %s",
+                     "the vote is overridden, but the guest does not run yet; "
+                     "see: kemarictl status %s",
                      vm->name);
 }
 
