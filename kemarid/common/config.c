@@ -24,6 +24,7 @@
 #define STAGING_MAX_MIB 1024u
 /* These size the engine's delta cache, as in its delta.c. */
 #define MEMORY_PER_DELTA_CACHE 8u
+#define DELTA_CACHE_MIN_MIB 32u
 #define DELTA_CACHE_MAX_STAGINGS 4u
 /* One core compresses no faster than a link above this speed carries. */
 #define SLOW_LINK_MBIT 1000u
@@ -284,8 +285,9 @@ int kmr_config_read(const char *path, struct kmr_config *config,
 uint32_t kmr_config_engine_mib(const struct kmr_vm_config *vm,
                                uint32_t memory_mib)
 {
-    return vm->staging_mib + MIN(memory_mib / MEMORY_PER_DELTA_CACHE,
-                                 vm->staging_mib * DELTA_CACHE_MAX_STAGINGS);
+    return vm->staging_mib + CLAMP(memory_mib / MEMORY_PER_DELTA_CACHE,
+                                   DELTA_CACHE_MIN_MIB,
+                                   vm->staging_mib * DELTA_CACHE_MAX_STAGINGS);
 }
 
 bool kmr_config_compresses(const struct kmr_vm_config *vm, uint32_t link_mbit)
