@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What causes a checkpoint, and device states that a real guest rarely hits."""
 
+import struct
 import time
 
 import pytest
@@ -137,3 +138,16 @@ def test_unchanged_framebuffer_is_not_sent_again(qemu, record_property):
     record_property("bytes", [first, second])
     assert first > size, "checkpoints lack some of the dirty pages"
     assert second < size / 10, "unchanged pages were sent again"
+
+
+def test_trial_load_reports_no_closed_port(qemu):
+    control_queue, port_open = 3, 6  # see <linux/virtio_console.h>
+    agent = "-device", "virtserialport,id=agent,nr=2"
+    port = SerialPort(qemu, *agent)
+    standby = SerialPort(qemu, *agent, *INCOMING).machine
+    port.bus.write(ONE_BYTE[0], struct.pack("<IHH", 2, port_open, 1))
+    submit(port.bus, control_queue, (ONE_BYTE[0], 8, 0, 0))
+    synchronize(qemu, port.machine, standby)
+    assert standby.kemari()["trial-us"]["count"]
+    assert "VSERPORT_CHANGE" in port.machine.event_names
+    assert "VSERPORT_CHANGE" not in standby.event_names
