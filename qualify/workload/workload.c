@@ -412,6 +412,7 @@ static void parse_parameter(struct workload_config *config, const char *arg)
                sscanf(arg, "workload.fixed_slots=%u", &fixed_slots) == 1 ||
                sscanf(arg, "workload.rng=%u", &config->rng) == 1 ||
                sscanf(arg, "workload.ata=%u", &config->ata) == 1 ||
+               sscanf(arg, "workload.scatter=%u", &config->scatter) == 1 ||
                sscanf(arg, "workload.trim=%u", &config->trim) == 1 ||
                sscanf(arg, "workload.cd=%u", &config->cd) == 1 ||
                sscanf(arg, "workload.agent=%u", &config->agent) == 1 ||
@@ -534,7 +535,8 @@ int main(int argc, char **argv)
                   : workload_load_start(config.full_mib, true);
         ret = ret ? ret
                   : workload_disk_start_writers(config.writers,
-                                                config.random_data);
+                                                config.random_data,
+                                                config.scatter);
         ret = ret || !config.trim ? ret
                                   : workload_disk_start_trim(config.trim == 2);
         ret = ret || !config.meter_mib

@@ -31,6 +31,7 @@ struct workload_config {
     unsigned full_mib;  /* size of the unpaced memory load, or 0 */
     unsigned meter_mib; /* size of the metered memory load, or 0 */
     unsigned writers;
+    unsigned scatter;     /* scattered writes per second, or 0 */
     unsigned random_data; /* Writers use random data instead of zeros. */
     unsigned clocks;
     unsigned port_load;
@@ -110,8 +111,12 @@ void workload_disk_verify(unsigned slot, const struct workload_request *request,
 /* Verifies the in-memory table's checksum; counts and logs a mismatch. */
 void workload_disk_check_table(void);
 
-/* Starts `count` background writers, at most WORKLOAD_MAX_WRITERS. */
-int workload_disk_start_writers(unsigned count, bool random_data);
+/*
+ * Starts `count` background writers, at most WORKLOAD_MAX_WRITERS. Unless
+ * `scatter` is 0, each spreads up to that many writes per second over its disk.
+ */
+int workload_disk_start_writers(unsigned count, bool random_data,
+                                unsigned scatter);
 
 /*
  * Starts writing, discarding and verifying the first disk. This uses the range

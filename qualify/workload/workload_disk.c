@@ -40,6 +40,7 @@ static uint64_t ring_blocks = RING_MAX;
 static uint64_t writer_start = UINT64_MAX; /* block */
 static uint64_t writer_blocks = WRITER_BLOCKS_MAX;
 static bool use_random_data;
+static unsigned scatter_per_s;
 static struct entry *table;
 static uint64_t table_sum; /* sum of the checksums of all entries */
 static pthread_mutex_t table_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -297,10 +298,19 @@ static void fill_random(struct workload_record *record)
 }
 
 /* Rewrites a range of blocks in a loop, and verifies each block first. */
+/* Returns block `i` of a writer. A prime above writer_blocks permutes them. */
+static uint64_t writer_block(unsigned number, uint64_t i)
+{
+    if (scatter_per_s) {
+        return writer_start + number +
+               i * 2819 % writer_blocks * (writer_start / writer_blocks);
+    }
+    return writer_start + number * writer_blocks + i;
+}
+
 static void *writer_main(void *arg)
 {
     unsigned number = (unsigned)(uintptr_t)arg;
-    uint64_t first = writer_start + number * writer_blocks;
     int fd = disk_fds[number % disk_count];
     uint64_t client = 0xb0000000u + number;
     uint64_t *known = calloc(writer_blocks, sizeof(*known));
@@ -315,7 +325,10 @@ static void *writer_main(void *arg)
     for (uint64_t seq = 1;; seq++) {
         uint64_t i = seq % writer_blocks;
         uint64_t real_ns;
-        off_t offset = (off_t)((first + i) * WORKLOAD_BLOCK);
+        off_t offset = (off_t)(writer_block(number, i) * WORKLOAD_BLOCK);
+        if (scatter_per_s) {
+            usleep(1000000 / scatter_per_s);
+        }
         if (pread(fd, record, WORKLOAD_BLOCK, offset) != WORKLOAD_BLOCK) {
             workload_count(&workload_counters.io_errors);
             workload_log("writer %u: read: %s", number, strerror(errno));
@@ -356,8 +369,10 @@ static void *writer_main(void *arg)
     return NULL;
 }
 
-int workload_disk_start_writers(unsigned count, bool random_data)
+int workload_disk_start_writers(unsigned count, bool random_data,
+                                unsigned scatter)
 {
+    scatter_per_s = scatter;
     use_random_data = random_data;
     for (unsigned i = 0; i < count; i++) {
         pthread_t thread;

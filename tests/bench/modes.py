@@ -20,6 +20,7 @@ from kmrtest.engine import colo
 from kmrtest.engine.machine import Machine
 from kmrtest.engine.network import CLIENT_IP, GUEST_IP
 from kmrtest.engine.qtest import FIRMWARE
+from kmrtest.engine.tls import Keys
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
@@ -310,6 +311,32 @@ class Replicated(Shared):
 
 class Compressed(Replicated):
     compressed = True
+
+
+class Spare(Replicated):
+    """Also feeds a permanent spare, at kemarid's default rate."""
+
+    def begin(self):
+        super().begin()
+        spare = self.start(self.drive(self.copy_disk()), "-incoming", "defer")
+        keys = Keys("psk", self.directory + "/feed")
+        uri = f"tcp:127.0.0.1:{20000 + self.taps}"
+        spare.command("x-kemari-prepare", instance=spare.instance, generation=1,
+                      peer=self.primary.instance, data_id=str(uuid.uuid4()))
+        spare.command("x-kemari-spare", uri=uri,
+                      tls_creds=keys.add(spare, "server"))
+        self.primary.command("x-kemari-feed", spare=spare.instance, uri=uri,
+                             tls_creds=keys.add(self.primary, "client"),
+                             max_bandwidth=200 << 20)
+        wait_for("the first round", self._is_following, BOOT_S)
+
+    def _is_following(self):
+        return self.primary.kemari()["spare"]["state"] == "following"
+
+    def resume(self):
+        if not self._is_following():
+            raise QemuError("the spare was lost")
+        super().resume()
 
 
 class ReplicatedTmpfs(Replicated):

@@ -331,7 +331,7 @@ def test_thirty_random_joins(qemu, seed, monkeypatch, workdir):
     monkeypatch.setattr(qtest, "QTEST", ("-accel", "tcg"))
     bios = bare_metal.assemble(Path(__file__).with_name("scribble.S"),
                                qemu.path("bios"), bare_metal.ROM, START=FREE)
-    vm, a, b = protected(qemu, 32, "-bios", bios, "-cpu", "qemu64,apic=off")
+    vm, a, b = protected(qemu, 32, "-bios", bios)
     if seed % 2:
         vm.keys = Keys("psk", workdir / "psk")
 

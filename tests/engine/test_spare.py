@@ -5,10 +5,12 @@ import contextlib
 import signal
 import socket
 import struct
+from pathlib import Path
 
 import pytest
 
-from kmrtest.engine.kept import keep_for
+from kmrtest.engine import bare_metal, qtest
+from kmrtest.engine.kept import FREE, keep_for
 from kmrtest.engine.qtest import TIMEOUT_S, poll
 from kmrtest.engine.replicated import BLOCK, MIB, OUT, fill
 from kmrtest.engine.spare import SpareVm
@@ -35,6 +37,30 @@ def test_either_survivor_sends_only_the_log(qemu, memory):
         vm.scatter(10)
         assert vm.switch() < SHORT, fault
         assert vm.feed_status()["state"] == "none"
+        vm.assert_equal()
+
+
+@pytest.mark.parametrize("accel, memory", [
+    pytest.param("tcg", "plain", marks=pytest.mark.ci),
+    pytest.param("kvm", "numa", marks=pytest.mark.nested_kvm),
+    pytest.param("kvm,dirty-ring-size=1024", "kept",
+                 marks=pytest.mark.nested_kvm)], ids=["tcg", "kvm", "ring"])
+def test_writes_of_a_vcpu_are_logged(qemu, accel, memory, monkeypatch):
+    monkeypatch.setattr(qtest, "QTEST", ("-accel", accel))
+    bios = bare_metal.assemble(Path(__file__).with_name("scribble.S"),
+                               qemu.path("bios"), bare_metal.ROM, START=FREE)
+    vm = SpareVm(qemu, size=MIB, arguments=[
+        "-bios", bios, "-global", "apic-common.vapic=off", *MEMORY[memory]])
+    for fault in vm.fail_over, vm.lose_standby:
+        vm.add_spare()
+        fault()
+        before = vm.primary.machine.memory(4 * MIB, FREE)
+        poll("the guest to write",
+             lambda: vm.primary.machine.memory(4 * MIB, FREE) != before)
+        vm.switch()
+        # A full copy would send the zeroes below FREE, too.
+        ram = vm.primary.machine.command("query-migrate")["ram"]
+        assert ram["duplicate"] * ram["page-size"] < FREE / 4
         vm.assert_equal()
 
 

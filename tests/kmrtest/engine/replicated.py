@@ -206,6 +206,8 @@ class Vm:
     therefore shows which requests the surviving guest has made.
     """
 
+    timeout_s = TIMEOUT_S  # of a synchronization
+
     def __init__(self, node):
         self.generation = 0
         self.stamp = 0
@@ -327,7 +329,7 @@ class Vm:
 
     def confirm(self):
         state = self.primary.machine.wait_state("in-sync", "none",
-                                                timeout=TIMEOUT_S)
+                                                timeout=self.timeout_s)
         if state["state"] == "none":
             raise QemuError(state["reason"])
         self.command(self.primary, "confirm")

@@ -6,27 +6,36 @@ import uuid
 
 from kmrtest.engine.kept import FREE, keep_for
 from kmrtest.engine.machine import PAGE
-from kmrtest.engine.qtest import INCOMING, poll
+from kmrtest.engine.qtest import INCOMING, TIMEOUT_S, poll
 from kmrtest.engine.replicated import (BLOCK, MIB, OUT, ZEROES, BitmapNode, Vm,
                                        differing, fill)
 from kmrtest.engine.tls import Keys
+from kmrtest.wait import wait_for
+
+
+def physical(offset):
+    """The machine "pc" with 4 GiB or more maps only 3 GiB below the hole."""
+    return offset if offset < 3 << 30 else offset + (1 << 30)
 
 
 class SpareVm(Vm):
     """Begins as a protected guest with a full disk. The feed uses TLS."""
 
     def __init__(self, qemu, size=64 * MIB, memory_mib=32, arguments=keep_for(),
-                 seed=0):
+                 seed=0, timeout_s=TIMEOUT_S):
         self.nodes = [BitmapNode(qemu, name, size) for name in "abc"]
         for node in self.nodes:
             node.memory_mib, node.arguments = memory_mib, arguments
         fill(self.nodes[0], 0, size)
         super().__init__(self.nodes[0])
-        self.size = size
+        self.size, self.timeout_s = size, timeout_s
         self.rng = random.Random(seed)
         self.keys = Keys("psk", qemu.path("keys"))
         self.spare = None
-        self.primary.bus("memset", FREE, memory_mib * MIB - FREE, 1)
+        for at in range(FREE, memory_mib * MIB, MIB):
+            self.primary.bus("memset", physical(at), MIB, 1)
+        self.primary.machine.command("migrate-set-parameters",
+                                     max_bandwidth=1 << 40)
         self.protect(self.nodes[1])
 
     def free_node(self):
@@ -83,7 +92,7 @@ class SpareVm(Vm):
             return status["rounds"] >= end
 
         end = self.feed_status()["rounds"] + count
-        poll(f"{count} rounds of the feed", is_done)
+        wait_for(f"{count} rounds of the feed", is_done, self.timeout_s, 0.01)
 
     def add_spare(self):
         self.start_spare()
@@ -93,10 +102,9 @@ class SpareVm(Vm):
     def scatter(self, count):
         """Changes `count` random pages and blocks."""
         for _ in range(count):
-            self.primary.bus(
-                "memset",
-                self.rng.randrange(FREE, self.primary.memory_mib * MIB, PAGE),
-                PAGE, self.rng.randrange(4))
+            at = self.rng.randrange(FREE, self.primary.memory_mib * MIB, PAGE)
+            self.primary.bus("memset", physical(at), PAGE,
+                             self.rng.randrange(4))
             self.complete((self.rng.choice((OUT, OUT, OUT, ZEROES)),
                            self.rng.randrange(0, self.size, BLOCK), BLOCK))
 
@@ -110,6 +118,9 @@ class SpareVm(Vm):
 
     def assert_equal(self):
         self.assert_in_sync()
-        self.primary.machine.wait_checkpoints(1)
+        self.primary.machine.command("stop")
+        self.primary.machine.wait_checkpoints(3)
         assert not differing(*(node.machine.memory(node.memory_mib * MIB, 0)
                                for node in (self.primary, self.standby)))
+        self.primary.machine.command("cont")
+        self.wait_committed()
