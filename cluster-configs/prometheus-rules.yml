@@ -89,6 +89,15 @@ groups:
           summary: "the {{ $labels.operation }} of {{ $labels.vm }} is unfinished"
           description: "For the command that finishes it, run on a cluster node: kemarictl status"
 
+      - alert: KemariSpareMissing
+        expr: max by (vm) (kemari_vm_spare_missing) == 1
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.vm }} has had no usable spare for 6 hours"
+          description: "For the reason, run on a cluster node: kemarictl status"
+
       - alert: KemariNodeHardware
         expr: max by (node, color) (kemari_node_health{color=~"yellow|red"}) == 1
         for: 1m

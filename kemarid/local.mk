@@ -24,6 +24,7 @@ kemari_core_sources = \
 	kemarid/core/load.h \
 	kemarid/core/message.c kemarid/core/message.h \
 	kemarid/core/migration.h \
+	kemarid/core/move.c kemarid/core/move.h \
 	kemarid/core/move_history.c kemarid/core/move_history.h \
 	kemarid/core/network.c kemarid/core/network.h \
 	kemarid/core/nodefence.c kemarid/core/nodefence.h \
@@ -33,6 +34,7 @@ kemari_core_sources = \
 	kemarid/core/owner_engine.c kemarid/core/owner_engine.h \
 	kemarid/core/owner_network.c kemarid/core/owner_network.h \
 	kemarid/core/owner_reconcile.c kemarid/core/owner_reconcile.h \
+	kemarid/core/owner_spare.c kemarid/core/owner_spare.h \
 	kemarid/core/pair.c kemarid/core/pair.h \
 	kemarid/core/pair_reconcile.c kemarid/core/pair_reconcile.h \
 	kemarid/core/pair_step.c \
@@ -50,6 +52,8 @@ kemari_core_sources = \
 	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
 	kemarid/core/replica_lifecycle.c kemarid/core/replica_lifecycle.h \
 	kemarid/core/disk_reservation.c kemarid/core/disk_reservation.h \
+	kemarid/core/spare.c kemarid/core/spare.h \
+	kemarid/core/spare_state.h \
 	kemarid/core/standby.c kemarid/core/standby.h \
 	kemarid/core/step.c kemarid/core/step.h \
 	kemarid/core/suspension.c kemarid/core/suspension.h \
@@ -65,7 +69,8 @@ kemari_core_sources = \
 	kemarid/core/wait_reason.c kemarid/core/wait_reason.h \
 	kemarid/core/wire.c kemarid/core/wire.h \
 	kemarid/core/wire_codec.h \
-	kemarid/core/wire_node.c kemarid/core/wire_node.h
+	kemarid/core/wire_node.c kemarid/core/wire_node.h \
+	kemarid/core/wire_spare.c kemarid/core/wire_spare.h
 
 # compiled once: for kemarid, the simulator and the unit tests
 noinst_LIBRARIES += kemarid/libkmrcore.a
@@ -100,6 +105,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/json_text.c kemarid/daemon/json_text.h \
 	kemarid/daemon/memory_keeper.c kemarid/daemon/memory_keeper.h \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
+	kemarid/daemon/move_request.c kemarid/daemon/move_request.h \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
 	kemarid/daemon/new_uuid.c kemarid/daemon/new_uuid.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
@@ -129,6 +135,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/status_json.c kemarid/daemon/status_json.h \
 	kemarid/daemon/storage_fence.c kemarid/daemon/storage_fence.h \
 	kemarid/daemon/storage_watch.c kemarid/daemon/storage_watch.h \
+	kemarid/daemon/stream_commands.c kemarid/daemon/stream_commands.h \
 	kemarid/daemon/stream_setup.c kemarid/daemon/stream_setup.h \
 	kemarid/daemon/vm.c kemarid/daemon/vm.h
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)

@@ -46,6 +46,7 @@ struct kmr_vm_config {
     uint32_t checkpoint_period_ms; /* 0 lets output trigger checkpoints. */
     uint32_t max_in_flight;        /* limit on unacknowledged checkpoints */
     enum kmr_switch compression;
+    bool spare; /* The VM keeps a permanent spare. */
 
     /* [overload] */
     const char *overload;       /* policy; a static string */

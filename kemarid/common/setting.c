@@ -87,6 +87,7 @@ const struct kmr_setting kmr_setting_table[] = {
       NUMBER(verify_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S),
       .unit = "MiB/s" },
     { "replication", "max_in_flight", NUMBER(vm.max_in_flight, 1, 8) },
+    { "replication", "spare", FIELD(BOOLEAN, vm.spare) },
     { "replication", "compression",
       CHOICE(ENUM, vm.compression, switch_names) },
     { "replication", "checkpoint_interval_ms",

@@ -147,6 +147,9 @@ void kmr_adopt_on_engine(struct kmr_step *step)
     } else if (event->engine.state == KMR_ENGINE_SYNCING) {
         kmr_step_transition(step, KMR_PHASE_STANDBY_SYNCING, "adopted");
         kmr_step_begin_sync(step);
+    } else if (event->engine.feed.state == KMR_FEED_LISTENING) {
+        kmr_step_transition(step, KMR_PHASE_SPARE, "adopted");
+        pair->spare.is_local = true;
     } else {
         kmr_step_kill(step, "after kemarid's restart, the standby has no "
                             "stream from its primary");

@@ -12,23 +12,26 @@
  * holds it until the standby has acknowledged the state that produced it.
  */
 
-#define KMR_COMMANDS(X)                                               \
-    X(NONE, "none")                                                   \
-    X(CREATE_PRIMARY, "start the domain")                             \
-    X(CREATE_STANDBY, "start the standby's domain")                   \
-    X(PREPARE, "prepare the standby") /* Listen for the primary. */   \
-    X(SYNC, "start the synchronization")                              \
-    X(CONFIRM, "confirm") /* Release output on acknowledgment. */     \
-    X(RELEASE, "release") /* Release all output; stop replicating. */ \
-    X(TAKEOVER, "take over")                                          \
-    X(HANDOVER, "hand over")                                          \
-    X(SHUTDOWN, "shut the guest down")                                \
-    X(RETRY_IO, "retry the failed I/O")                               \
-    X(REPORT_IO, "report I/O errors to the guest")                    \
-    X(RESTART, "restart the guest")                                   \
-    X(DUMP, "dump the guest's memory")                                \
-    X(QUERY, "query the engine")                                      \
-    X(RESERVE, "reserve the disks")                                   \
+#define KMR_COMMANDS(X)                                                 \
+    X(NONE, "none")                                                     \
+    X(CREATE_PRIMARY, "start the domain")                               \
+    X(CREATE_STANDBY, "start the standby's domain")                     \
+    X(PREPARE, "prepare the standby") /* Listen for the primary. */     \
+    X(SYNC, "start the synchronization")                                \
+    X(CONFIRM, "confirm") /* Release output on acknowledgment. */       \
+    X(RELEASE, "release") /* Release all output; stop replicating. */   \
+    X(TAKEOVER, "take over")                                            \
+    X(HANDOVER, "hand over")                                            \
+    X(SHUTDOWN, "shut the guest down")                                  \
+    X(RETRY_IO, "retry the failed I/O")                                 \
+    X(REPORT_IO, "report I/O errors to the guest")                      \
+    X(RESTART, "restart the guest")                                     \
+    X(DUMP, "dump the guest's memory")                                  \
+    X(LISTEN, "prepare the spare") /* Listen for the primary's feed. */ \
+    X(FEED, "feed the spare")                                           \
+    X(END_FEED, "end the feed")                                         \
+    X(QUERY, "query the engine")                                        \
+    X(RESERVE, "reserve the disks")                                     \
     X(PREEMPT, "preempt the disk reservation")
 enum kmr_command {
 #define X(name, text) KMR_COMMAND_##name,

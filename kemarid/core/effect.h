@@ -38,6 +38,10 @@
     X(REFUSE, "refuse")                                                    \
     /* Ask the standby's node to kill the instance `id`. */                \
     X(DROP, "drop")                                                        \
+    /* Ask the spare `id` to become the standby of `peer`. */              \
+    X(JOIN, "join")                                                        \
+    /* Ask the spare's node to kill the instance `id`. */                  \
+    X(DISMISS, "dismiss")                                                  \
     /* Ask the owner's node for a handover. */                             \
     X(HANDOVER, "handover")                                                \
     /* Ask the standby's node to take over. */                             \
@@ -77,6 +81,7 @@ struct kmr_effect {
     /* A durable PAXOS or COMMAND waits until the new state is on disk. */
     bool durable;
     bool moving; /* INVITE: the standby is the target of a migration. */
+    bool spare;  /* INVITE: the QEMU begins as a spare. */
     bool retire; /* KILL: QEMU may first store its dirty log (process.h). */
 };
 

@@ -30,6 +30,7 @@
 #include "core/migration.h"
 #include "core/network.h"
 #include "core/ownership_record.h"
+#include "core/spare_state.h"
 
 #define KMR_PEERS_MAX 32 /* nodes of a cluster */
 
@@ -61,7 +62,7 @@
     /* The operator asks for a new standby without further backoff. */     \
     X(RESYNC, "resync")                                                    \
     X(SUSPEND, "suspend")                                                  \
-    X(MOVE_STANDBY, "move standby")                                        \
+    X(MOVE, "move")                                        \
     /* This kemarid is shutting down, and should give up its vote. */      \
     X(LEAVE, "leave")                                                      \
     /* The operator declares the VM stopped on all nodes. */               \
@@ -87,6 +88,8 @@
     X(READY, "ready")                                                      \
     X(REFUSED, "refused")                                                  \
     X(DROP, "drop")                                                        \
+    X(JOIN, "join") \
+    X(DISMISS, "dismiss") \
     X(DONE, "done")                                                        \
     X(PROGRESS, "progress")                                                \
     X(ENGINE, "engine")                                                    \
@@ -143,8 +146,13 @@ struct kmr_event_peer {
     bool has_qemu;  /* An instance of the VM exists there. */
     bool unmanaged; /* An unmanaged domain with the VM's name runs there. */
     bool draining;  /* Pacemaker is about to stop the resource there. */
-    bool full;     /* The node lacks the memory for a further QEMU of the VM. */
-    bool no_space; /* A file system of its replica is full. */
+    bool full;      /* The node lacks the memory for a spare of the VM. */
+    bool no_space;  /* A file system of its replica is full. */
+    bool is_spare;  /* Its instance is a spare. */
+    bool listens;   /* That spare accepts a feed from our instance. */
+    bool old_engine, old_kemarid; /* They know no spares. */
+    char instance[KMR_UUID_MAX];
+    struct kmr_spare_choice spare; /* the choice of an owner */
     struct kmr_replica replica;
 };
 
@@ -243,6 +251,7 @@ struct kmr_event_invite {
     char standby[KMR_UUID_MAX]; /* the UUID for the new instance */
     bool migration; /* The standby is the target of a non-promotable VM. */
     bool postcopy;  /* That migration uses post-copy. */
+    bool spare;     /* The instance begins as a spare. */
     struct kmr_load load; /* of this node; the daemon adds it */
 };
 
@@ -262,9 +271,10 @@ struct kmr_event_suspend {
     uint32_t seconds; /* 0 ends a suspension. */
 };
 
-/* The owner is asked to replace its standby by one on another node. */
-struct kmr_event_move_standby {
-    char node[KMR_NODE_MAX];
+/* An owner makes its spare the standby (JOIN), or gives it up (DISMISS). */
+struct kmr_event_spare {
+    char id[KMR_UUID_MAX], owner[KMR_UUID_MAX];
+    uint64_t generation; /* JOIN: that of the owner's record */
 };
 
 /* ---- The local QEMU, its disks and its network ---- */
@@ -307,6 +317,7 @@ struct kmr_event_engine {
     uint32_t silent_ms;      /* how long the engine has waited for its peer */
     bool output_held;        /* Output waits for an acknowledgment. */
     bool overloaded;         /* The owner must go on without its standby. */
+    struct kmr_feed feed;    /* A QMP event lacks this, too. */
 };
 
 /* The guest's run state has changed. `reason` may name a failed disk. */
@@ -335,6 +346,7 @@ struct kmr_event_force_boot {
 /* The comparison of the guest's network on both nodes has a new result. */
 struct kmr_event_network {
     enum kmr_network_move move;
+    enum kmr_network_move spare_move; /* the same for the spare's node */
 };
 
 struct kmr_event {
@@ -346,11 +358,11 @@ struct kmr_event {
 
     /* Only the member that is named after `type` is valid. */
     union {
+        struct kmr_event_place place;
         struct kmr_event_paxos paxos;
         struct kmr_event_cluster cluster;
         struct kmr_event_peer peer;
         struct kmr_event_health health;
-        struct kmr_event_place place;
         struct kmr_event_fenced fenced;
         struct kmr_event_start start;
         struct kmr_event_promote promote;
@@ -366,7 +378,8 @@ struct kmr_event {
         struct kmr_event_invite_reply invite_reply; /* READY and REFUSED */
         struct kmr_event_drop drop;
         struct kmr_event_suspend suspend;
-        struct kmr_event_move_standby move_standby;
+        struct kmr_move_request move;
+        struct kmr_event_spare spare; /* JOIN and DISMISS */
         struct kmr_event_adopt adopt;
         struct kmr_event_unmanaged unmanaged;
         struct kmr_event_done done;
@@ -382,8 +395,8 @@ struct kmr_event {
 };
 
 /* An initializer that names no member of the union zeroes only the first. */
-_Static_assert(offsetof(struct kmr_event, paxos) +
-                       sizeof(struct kmr_event_paxos) ==
+_Static_assert(offsetof(struct kmr_event, place) +
+                       sizeof(struct kmr_event_place) ==
                    sizeof(struct kmr_event),
                "the first member of the union must be the largest");
 

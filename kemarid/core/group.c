@@ -452,6 +452,8 @@ static bool peer_event(const struct kmr_group *group,
     event->peer.present = member->present && member->reported;
     event->peer.up = member->up;
     event->peer.reachability = member->reachability;
+    event->peer.old_kemarid =
+        event->peer.present && member->latest < KMR_WIRE_SPARES;
     if (event->peer.present && view) {
         event->peer.reported = true;
         /* `want` is the state that Pacemaker has requested on that node. */
@@ -461,9 +463,17 @@ static bool peer_event(const struct kmr_group *group,
         event->peer.unmanaged = view->unmanaged;
         event->peer.draining = view->draining;
         event->peer.full =
-            kmr_load_lacks_mib(&member->load, pair->demand.memory_mib) != 0;
+            kmr_load_spare_lacks_mib(&member->load, pair->demand.memory_mib) !=
+            0;
         event->peer.no_space = view->no_space;
         event->peer.replica = view->replica;
+        kmr_text_set(event->peer.instance, KMR_UUID_MAX, view->instance);
+        event->peer.is_spare = view->spare.is_local;
+        event->peer.listens =
+            view->spare.source[0] != '\0' &&
+            kmr_text_equal(view->spare.source, pair->instance);
+        event->peer.old_engine = view->spare.old_engine;
+        event->peer.spare = view->spare.choice;
     }
     return true;
 }

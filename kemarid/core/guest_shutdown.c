@@ -158,6 +158,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
     case KMR_PHASE_STANDBY_SYNCING:
     case KMR_PHASE_SYNCHRONIZED:
     case KMR_PHASE_PRIMARY_LOST:
+    case KMR_PHASE_SPARE:
     case KMR_PHASE_KILLING:
     case KMR_PHASE_COUNT:
         break; /* The operation in progress has to finish first. */

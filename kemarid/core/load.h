@@ -26,6 +26,7 @@
 /* The synchronizations of a node in one direction. */
 struct kmr_syncs {
     uint32_t all, slow;
+    uint32_t spares; /* First copies to spares are not part of `all`. */
 };
 
 struct kmr_load {
@@ -34,8 +35,9 @@ struct kmr_load {
     uint32_t max_syncs;      /* the limit in each direction */
     uint32_t rate_mib_s;     /* the limit in each direction */
 
-    uint32_t pairs;    /* the VMs that have a QEMU on the node */
-    uint64_t used_mib; /* the memory that they may use */
+    uint32_t pairs;     /* the primaries and standbys on the node */
+    uint64_t used_mib;  /* the memory that they may use */
+    uint64_t spare_mib; /* that of the spares, which give way to them */
     struct kmr_syncs sending, receiving;
 };
 
@@ -46,6 +48,8 @@ struct kmr_demand {
     uint32_t rank;       /* The VM with the lowest rank gets a standby first. */
     bool keeps_memory;   /* The guest's memory outlives its QEMU. */
     bool no_space;       /* A file system of the local replica is full. */
+    bool mismatched;     /* The replicas are known to differ. */
+    bool idle_cpus; /* A QEMU can start or exit without slowing the guest. */
 };
 
 /* Returns how many MiB the node lacks for a further QEMU of `memory_mib`. */
@@ -57,6 +61,24 @@ static inline uint64_t kmr_load_lacks_mib(const struct kmr_load *load,
     return load->memory_mib != 0 && wanted_mib > load->memory_mib
                ? wanted_mib - load->memory_mib
                : 0;
+}
+
+/* Does the same for a further spare. */
+static inline uint64_t kmr_load_spare_lacks_mib(const struct kmr_load *load,
+                                                uint32_t memory_mib)
+{
+    struct kmr_load all = *load;
+
+    all.used_mib += all.spare_mib;
+    return kmr_load_lacks_mib(&all, memory_mib);
+}
+
+/* Returns true if the first copy to a further spare has to wait. */
+static inline bool kmr_load_delays_spare(const struct kmr_load *load,
+                                         const struct kmr_syncs *syncs)
+{
+    return load->max_syncs != 0 &&
+           syncs->all + syncs->spares >= load->max_syncs;
 }
 
 /*

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "core/owner_spare.h"
 #include "core/text.h"
 
 /*
@@ -24,6 +25,8 @@ static const struct {
     { KMR_MSG_DROP, KMR_EFFECT_DROP, KMR_EVENT_DROP },
     { KMR_MSG_HANDOVER, KMR_EFFECT_HANDOVER, KMR_EVENT_HANDOVER },
     { KMR_MSG_TAKEOVER, KMR_EFFECT_TAKEOVER, KMR_EVENT_TAKEOVER },
+    { KMR_MSG_JOIN, KMR_EFFECT_JOIN, KMR_EVENT_JOIN },
+    { KMR_MSG_DISMISS, KMR_EFFECT_DISMISS, KMR_EVENT_DISMISS },
 };
 #define MESSAGES (sizeof(messages) / sizeof(messages[0]))
 
@@ -50,6 +53,7 @@ bool kmr_message_from_effect(const struct kmr_pair *pair,
     ret_msg->generation = effect->generation;
     ret_msg->paxos = effect->paxos;
     ret_msg->moving = effect->moving;
+    ret_msg->spare = effect->spare;
     ret_msg->postcopy =
         effect->moving && kmr_migration_uses_postcopy(pair->migration);
     ret_msg->reason_code = (uint8_t)effect->reason_code;
@@ -81,6 +85,18 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     ret_status->disk_mib = pair->demand.disk_mib;
     ret_status->no_space = pair->demand.no_space;
     ret_status->replica = pair->disks.replica;
+    ret_status->spare = kmr_owner_spare_status(pair);
+}
+
+uint64_t kmr_message_spare_digest(const struct kmr_pair *pair)
+{
+    const struct kmr_spare *spare = &pair->spare;
+    const unsigned parts[] = { spare->is_local,         spare->listens,
+                               spare->feed.unsupported, spare->feed.state,
+                               spare->choice.stage,     spare->obstacle,
+                               spare->failures };
+
+    return kmr_fnv1a(KMR_FNV1A_INIT, parts, sizeof(parts));
 }
 
 /* Copies the members of `msg` that an event of its type carries. */
@@ -102,6 +118,12 @@ static void copy_payload(const struct kmr_msg *msg, struct kmr_event *event)
                      msg->id);
         event->invite.migration = msg->moving;
         event->invite.postcopy = msg->postcopy;
+        event->invite.spare = msg->spare;
+    } else if (event->type == KMR_EVENT_JOIN ||
+               event->type == KMR_EVENT_DISMISS) {
+        kmr_text_set(event->spare.id, sizeof(event->spare.id), msg->id);
+        kmr_text_set(event->spare.owner, sizeof(event->spare.owner), msg->peer);
+        event->spare.generation = msg->generation;
     } else if (event->type == KMR_EVENT_READY ||
                event->type == KMR_EVENT_REFUSED) {
         kmr_text_set(event->invite_reply.id, sizeof(event->invite_reply.id),

@@ -30,6 +30,9 @@ bool kmr_message_from_effect(const struct kmr_pair *pair,
 void kmr_message_status(const struct kmr_pair *pair, const char *voter,
                         struct kmr_pair_status *ret_status);
 
+/* If a step changes this value, the other nodes need the status at once. */
+uint64_t kmr_message_spare_digest(const struct kmr_pair *pair);
+
 /*
  * Converts a message that the local node `node` has received. Returns false if
  * it is not meant for a pair on this node.

@@ -11,15 +11,14 @@
 #include "core/step.h"
 #include "core/text.h"
 
-/* Returns the exponential backoff after `failures` consecutive failures. */
-static uint64_t backoff_ms(unsigned failures)
+uint64_t kmr_owner_backoff_ms(unsigned failures, uint64_t max_ms)
 {
     uint64_t ms = KMR_BACKOFF_MIN_MS;
 
-    while (failures-- > 1 && ms < KMR_BACKOFF_MAX_MS) {
+    while (failures-- > 1 && ms < max_ms) {
         ms *= 2;
     }
-    return ms < KMR_BACKOFF_MAX_MS ? ms : KMR_BACKOFF_MAX_MS;
+    return ms < max_ms ? ms : max_ms;
 }
 
 void kmr_owner_forget_candidate(struct kmr_pair *pair)
@@ -76,7 +75,8 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     /* Another node may be tried soon, but this one only after a backoff. */
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 2;
     if (peer && !busy) {
-        peer->avoid_until_ms = now_ms + backoff_ms(pair->failures);
+        peer->avoid_until_ms =
+            now_ms + kmr_owner_backoff_ms(pair->failures, KMR_BACKOFF_MAX_MS);
     }
     kmr_text_add(text, sizeof(text), pair->peer_node);
     kmr_text_add(text, sizeof(text), ": ");
@@ -143,8 +143,6 @@ void kmr_owner_lost_standby(struct kmr_step *step, const char *symptom)
 
     if (standby && standby->draining) {
         plan = "Pacemaker stops the resource on the standby's node";
-    } else if (pair->standby_to[0] != '\0') {
-        plan = "the standby moves to another node";
     }
     kmr_step_transition(step, KMR_PHASE_HOLDING, plan ? plan : symptom);
     if (plan) {
@@ -212,15 +210,61 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
                      kmr_step_next_generation(step));
 }
 
+const struct kmr_peer *kmr_owner_spare_peer(const struct kmr_pair *pair)
+{
+    const struct kmr_spare_choice *choice = &pair->spare.choice;
+    const struct kmr_peer *peer;
+
+    if (choice->stage == KMR_SPARE_NONE || choice->stage == KMR_SPARE_JOINING) {
+        return NULL;
+    }
+    peer = kmr_pair_peer(pair, choice->node);
+    return peer && kmr_text_equal(peer->instance, choice->id) &&
+                   !peer->draining && peer->reachability != KMR_REACH_LOST &&
+                   peer->reachability != KMR_REACH_INDIRECT
+               ? peer
+               : NULL;
+}
+
+void kmr_owner_send_join(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_JOIN);
+
+    kmr_text_set(effect->id, sizeof(effect->id), pair->spare.choice.id);
+    kmr_text_set(effect->peer, sizeof(effect->peer), pair->instance);
+    effect->generation = pair->consensus.record.generation;
+    pair->spare.join_ms = step->event->now_ms + KMR_JOIN_MS;
+    kmr_step_has_reached(step, pair->spare.join_ms);
+}
+
+struct kmr_effect *kmr_owner_send_invitation(struct kmr_step *step,
+                                             const struct kmr_peer *peer,
+                                             const char *id)
+{
+    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_INVITE);
+
+    /* A non-promotable VM has a standby only as the target of a migration. */
+    effect->moving = step->pair->nonpromotable;
+    kmr_text_set(effect->node, sizeof(effect->node), peer->node);
+    kmr_text_set(effect->id, sizeof(effect->id), id);
+    kmr_text_set(effect->peer, sizeof(effect->peer), step->pair->instance);
+    return effect;
+}
+
 void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_effect *effect;
-    char text[KMR_REASON_MAX] = "starting a standby on ";
+    bool joins = peer == kmr_owner_spare_peer(pair);
+    char text[KMR_REASON_MAX];
 
     /* The owner chooses the standby's UUID; `fresh` is an unused one. */
-    kmr_text_set(pair->peer, sizeof(pair->peer), step->event->fresh);
+    kmr_text_set(pair->peer, sizeof(pair->peer),
+                 joins ? pair->spare.choice.id : step->event->fresh);
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);
+    kmr_text_set(text, sizeof(text),
+                 joins ? "switching to the spare on "
+                       : "starting a standby on ");
     kmr_text_add(text, sizeof(text), peer->node);
     if (!pair->nonpromotable) {
         pair->migration = KMR_MIGRATION_PRECOPY;
@@ -231,10 +275,10 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer)
     }
     kmr_step_transition(step, KMR_PHASE_INVITING, text);
     kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
-    effect = kmr_step_effect(step, KMR_EFFECT_INVITE);
-    /* A non-promotable VM has a standby only as the target of a migration. */
-    effect->moving = pair->nonpromotable;
-    kmr_text_set(effect->node, sizeof(effect->node), peer->node);
-    kmr_text_set(effect->id, sizeof(effect->id), pair->peer);
-    kmr_text_set(effect->peer, sizeof(effect->peer), pair->instance);
+    if (joins) {
+        pair->spare.choice.stage = KMR_SPARE_JOINING;
+        kmr_owner_send_join(step);
+    } else {
+        kmr_owner_send_invitation(step, peer, pair->peer);
+    }
 }

@@ -15,7 +15,21 @@
 
 #include "core/step.h"
 
-/* Asks `peer` to start a standby, and enters INVITING. */
+/* Returns the exponential backoff after `failures` consecutive failures. */
+uint64_t kmr_owner_backoff_ms(unsigned failures, uint64_t max_ms);
+
+/* Returns the spare's node if that could answer a JOIN now, or NULL. */
+const struct kmr_peer *kmr_owner_spare_peer(const struct kmr_pair *pair);
+
+/* Asks the spare to get ready for the stream. It answers with READY. */
+void kmr_owner_send_join(struct kmr_step *step);
+
+/* Asks `peer` to start the instance `id`, and returns that effect. */
+struct kmr_effect *kmr_owner_send_invitation(struct kmr_step *step,
+                                             const struct kmr_peer *peer,
+                                             const char *id);
+
+/* Asks `peer` for a standby, which may be its spare, and enters INVITING. */
 void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer);
 
 /* Clears the pair's `peer` and `peer_node`. */

@@ -181,6 +181,9 @@ void kmr_owner_engine_on_done(struct kmr_step *step)
     case KMR_COMMAND_NONE:
     case KMR_COMMAND_CREATE_STANDBY:
     case KMR_COMMAND_PREPARE:
+    case KMR_COMMAND_LISTEN:
+    case KMR_COMMAND_FEED: /* owner_spare.c repeats these two. */
+    case KMR_COMMAND_END_FEED:
         break;
     }
 }
@@ -260,6 +263,19 @@ static bool standby_timed_out(struct kmr_pair *pair,
            event->now_ms >= pair->stuck_ms + pair->timeouts.heartbeat_ms;
 }
 
+/* The guest gets the CPU for a moment before its next standby. */
+static void on_taken_over(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    kmr_owner_forget_candidate(pair);
+    pair->retry_ms =
+        step->event->now_ms + (pair->spare.choice.stage == KMR_SPARE_FOLLOWING
+                                   ? KMR_SETTLE_SHORT_MS
+                                   : kmr_pair_settle_ms(pair));
+    kmr_step_transition(step, KMR_PHASE_DEGRADED, "took over, the guest runs");
+}
+
 void kmr_owner_engine_on_state(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -281,10 +297,7 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
             kmr_owner_lost_candidate(step, event->reason);
         } else if (pair->phase == KMR_PHASE_TAKING_OVER &&
                    event->engine.role == KMR_ENGINE_ROLE_NONE) {
-            kmr_owner_forget_candidate(pair);
-            pair->retry_ms = event->now_ms + KMR_SETTLE_MS;
-            kmr_step_transition(step, KMR_PHASE_DEGRADED,
-                                "took over, the guest runs");
+            on_taken_over(step);
         } else if (pair->phase == KMR_PHASE_HOLDING &&
                    event->engine.role == KMR_ENGINE_ROLE_NONE) {
             /* A RELEASE succeeded, but its reply was lost. */
@@ -365,12 +378,8 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
         }
         break;
     case KMR_ENGINE_RUNNING:
-        /* The guest gets the CPU for a moment before a new standby starts. */
         if (pair->phase == KMR_PHASE_TAKING_OVER) {
-            kmr_owner_forget_candidate(pair);
-            pair->retry_ms = event->now_ms + KMR_SETTLE_MS;
-            kmr_step_transition(step, KMR_PHASE_DEGRADED,
-                                "took over, the guest runs");
+            on_taken_over(step);
         }
         break;
     case KMR_ENGINE_FAILED:

@@ -15,6 +15,7 @@ void kmr_owner_network_update(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     pair->network.move = step->event->network.move;
+    pair->network.spare_move = step->event->network.spare_move;
     kmr_text_set(pair->network.reason, sizeof(pair->network.reason),
                  step->event->reason);
     if (pair->network.move == KMR_NETWORK_MOVE_REFUSED) {

@@ -19,9 +19,11 @@
 #include "core/disks.h"
 #include "core/guest_fault.h"
 #include "core/guest_shutdown.h"
+#include "core/move.h"
 #include "core/nonpromotable.h"
 #include "core/owner.h"
 #include "core/owner_network.h"
+#include "core/owner_spare.h"
 #include "core/placement.h"
 #include "core/postcopy.h"
 #include "core/disk_reservation.h"
@@ -69,7 +71,16 @@ static void reconcile_degraded(struct kmr_step *step)
         kmr_nonpromotable_invite_target(step);
         return;
     }
-    if (step->event->type != KMR_EVENT_PLACE || !kmr_placement_is_due(pair)) {
+    if (!kmr_placement_is_due(pair)) {
+        return;
+    }
+    /* A spare that has caught up needs so little that it skips the queue. */
+    if (pair->spare.choice.stage >= KMR_SPARE_FOLLOWING &&
+        kmr_owner_spare_peer(pair) && kmr_claim_has_majority(pair)) {
+        kmr_owner_invite(step, kmr_owner_spare_peer(pair));
+        return;
+    }
+    if (step->event->type != KMR_EVENT_PLACE) {
         return;
     }
     best = kmr_placement_best(step);
@@ -162,7 +173,7 @@ static void reconcile_in_sync(struct kmr_step *step)
  * - The guest should move, for a deferred request, for Pacemaker's demote or
  *   stop, or because only the standby's node has its network: hand it over,
  *   unless the network, a backoff, a claim or a command is in the way.
- * - Otherwise, move the standby to a healthier node, or update the voters.
+ * - Otherwise, update the voters, and go on with any move (move.h).
  */
 static void reconcile_protected(struct kmr_step *step)
 {
@@ -186,8 +197,6 @@ static void reconcile_protected(struct kmr_step *step)
             pair->retry_ms = step->event->now_ms + KMR_UNREACHABLE_POLL_MS;
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
-        /* A replacement of the standby still has timers to handle. */
-        kmr_placement_replace_standby(step);
     } else if ((pair->handover_wanted || pair->demoted ||
                 pair->network.move == KMR_NETWORK_MOVE_WANTED) &&
                !kmr_owner_network_blocks_handover(pair) &&
@@ -195,19 +204,15 @@ static void reconcile_protected(struct kmr_step *step)
                pair->command == KMR_COMMAND_NONE) {
         char reason[KMR_REASON_MAX] = "demoted by Pacemaker";
 
-        /* The handover needs this standby, so stop replacing it. */
-        if (pair->replacing) {
-            pair->replacing = false;
-            pair->deadline_ms = 0;
-        }
         if (pair->handover_wanted) {
             kmr_text_set(reason, sizeof(reason), pair->handover_reason);
         } else if (!pair->demoted) {
             kmr_text_set(reason, sizeof(reason), pair->network.reason);
         }
         kmr_owner_hand_over(step, reason);
-    } else if (!kmr_placement_replace_standby(step)) {
+    } else {
         reconcile_voters(step);
+        kmr_move_reconcile(step);
     }
 }
 
@@ -324,13 +329,13 @@ void kmr_owner_reconcile(struct kmr_step *step)
         }
         if (pair->phase == KMR_PHASE_HANDED_OVER && !pair->shutting_down &&
             kmr_record_needs_no_fencing(&pair->consensus.record) &&
-            step->event->now_ms < pair->since_ms + KMR_SETTLE_MS) {
+            step->event->now_ms < pair->since_ms + kmr_pair_settle_ms(pair)) {
             /*
              * Our QEMU is frozen. Delay the kill, which would take CPU time
              * from the new owner. With shared disks there is no delay, because
              * the new owner waits for our image locks.
              */
-            pair->deadline_ms = pair->since_ms + KMR_SETTLE_MS;
+            pair->deadline_ms = pair->since_ms + kmr_pair_settle_ms(pair);
             return;
         }
         if (pair->phase == KMR_PHASE_HANDED_OVER) {
@@ -352,6 +357,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
     }
     kmr_guest_fault_reconcile(step);
     kmr_suspension_reconcile(step);
+    kmr_owner_spare_reconcile(step);
     switch (pair->phase) {
     case KMR_PHASE_DEGRADED:
         reconcile_degraded(step);
@@ -396,6 +402,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
     case KMR_PHASE_STANDBY_SYNCING:
     case KMR_PHASE_SYNCHRONIZED:
     case KMR_PHASE_PRIMARY_LOST:
+    case KMR_PHASE_SPARE:
     case KMR_PHASE_KILLING:
     case KMR_PHASE_COUNT:
         break;

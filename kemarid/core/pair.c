@@ -7,6 +7,7 @@
 
 #include <string.h>
 
+#include "core/pair_timing.h"
 #include "core/text.h"
 
 #define X(name, text) text,
@@ -16,6 +17,8 @@ KMR_TEXT_OF(kmr_engine_text, kmr_engine, KMR_ENGINE_STATES(X))
 KMR_TEXT_OF(kmr_command_text, kmr_command, KMR_COMMANDS(X))
 KMR_TEXT_OF(kmr_event_text, kmr_event_type, KMR_EVENTS(X))
 KMR_TEXT_OF(kmr_effect_text, kmr_effect_type, KMR_EFFECTS(X))
+KMR_TEXT_OF(kmr_spare_stage_text, kmr_spare_stage, KMR_SPARE_STAGES(X))
+KMR_TEXT_OF(kmr_spare_obstacle_text, kmr_spare_obstacle, KMR_SPARE_OBSTACLES(X))
 #undef X
 
 void kmr_pair_init(struct kmr_pair *pair, const char *vm, const char *node,
@@ -147,6 +150,21 @@ bool kmr_pair_can_vote(const struct kmr_pair *pair,
     return kmr_pair_is_online(pair, voter->node) &&
            kmr_text_equal(kmr_consensus_id_of(&pair->consensus, voter->node),
                           voter->id);
+}
+
+bool kmr_pair_old_kemarid(const struct kmr_pair *pair)
+{
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        if (pair->peers[i].old_kemarid) {
+            return true;
+        }
+    }
+    return false;
+}
+
+uint32_t kmr_pair_settle_ms(const struct kmr_pair *pair)
+{
+    return pair->demand.idle_cpus ? KMR_SETTLE_SHORT_MS : KMR_SETTLE_MS;
 }
 
 bool kmr_pair_is_dormant(const struct kmr_pair *pair)

@@ -75,8 +75,9 @@ struct kmr_peer {
     uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
     bool present, up, started, idle, has_qemu, reported, unmanaged, draining,
-        full, no_space;
-    bool was_started; /* `started` when the node was last present */
+        full, no_space, is_spare, listens, old_engine, old_kemarid;
+    char instance[KMR_UUID_MAX]; /* its QEMU, or "" */
+    bool was_started;            /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;
     uint64_t avoid_until_ms;    /* the backoff after a failed standby */
@@ -163,12 +164,12 @@ struct kmr_pair {
 
     /* placement.c uses these. */
     struct kmr_demand demand;
-    uint64_t drain_ms;    /* Until then, this node takes no standby. */
-    enum kmr_color color; /* the health of the local node */
-    bool replacing;       /* The standby is being moved to another node. */
-    unsigned replaced;    /* the number of consecutive replacements */
-    uint64_t replace_ms;  /* the earliest next replacement */
+    uint64_t drain_ms;             /* Until then, this node takes no standby. */
+    enum kmr_color color;          /* the health of the local node */
     char standby_to[KMR_NODE_MAX]; /* the target of a requested move, or "" */
+
+    struct kmr_spare spare;
+    struct kmr_move move;
 
     /* The last peer probably keeps the guest's memory (kept_memory.h). */
     struct kmr_inst last_peer;
@@ -176,7 +177,7 @@ struct kmr_pair {
 
     /* The owner's last evaluation of the guest's network (network.h). */
     struct {
-        enum kmr_network_move move;
+        enum kmr_network_move move, spare_move;
         char reason[KMR_REASON_MAX];
         bool overruled; /* Hand over anyway, to avoid a shutdown. */
     } network;
@@ -257,6 +258,12 @@ bool kmr_pair_is_online(const struct kmr_pair *pair, const char *node);
 /* Returns true if `voter` is online, with the state file in the record. */
 bool kmr_pair_can_vote(const struct kmr_pair *pair,
                        const struct kmr_voter *voter);
+
+/* Returns true if an online node's kemarid is older than spares. */
+bool kmr_pair_old_kemarid(const struct kmr_pair *pair);
+
+/* Returns how long a guest that has just moved gets the CPU for itself. */
+uint32_t kmr_pair_settle_ms(const struct kmr_pair *pair);
 
 /* Returns true if the VM is stopped on all nodes, and nothing is pending. */
 bool kmr_pair_is_dormant(const struct kmr_pair *pair);

@@ -23,6 +23,7 @@
 #include "core/owner_reconcile.h"
 #include "core/postcopy.h"
 #include "core/replica_lifecycle.h"
+#include "core/spare.h"
 #include "core/standby.h"
 #include "core/step.h"
 #include "core/text.h"
@@ -78,6 +79,8 @@ static void reconcile_common(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
+    pair->spare.due_ms = 0;
+    pair->spare.wants_node = false;
     warn_of_duplicate(pair);
     kmr_disks_reconcile(pair);
     kmr_kept_memory_reconcile(pair, step->event->now_ms);
@@ -257,6 +260,8 @@ void kmr_pair_reconcile(struct kmr_step *step)
         }
     } else if (pair->phase == KMR_PHASE_ADOPTING) {
         reconcile_adopting(step);
+    } else if (pair->phase == KMR_PHASE_SPARE) {
+        kmr_spare_reconcile(step);
     } else if (kmr_phase_is_owner(pair->phase)) {
         kmr_owner_reconcile(step);
     } else {

@@ -19,15 +19,17 @@
 #include "core/guest_fault.h"
 #include "core/guest_shutdown.h"
 #include "core/liveness.h"
+#include "core/move.h"
 #include "core/nonpromotable.h"
 #include "core/owner.h"
 #include "core/owner_engine.h"
 #include "core/owner_network.h"
+#include "core/owner_spare.h"
 #include "core/pair_reconcile.h"
-#include "core/placement.h"
 #include "core/postcopy.h"
 #include "core/promote.h"
 #include "core/replica_lifecycle.h"
+#include "core/spare.h"
 #include "core/standby.h"
 #include "core/step.h"
 #include "core/suspension.h"
@@ -83,6 +85,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     earliest(&when, pair->failure_ms);
     earliest(&when, pair->keep_voters_ms);
     earliest(&when, pair->drain_ms);
+    earliest(&when, pair->spare.due_ms);
     earliest(&when, pair->disks.due_ms);
     earliest(&when, pair->promote_next_ms);
     earliest(&when, kmr_consensus_deadline(&pair->consensus));
@@ -94,9 +97,6 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
         pair->phase == KMR_PHASE_PROTECTED ||
         pair->phase == KMR_PHASE_HOLDING) {
         earliest(&when, pair->retry_ms);
-    }
-    if (pair->phase == KMR_PHASE_PROTECTED) {
-        earliest(&when, pair->replace_ms);
     }
     if (pair->phase == KMR_PHASE_DEGRADED) {
         earliest(&when, pair->suspended_until_ms);
@@ -422,8 +422,8 @@ static void apply_event(struct kmr_step *step)
     case KMR_EVENT_RESYNC:
         /* End every wait and backoff that delays a new standby. */
         pair->disks.rebuild_ms = event->now_ms;
-        pair->failures = 0;
-        pair->retry_ms = 0;
+        pair->failures = pair->spare.failures = 0;
+        pair->retry_ms = pair->spare.retry_ms = 0;
         for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
             pair->peers[i].avoid_until_ms = 0;
         }
@@ -434,8 +434,14 @@ static void apply_event(struct kmr_step *step)
     case KMR_EVENT_SUSPEND:
         kmr_suspension_on_request(step);
         break;
-    case KMR_EVENT_MOVE_STANDBY:
-        kmr_placement_on_move(step);
+    case KMR_EVENT_MOVE:
+        kmr_move_on_request(step);
+        break;
+    case KMR_EVENT_JOIN:
+        kmr_spare_on_join(step);
+        break;
+    case KMR_EVENT_DISMISS:
+        kmr_spare_on_dismiss(step);
         break;
     case KMR_EVENT_LEAVE:
         on_leave(step);
@@ -505,6 +511,7 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
     enum kmr_phase before;
 
     effects->count = 0;
+    kmr_owner_spare_on_event(&step);
     apply_event(&step);
     kmr_claim_tick(&step);
     /*

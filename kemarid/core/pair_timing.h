@@ -46,8 +46,10 @@
 
 /*
  * After a takeover, the guest gets the CPU for this long before a QEMU starts.
+ * The shorter time applies with a spare, and on a host with idle CPUs.
  */
 #define KMR_SETTLE_MS 800u
+#define KMR_SETTLE_SHORT_MS 100u
 
 /*
  * A node with kept memory has this long to become available, before another one
@@ -86,12 +88,23 @@
 #define KMR_UNREACHABLE_POLL_MS 20u
 #define KMR_UNREACHABLE_IDLE_POLL_MS 100u
 
+/* A request for a move expires after this time, unless it is repeated. */
+#define KMR_MOVE_LEASE_MS 20000u
+
+/* Its spare is kept for this long, in case the command is run again. */
+#define KMR_SPARE_LINGER_MS 120000u
+
 /*
- * The interval between moves of a standby to a healthier node doubles within
- * this range, because each move costs a synchronization.
+ * kemarid moves a standby by itself at most at this interval. It also gives a
+ * standby's node this long to get the guest's network back.
  */
-#define KMR_REPLACE_MIN_MS 60000u
-#define KMR_REPLACE_MAX_MS 3600000u
+#define KMR_MOVE_REST_MS 60000u
+
+/* The backoff after a failed spare doubles up to this time. */
+#define KMR_SPARE_BACKOFF_MAX_MS 900000u
+
+/* A JOIN message is repeated at this interval. */
+#define KMR_JOIN_MS 250u
 
 /* After a post-copy attempt has failed, pre-copy is tried for this long. */
 #define KMR_FALLBACK_MS 60000u

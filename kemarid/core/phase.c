@@ -22,7 +22,7 @@ static const uint32_t transitions[KMR_PHASE_COUNT] = {
         DIES | TO(DEGRADED) | TO(SYNCING) | TO(PROTECTED) | TO(HOLDING) |
         TO(IN_SYNC) | TO(CLAIMED) | TO(HANDING_OVER) | TO(HANDED_OVER) |
         TO(STANDBY_READY) | TO(STANDBY_SYNCING) | TO(SYNCHRONIZED) |
-        TO(PRIMARY_LOST) | TO(TAKING_OVER),
+        TO(PRIMARY_LOST) | TO(TAKING_OVER) | TO(SPARE),
     [KMR_PHASE_BOOTING] = DIES | TO(DEGRADED),
     [KMR_PHASE_DEGRADED] =
         DIES | TO(INVITING) | TO(HOLDING) | TO(SHUTTING_DOWN),
@@ -36,7 +36,8 @@ static const uint32_t transitions[KMR_PHASE_COUNT] = {
         DIES | TO(HANDED_OVER) | TO(HOLDING) | TO(PROTECTED),
     [KMR_PHASE_HANDED_OVER] = DIES | TO(HOLDING),
     [KMR_PHASE_SHUTTING_DOWN] = DIES | TO(HOLDING),
-    [KMR_PHASE_STANDBY_STARTING] = DIES | TO(STANDBY_PREPARING),
+    [KMR_PHASE_STANDBY_STARTING] = DIES | TO(STANDBY_PREPARING) | TO(SPARE),
+    [KMR_PHASE_SPARE] = DIES | TO(STANDBY_PREPARING),
     [KMR_PHASE_STANDBY_PREPARING] = DIES | TO(STANDBY_READY),
     [KMR_PHASE_STANDBY_READY] =
         DIES | TO(STANDBY_SYNCING) | TO(SYNCHRONIZED) | TO(PRIMARY_LOST),
@@ -130,6 +131,14 @@ static const char *check_standby(const struct kmr_pair *pair)
                           : NULL;
 }
 
+static const char *check_spare(const struct kmr_pair *pair)
+{
+    return is_owner(pair) ||
+                   kmr_inst_is(&pair->consensus.record.standby, pair->instance)
+               ? "this QEMU is a spare, but the VM's ownership record names it"
+               : NULL;
+}
+
 const char *kmr_phase_check_invariant(const struct kmr_pair *pair)
 {
     if (kmr_phase_has_qemu(pair->phase) && !pair->instance[0]) {
@@ -155,6 +164,8 @@ const char *kmr_phase_check_invariant(const struct kmr_pair *pair)
     case KMR_PHASE_SYNCHRONIZED:
     case KMR_PHASE_PRIMARY_LOST:
         return check_standby(pair);
+    case KMR_PHASE_SPARE:
+        return check_spare(pair);
     case KMR_PHASE_STOPPED:
     case KMR_PHASE_IDLE:
     case KMR_PHASE_ADOPTING: /* The role is not known yet. */

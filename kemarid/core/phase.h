@@ -8,6 +8,7 @@
  *   owner:    IDLE, BOOTING, DEGRADED, INVITING, SYNCING, IN_SYNC, PROTECTED
  *   standby:  IDLE, STANDBY_*, SYNCHRONIZED
  *   takeover: SYNCHRONIZED, PRIMARY_LOST, CLAIMED, TAKING_OVER, DEGRADED
+ *   spare:    IDLE, STANDBY_STARTING, SPARE, STANDBY_PREPARING, and so on
  *
  * The "record" is the ownership record (ownership_record.h), in which the
  * cluster agrees on the owner, which runs the guest, and on its standby. The
@@ -68,7 +69,9 @@ struct kmr_pair;
     /* The engine resumes the guest from the last checkpoint. */            \
     X(TAKING_OVER, "TAKING_OVER", 1, 1)                                     \
     /* QEMU was killed, but has not exited yet. */                          \
-    X(KILLING, "KILLING", 1, 0)
+    X(KILLING, "KILLING", 1, 0)                                             \
+    /* QEMU gets a copy of the guest, but no checkpoints (spare.h). */      \
+    X(SPARE, "SPARE", 1, 0)
 
 enum kmr_phase {
 #define X(name, text, qemu, owner) KMR_PHASE_##name,

@@ -1,14 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Chooses the node for a VM's standby, and moves a standby off a node that is
- * failing.
- *
- * The standby is moved by killing it. The guest then runs without one until a
- * new standby is in sync, so these replacements are rate-limited.
- */
+/* Chooses the node for a VM's standby, and for its spare. */
 #include "core/placement.h"
 
-#include "core/claim.h"
 #include "core/kept_memory.h"
 #include "core/owner.h"
 #include "core/step.h"
@@ -30,6 +23,7 @@ enum criterion {
     BY_REQUEST,
     BY_HEALTH,
     BY_REFUSAL,
+    BY_FAILED_SPARE,
     BY_ROOM,
     BY_RESYNC,
     BY_KEPT_MEMORY,
@@ -108,6 +102,12 @@ bool kmr_placement_accepts_resync(const struct kmr_pair *pair,
     return resync_to(pair, peer) != RESYNC_REFUSED;
 }
 
+uint64_t kmr_placement_full_copy_ms(const struct kmr_pair *pair)
+{
+    return ((uint64_t)pair->demand.memory_mib + pair->demand.disk_mib) * 1000 /
+           RESYNC_MIB_S;
+}
+
 static const struct kmr_load *load_of(const struct kmr_step *step,
                                       const struct kmr_peer *peer)
 {
@@ -168,6 +168,9 @@ static struct rating rating_of(const struct kmr_step *step,
     rating.by[BY_REQUEST] = !kmr_text_equal(peer->node, step->pair->standby_to);
     rating.by[BY_HEALTH] = kmr_color_rank(peer->color);
     rating.by[BY_REFUSAL] = resync == RESYNC_REFUSED;
+    rating.by[BY_FAILED_SPARE] =
+        step->pair->spare.failures != 0 &&
+        kmr_text_equal(peer->node, step->pair->spare.failed_node);
     rating.by[BY_ROOM] = kmr_load_shares_room(load, &step->event->place.local);
     rating.by[BY_RESYNC] = resync;
     rating.by[BY_KEPT_MEMORY] =
@@ -197,7 +200,8 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_step *step)
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &step->pair->peers[i];
 
-        if (kmr_placement_is_available(peer, step->event->now_ms) &&
+        if ((kmr_placement_is_available(peer, step->event->now_ms) ||
+             peer == kmr_owner_spare_peer(step->pair)) &&
             kmr_placement_lacks_mib(step, peer) == 0 &&
             (!best ||
              is_better(rating_of(step, peer), rating_of(step, best)))) {
@@ -264,141 +268,31 @@ void kmr_placement_invite_or_queue(struct kmr_step *step,
     }
 }
 
-/* ---- Replacing a standby ---- */
-
-/*
- * The standby, which is on `peer_node`, stays there if:
- * - that node is unknown;
- * - no new standby could be started, because quorum is lost or a kemarid has
- *   not sent its status yet (`synced`);
- * - a promote, a demote or a handover is pending, which may need it;
- * - the nodes are voting on a change that we have proposed (`claim`); or
- * - a command to QEMU waits for its retry (`retry_ms`).
- */
-static bool may_drop_standby(const struct kmr_pair *pair)
+const struct kmr_peer *kmr_placement_best_for_spare(
+    const struct kmr_step *step,
+    const char *(*lacks)(const struct kmr_pair *, const struct kmr_peer *))
 {
-    return pair->peer_node[0] != '\0' && pair->quorate && pair->synced &&
-           !pair->promote && !pair->demoted && !pair->handover_wanted &&
-           pair->claim == KMR_CLAIM_NONE && pair->retry_ms == 0;
-}
-
-void kmr_placement_on_move(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-    const struct kmr_peer *to =
-        kmr_pair_peer(pair, step->event->move_standby.node);
-
-    if (pair->phase != KMR_PHASE_PROTECTED || pair->nonpromotable ||
-        pair->shutting_down) {
-        return;
-    }
-    /* R5: without a majority, the guest's output would be held. */
-    if (!may_drop_standby(pair) || kmr_placement_is_urgent(pair) ||
-        kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED) != KMR_BLOCKER_NONE) {
-        kmr_step_log(step, "the standby stays: the VM needs it now");
-    } else if (!to || !kmr_placement_is_available(to, step->event->now_ms) ||
-               to->full || !kmr_placement_accepts_resync(pair, to)) {
-        kmr_step_log(step, "the standby stays: the other node cannot take it");
-    } else {
-        kmr_text_set(pair->standby_to, sizeof(pair->standby_to), to->node);
-        pair->replacing = true;
-        pair->deadline_ms = 0;
-    }
-}
-
-/* Returns the healthiest usable node that ranks below `rank_limit`, or NULL. */
-static const struct kmr_peer *healthiest(const struct kmr_pair *pair,
-                                         uint64_t now_ms, unsigned rank_limit)
-{
+    const struct kmr_pair *pair = step->pair;
+    const struct kmr_load *from = &step->event->place.local;
     const struct kmr_peer *best = NULL;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
-        if (kmr_placement_is_available(peer, now_ms) && !peer->full &&
-            kmr_color_rank(peer->color) < rank_limit) {
+        if (kmr_placement_is_available(peer, step->event->now_ms) &&
+            !kmr_text_equal(peer->node, pair->peer_node) &&
+            !lacks(pair, peer) &&
+            kmr_load_spare_lacks_mib(load_of(step, peer),
+                                     pair->demand.memory_mib) == 0 &&
+            (!best ||
+             is_better(rating_of(step, peer), rating_of(step, best)))) {
             best = peer;
-            /* A lower rank is healthier. A later node must rank even lower. */
-            rank_limit = kmr_color_rank(peer->color);
         }
+    }
+    if (!best || kmr_load_delays_spare(from, &from->sending) ||
+        kmr_load_delays_spare(load_of(step, best),
+                              &load_of(step, best)->receiving)) {
+        return NULL;
     }
     return best;
-}
-
-/* Returns a healthier node that the standby should move to now, or NULL. */
-static const struct kmr_peer *find_better_node(const struct kmr_pair *pair,
-                                               uint64_t now_ms)
-{
-    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
-    unsigned rank;
-
-    /*
-     * The standby stays if its node is neither yellow nor red, or if the last
-     * replacement is too recent (`replace_ms`).
-     */
-    if (!standby || !kmr_color_is_unhealthy(standby->color) ||
-        !may_drop_standby(pair) || pair->replace_ms != 0) {
-        return NULL;
-    }
-    /* A higher rank is less healthy. `pair->color` is this node's health. */
-    rank = kmr_color_rank(standby->color);
-    if (kmr_color_rank(pair->color) > rank) {
-        /* This node is even worse, so the guest will move to the standby. */
-        return NULL;
-    }
-    return healthiest(pair, now_ms, rank);
-}
-
-/*
- * This only has the old standby killed. This node then goes on as after any
- * loss of a standby: it starts a new one on the best available node.
- */
-bool kmr_placement_replace_standby(struct kmr_step *step)
-{
-    struct kmr_pair *pair = step->pair;
-    uint64_t now_ms = step->event->now_ms;
-    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
-    const struct kmr_peer *better;
-    char text[KMR_REASON_MAX] = "the standby on ";
-    uint64_t delay_ms = KMR_REPLACE_MIN_MS;
-
-    /* Repeat the request. The next change of phase clears `replacing`. */
-    if (pair->replacing) {
-        kmr_owner_drop_standby(step, "the standby moves to another node");
-        return true;
-    }
-    /*
-     * When the wait after a replacement ends with the standby on a green node,
-     * the count of consecutive replacements (`replaced`) starts over.
-     */
-    if (pair->replace_ms != 0 && now_ms >= pair->replace_ms) {
-        pair->replace_ms = 0;
-        if (standby && standby->color == KMR_COLOR_GREEN) {
-            pair->replaced = 0;
-        }
-    }
-    better = find_better_node(pair, now_ms);
-    if (!better) {
-        return false;
-    }
-    kmr_text_add(text, sizeof(text), pair->peer_node);
-    kmr_text_add(text, sizeof(text), ", which is ");
-    kmr_text_add(text, sizeof(text), kmr_color_text(standby->color));
-    kmr_text_add(text, sizeof(text), ", is replaced by one on ");
-    kmr_text_add(text, sizeof(text), better->node);
-    kmr_step_log(step, text);
-    /* Each consecutive replacement doubles the wait before the next one. */
-    for (unsigned i = 0; i < pair->replaced && delay_ms < KMR_REPLACE_MAX_MS;
-         i++) {
-        delay_ms *= 2;
-    }
-    pair->replace_ms =
-        now_ms +
-        (delay_ms < KMR_REPLACE_MAX_MS ? delay_ms : KMR_REPLACE_MAX_MS);
-    pair->replaced++;
-    pair->replacing = true;
-    /* Without a running retry timer, the request is sent at once. */
-    pair->deadline_ms = 0;
-    kmr_owner_drop_standby(step, text);
-    return true;
 }

@@ -25,6 +25,9 @@ bool kmr_placement_is_urgent(const struct kmr_pair *pair);
 bool kmr_placement_accepts_resync(const struct kmr_pair *pair,
                                   const struct kmr_peer *peer);
 
+/* Estimates a copy of the memory and the disks, without any rate limit. */
+uint64_t kmr_placement_full_copy_ms(const struct kmr_pair *pair);
+
 /* ---- These functions need a step with a PLACE event. ---- */
 
 /* Returns how many MiB of memory `peer` lacks for the standby. */
@@ -49,15 +52,12 @@ bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
 void kmr_placement_invite_or_queue(struct kmr_step *step,
                                    const struct kmr_peer *peer);
 
-/* ---- Replacing a standby ---- */
-
-/* Handles MOVE_STANDBY. The owner logs why if it keeps its standby. */
-void kmr_placement_on_move(struct kmr_step *step);
-
 /*
- * Drops a standby on a yellow or red node if a healthier node is available.
- * Returns true while that replacement is in progress.
+ * Returns the best node for a spare, of those for which `lacks` returns NULL.
+ * Returns NULL if there is none, or if the copy has to wait for other ones.
  */
-bool kmr_placement_replace_standby(struct kmr_step *step);
+const struct kmr_peer *kmr_placement_best_for_spare(
+    const struct kmr_step *step,
+    const char *(*lacks)(const struct kmr_pair *, const struct kmr_peer *));
 
 #endif

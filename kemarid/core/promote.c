@@ -63,7 +63,7 @@ static bool has_qemu(const struct kmr_peer *peer)
 }
 
 /*
- * Returns true, and the reason, if this idle node will neither boot the guest
+ * Returns true, and the reason, if this node will neither boot the guest
  * nor become its standby.
  */
 static bool cannot_be_promoted(const struct kmr_pair *pair,
@@ -174,7 +174,9 @@ void kmr_promote_reconcile(struct kmr_step *step)
     if (pending && pair->phase == KMR_PHASE_SYNCHRONIZED &&
         kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         request_handover(step);
-    } else if (pending && pair->phase == KMR_PHASE_IDLE &&
+    } else if (pending &&
+               (pair->phase == KMR_PHASE_IDLE ||
+                pair->phase == KMR_PHASE_SPARE) &&
                cannot_be_promoted(pair, &code, reason)) {
         fail_after_delay(step, code, reason);
     } else if (pending && pair->phase == KMR_PHASE_STOPPED) {

@@ -184,6 +184,10 @@ static void open_as_target(struct kmr_step *step)
     /* Under a new `copy` ID, the source does not use its bitmap for us. */
     meta.copy =
         bitmap_is_valid(&source, ours) ? ours->meta.copy : meta.instance;
+    /* No bitmap has the writes of a feed, whose source may also change. */
+    if (pair->spare.is_local) {
+        meta.source = meta.copy = meta.instance;
+    }
     meta.serial = ours->meta.serial + 1;
     meta.peer_copy = source.copy;
     meta.peer_serial = source.serial;
@@ -395,13 +399,15 @@ static void reconcile_damage(struct kmr_step *step)
     }
     /*
      * The reaction depends on the role of the local QEMU:
-     * - one that is starting fails;
+     * - one that is starting, or is a spare, fails;
      * - an owner with a standby in sync hands the guest over;
      * - an owner stops copying overwritten images to a new standby;
      * - a standby exits, if its owner is alive and no takeover is proposed.
      */
     if (is_starting(pair)) {
         fail_start(step, disks->problem);
+    } else if (pair->phase == KMR_PHASE_SPARE) {
+        kmr_standby_abort(step, disks->problem);
     } else if (pair->phase == KMR_PHASE_PROTECTED) {
         pair->handover_wanted = true;
         kmr_text_set(pair->handover_reason, sizeof(pair->handover_reason),

@@ -34,8 +34,11 @@ static struct kmr_effect *refuse(struct kmr_step *step, const char *id,
 static bool admit(struct kmr_step *step)
 {
     const struct kmr_event_invite *invite = &step->event->invite;
-    uint64_t lacks_mib =
-        kmr_load_lacks_mib(&invite->load, step->pair->demand.memory_mib);
+    const struct kmr_load *load = &invite->load;
+    uint32_t memory_mib = step->pair->demand.memory_mib;
+    uint64_t lacks_mib = invite->spare
+                             ? kmr_load_spare_lacks_mib(load, memory_mib)
+                             : kmr_load_lacks_mib(load, memory_mib);
     char text[KMR_REASON_MAX] = "it lacks ";
 
     if (step->pair->drain_ms != 0) {
@@ -48,7 +51,8 @@ static bool admit(struct kmr_step *step)
         refuse(step, invite->standby, text);
         return false;
     }
-    if (kmr_load_is_busy(&invite->load, &invite->load.receiving, true)) {
+    if (invite->spare ? kmr_load_delays_spare(load, &load->receiving)
+                      : kmr_load_is_busy(load, &load->receiving, true)) {
         struct kmr_effect *effect =
             refuse(step, invite->standby, "it synchronizes other VMs first");
 
@@ -56,6 +60,16 @@ static bool admit(struct kmr_step *step)
         return false;
     }
     return true;
+}
+
+/* A spare must not overwrite a replica that the record calls current. */
+static bool has_vacancy(const struct kmr_pair *pair, bool spare)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+
+    return spare ? record->mode == KMR_MODE_PAIRED &&
+                       !kmr_text_equal(record->standby.node, pair->node)
+                 : record->mode == KMR_MODE_DEGRADED;
 }
 
 void kmr_standby_on_invite(struct kmr_step *step)
@@ -83,9 +97,9 @@ void kmr_standby_on_invite(struct kmr_step *step)
                "it is waiting for a cluster vote on this VM");
         return;
     }
-    /* Only the recorded, live owner may invite, while it has no standby. */
+    /* Only the recorded, live owner may invite. */
     if (!kmr_inst_is(&pair->consensus.record.owner, event->invite.owner) ||
-        pair->consensus.record.mode != KMR_MODE_DEGRADED ||
+        !has_vacancy(pair, event->invite.spare) ||
         pair->consensus.record.owner.dead) {
         refuse(step, event->invite.standby,
                "it does not know this node as a primary that needs a standby");
@@ -113,7 +127,9 @@ void kmr_standby_on_invite(struct kmr_step *step)
     kmr_text_set(pair->peer_node, sizeof(pair->peer_node), event->invite.node);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     kmr_text_add(text, sizeof(text), event->invite.node);
+    kmr_text_add(text, sizeof(text), event->invite.spare ? " as a spare" : "");
     kmr_step_transition(step, KMR_PHASE_STANDBY_STARTING, text);
+    pair->spare.is_local = event->invite.spare;
     kmr_step_set_timeout(step, pair->timeouts.qemu_start_ms);
     kmr_step_command(step, KMR_COMMAND_CREATE_STANDBY, 0);
 }
@@ -124,11 +140,17 @@ void kmr_standby_abort(struct kmr_step *step, const char *reason)
     kmr_step_kill(step, reason);
 }
 
+void kmr_standby_send_ready(struct kmr_step *step)
+{
+    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_READY);
+
+    kmr_text_set(effect->id, sizeof(effect->id), step->pair->instance);
+}
+
 void kmr_standby_on_done(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     const struct kmr_event *event = step->event;
-    struct kmr_effect *effect;
 
     if (pair->phase == KMR_PHASE_STANDBY_STARTING &&
         event->done.command == KMR_COMMAND_CREATE_STANDBY) {
@@ -137,6 +159,11 @@ void kmr_standby_on_done(struct kmr_step *step)
             return;
         }
         kmr_step_effect(step, KMR_EFFECT_PERSIST);
+        if (pair->spare.is_local) {
+            kmr_step_transition(step, KMR_PHASE_SPARE, "QEMU has started");
+            pair->disks.inconsistent = pair->consensus.record.replicated;
+            return;
+        }
         kmr_step_transition(step, KMR_PHASE_STANDBY_PREPARING,
                             "QEMU has started");
         kmr_step_command(step, KMR_COMMAND_PREPARE,
@@ -152,8 +179,14 @@ void kmr_standby_on_done(struct kmr_step *step)
         /* Until the resync is complete, a replica mixes old and new blocks. */
         pair->disks.inconsistent = pair->consensus.record.replicated;
         kmr_step_set_timeout(step, pair->timeouts.standby_ready_ms);
-        effect = kmr_step_effect(step, KMR_EFFECT_READY);
-        kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
+        kmr_standby_send_ready(step);
+    } else if (pair->phase == KMR_PHASE_SPARE &&
+               event->done.command == KMR_COMMAND_LISTEN) {
+        pair->spare.listens = event->done.ok;
+        pair->engine = KMR_ENGINE_PREPARING;
+        if (!event->done.ok) {
+            kmr_standby_abort(step, event->reason);
+        }
     }
 }
 
@@ -336,6 +369,11 @@ void kmr_standby_reconcile(struct kmr_step *step)
                             "QEMU");
         return;
     }
+    /* A spare that was told to join is a candidate once the standby is gone. */
+    if (pair->phase != KMR_PHASE_STANDBY_STARTING &&
+        pair->consensus.record.mode == KMR_MODE_DEGRADED) {
+        pair->spare.is_local = false;
+    }
     if (kmr_postcopy_lacks_pages(pair) && pair->consensus.record.owner.dead) {
         kmr_step_kill(step, "the source of the post-copy migration died");
     } else if (has_checkpoint(pair)) {
@@ -358,7 +396,8 @@ void kmr_standby_reconcile(struct kmr_step *step)
         }
     } else if (pair->consensus.record.owner.dead) {
         kmr_step_kill(step, "the primary died before the first checkpoint");
-    } else if (pair->consensus.record.mode == KMR_MODE_PAIRED &&
+    } else if (!pair->spare.is_local &&
+               pair->consensus.record.mode == KMR_MODE_PAIRED &&
                !kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
         /* An owner whose kemarid was restarted has forgotten this standby. */
         kmr_standby_abort(step, "the cluster has registered another standby");

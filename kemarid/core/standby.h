@@ -20,6 +20,9 @@ void kmr_standby_on_invite(struct kmr_step *step);
 /* Handles the result of the pending command. */
 void kmr_standby_on_done(struct kmr_step *step);
 
+/* Tells the owner that the standby listens for its stream. */
+void kmr_standby_send_ready(struct kmr_step *step);
+
 /* Handles an ENGINE event. */
 void kmr_standby_on_engine(struct kmr_step *step);
 

@@ -49,13 +49,17 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
     pair->loading = false;
     pair->takeover_requested = false;
     pair->handover_wanted = false; /* The request applied to the old standby. */
-    pair->replacing = false;
+    pair->spare.is_dying = pair->spare.is_local && to == KMR_PHASE_KILLING;
+    pair->spare.is_local &= to == KMR_PHASE_SPARE ||
+                            to == KMR_PHASE_STANDBY_PREPARING ||
+                            to == KMR_PHASE_STANDBY_READY;
     if (to != KMR_PHASE_HOLDING && to != KMR_PHASE_DEGRADED &&
         to != KMR_PHASE_INVITING) {
         pair->standby_to[0] = '\0';
     }
     if (!kmr_phase_has_qemu(to)) {
         memset(&pair->network, 0, sizeof(pair->network));
+        pair->spare = (struct kmr_spare){ .permanent = pair->spare.permanent };
     }
     pair->logged_blocker = KMR_BLOCKER_NONE;
 }
@@ -95,6 +99,19 @@ void kmr_step_log(struct kmr_step *step, const char *reason)
 void kmr_step_set_timeout(struct kmr_step *step, uint32_t ms)
 {
     step->pair->deadline_ms = ms == 0 ? 0 : step->event->now_ms + ms;
+}
+
+bool kmr_step_has_reached(struct kmr_step *step, uint64_t when_ms)
+{
+    uint64_t *due_ms = &step->pair->spare.due_ms;
+
+    if (step->event->now_ms >= when_ms) {
+        return true;
+    }
+    if (*due_ms == 0 || when_ms < *due_ms) {
+        *due_ms = when_ms;
+    }
+    return false;
 }
 
 void kmr_step_begin_sync(struct kmr_step *step)
@@ -179,7 +196,7 @@ void kmr_step_retire(struct kmr_step *step, const char *reason)
 struct kmr_peer *kmr_step_peer(struct kmr_step *step, const char *node)
 {
     struct kmr_pair *pair = step->pair;
-    struct kmr_peer *spare = NULL;
+    struct kmr_peer *unused = NULL;
 
     if (node[0] == '\0' || kmr_text_equal(node, pair->node)) {
         return NULL;
@@ -188,12 +205,12 @@ struct kmr_peer *kmr_step_peer(struct kmr_step *step, const char *node)
         if (kmr_text_equal(pair->peers[i].node, node)) {
             return &pair->peers[i];
         }
-        if (!spare && pair->peers[i].node[0] == '\0') {
-            spare = &pair->peers[i];
+        if (!unused && pair->peers[i].node[0] == '\0') {
+            unused = &pair->peers[i];
         }
     }
-    if (spare) {
-        kmr_text_set(spare->node, sizeof(spare->node), node);
+    if (unused) {
+        kmr_text_set(unused->node, sizeof(unused->node), node);
     }
-    return spare;
+    return unused;
 }

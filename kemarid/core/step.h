@@ -53,6 +53,12 @@ void kmr_step_set_timeout(struct kmr_step *step, uint32_t ms);
 /* Returns true if the current phase has timed out. */
 bool kmr_step_expired(const struct kmr_step *step);
 
+/*
+ * Returns true if the time `when_ms` has come. Otherwise a TICK follows then,
+ * provided that each reconciliation until then asks again.
+ */
+bool kmr_step_has_reached(struct kmr_step *step, uint64_t when_ms);
+
 /* Resets the progress and the stall timeout for an initial synchronization. */
 void kmr_step_begin_sync(struct kmr_step *step);
 

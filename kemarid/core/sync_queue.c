@@ -20,6 +20,11 @@ static void add_qemu(struct kmr_load *load, const struct kmr_pair *pair)
     load->used_mib += pair->demand.memory_mib;
 }
 
+static bool is_behind(enum kmr_spare_stage stage)
+{
+    return stage == KMR_SPARE_INVITED || stage == KMR_SPARE_COPYING;
+}
+
 struct kmr_load kmr_sync_queue_load(const struct kmr_sync_queue *queue)
 {
     struct kmr_load load = queue->limits;
@@ -27,9 +32,17 @@ struct kmr_load kmr_sync_queue_load(const struct kmr_sync_queue *queue)
     for (unsigned i = 0; i < queue->count; i++) {
         const struct kmr_pair *pair = queue->pairs[i];
 
-        if (kmr_phase_has_qemu(pair->phase)) {
+        if (pair->spare.is_local) {
+            load.spare_mib += pair->demand.memory_mib;
+            load.receiving.spares += !pair->spare.caught_up;
+            continue;
+        }
+        /* A dying spare must not make the next one give way, too. */
+        if (kmr_phase_has_qemu(pair->phase) && !pair->spare.is_dying) {
             add_qemu(&load, pair);
         }
+        load.sending.spares += pair->phase == KMR_PHASE_PROTECTED &&
+                               is_behind(pair->spare.choice.stage);
         if (pair->phase == KMR_PHASE_INVITING ||
             pair->phase == KMR_PHASE_SYNCING) {
             add_sync(&load.sending, pair, queue->now_ms);
@@ -65,13 +78,32 @@ static struct kmr_load load_of(const struct kmr_sync_queue *queue,
             (peer = kmr_pair_peer(pair, node)) && !peer->has_qemu) {
             add_qemu(&load, pair);
             add_sync(&load.receiving, pair, queue->now_ms);
+        } else if (pair->spare.choice.stage == KMR_SPARE_INVITED &&
+                   kmr_text_equal(pair->spare.choice.node, node)) {
+            load.spare_mib += pair->demand.memory_mib;
+            load.receiving.spares++;
         }
     }
     return load;
 }
 
+bool kmr_sync_queue_is_waiting(const struct kmr_pair *pair,
+                               const struct kmr_load *load)
+{
+    return kmr_placement_is_due(pair) || pair->spare.wants_node ||
+           (pair->phase == KMR_PHASE_SPARE &&
+            kmr_load_spare_lacks_mib(load, 0) != 0);
+}
+
 static bool goes_before(const struct kmr_pair *a, const struct kmr_pair *b)
 {
+    if (kmr_placement_is_due(a) != kmr_placement_is_due(b)) {
+        return kmr_placement_is_due(a);
+    }
+    /* The least important spare is the first to give way. */
+    if (a->phase == KMR_PHASE_SPARE && b->phase == KMR_PHASE_SPARE) {
+        return a->demand.rank > b->demand.rank;
+    }
     if (a->demand.rank != b->demand.rank) {
         return a->demand.rank < b->demand.rank;
     }
@@ -85,12 +117,13 @@ unsigned kmr_sync_queue_order(const struct kmr_sync_queue *queue,
                               unsigned *ret_order)
 {
     const struct kmr_pair *const *pairs = queue->pairs;
+    struct kmr_load load = kmr_sync_queue_load(queue);
     unsigned count = 0;
 
     for (unsigned i = 0; i < queue->count; i++) {
         unsigned at = count;
 
-        if (!kmr_placement_is_due(pairs[i])) {
+        if (!kmr_sync_queue_is_waiting(pairs[i], &load)) {
             continue;
         }
         for (; at > 0 && goes_before(pairs[i], pairs[ret_order[at - 1]]);
@@ -133,8 +166,11 @@ uint32_t kmr_sync_queue_rate_mib_s(const struct kmr_sync_queue *queue,
                                    uint32_t unlimited_mib_s)
 {
     struct kmr_load from = kmr_sync_queue_load(queue);
-    struct kmr_load to = load_of(queue, pair->peer_node);
+    struct kmr_load to = load_of(queue, pair->phase == KMR_PHASE_PROTECTED
+                                            ? pair->spare.choice.node
+                                            : pair->peer_node);
 
-    return share(share(unlimited_mib_s, from.rate_mib_s, from.sending.all),
-                 to.rate_mib_s, to.receiving.all);
+    return share(share(unlimited_mib_s, from.rate_mib_s,
+                       from.sending.all + from.sending.spares),
+                 to.rate_mib_s, to.receiving.all + to.receiving.spares);
 }

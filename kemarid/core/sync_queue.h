@@ -27,9 +27,17 @@ struct kmr_sync_queue {
 struct kmr_load kmr_sync_queue_load(const struct kmr_sync_queue *queue);
 
 /*
+ * Returns true if `pair` needs a PLACE event on a node with this load: for a
+ * standby, for a spare, or because its local spare has to give way.
+ */
+bool kmr_sync_queue_is_waiting(const struct kmr_pair *pair,
+                               const struct kmr_load *load);
+
+/*
  * Writes the indices of the waiting pairs to `ret_order`, which has room for
- * `count`, and returns their number. They are ordered by rank, then guests that
- * must leave the node come first, and then those that have waited longest.
+ * `count`, and returns their number. Standbys go before spares. They are
+ * ordered by rank, then guests that must leave the node come first, and then
+ * those that have waited longest.
  */
 unsigned kmr_sync_queue_order(const struct kmr_sync_queue *queue,
                               unsigned *ret_order);

@@ -35,6 +35,7 @@ enum kmr_vm_state kmr_vm_state_of_owner(enum kmr_phase phase, bool standbys)
         return KMR_VM_STATE_UNPROTECTED;
     case KMR_PHASE_STOPPED:
     case KMR_PHASE_IDLE:
+    case KMR_PHASE_SPARE:
     case KMR_PHASE_KILLING:
     case KMR_PHASE_STANDBY_STARTING:
     case KMR_PHASE_STANDBY_PREPARING:
@@ -75,6 +76,7 @@ enum kmr_vm_state kmr_vm_state_of_standby(enum kmr_phase phase)
     case KMR_PHASE_SHUTTING_DOWN:
     case KMR_PHASE_CLAIMED:
     case KMR_PHASE_TAKING_OVER:
+    case KMR_PHASE_SPARE:
     case KMR_PHASE_KILLING:
     case KMR_PHASE_COUNT:
         break;

@@ -16,6 +16,7 @@
 #include "core/text.h"
 #include "core/wire_codec.h"
 #include "core/wire_node.h"
+#include "core/wire_spare.h"
 
 #define X(name, text) text,
 KMR_TEXT_OF(kmr_msg_text, kmr_msg_type, KMR_MSGS(X))
@@ -268,7 +269,15 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     size_t part = begin_part(walk);
 
     walk_name(walk, pair->vm, sizeof(pair->vm), false);
-    walk_u8(walk, &pair->phase);
+    if (walk->out && walk->version < KMR_WIRE_SPARES &&
+        pair->phase == KMR_PHASE_SPARE) {
+        /* A spare ends as soon as such a kemarid joins. */
+        walk_u8(walk, &(uint8_t){ KMR_PHASE_KILLING });
+    } else {
+        walk_u8(walk, &pair->phase);
+        walk->bad |=
+            walk->version < KMR_WIRE_SPARES && pair->phase == KMR_PHASE_SPARE;
+    }
     walk_u8(walk, &pair->want);
     if (pair->phase >= KMR_PHASE_COUNT || pair->want > KMR_WANT_PROMOTED) {
         walk->bad = true;
@@ -309,6 +318,8 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_u8(walk, &pair->stream.percent);
         walk_bool(walk, &pair->stream.compressed);
         walk_u8(walk, &pair->stream.period_ms);
+        kmr_wire_spare_status(walk, &pair->spare);
+        walk_network(walk, &pair->spare_network);
     }
     end_part(walk, part);
 }
@@ -427,6 +438,9 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
             walk_u8(walk, &msg->sync_channels);
             walk_bool(walk, &msg->postcopy);
         }
+        if (walk->version >= KMR_WIRE_SPARES) {
+            walk_bool(walk, &msg->spare);
+        }
         break;
     case KMR_MSG_INPUT:
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_INPUT_MAX);
@@ -453,8 +467,12 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_SUSPEND:
         walk_u32(walk, &msg->suspend_s);
         break;
-    case KMR_MSG_MOVE_STANDBY:
-        walk_name(walk, msg->target, sizeof(msg->target), false);
+    case KMR_MSG_MOVE:
+        kmr_wire_spare_move(walk, &msg->move);
+        break;
+    case KMR_MSG_JOIN:
+    case KMR_MSG_DISMISS:
+        kmr_wire_spare_order(walk, msg);
         break;
     case KMR_MSG_EVENT:
         walk_text(walk, msg->from, sizeof(msg->from));

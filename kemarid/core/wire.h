@@ -37,6 +37,7 @@
 #define KMR_WIRE_JOINING 10 /* Kemari 0.1 sends this while a node joins. */
 #define KMR_WIRE_OLDEST 18  /* the version of Kemari 0.1 */
 #define KMR_WIRE_SECURE 19  /* the first with challenges and encryption */
+#define KMR_WIRE_SPARES 19  /* the first with spares */
 #define KMR_WIRE_VERSION 19
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
@@ -72,7 +73,9 @@
     X(SUSPEND, "suspend")               /* see suspension.h */                 \
     X(TASK_REQUEST, "task-request")     /* for all nodes */                    \
     X(TASK_REPLY, "task-reply")         /* a node's result of the task `id` */ \
-    X(MOVE_STANDBY, "move-standby")     /* to `target` */
+    X(MOVE, "move")                     /* see move.h */                       \
+    X(JOIN, "join")                     /* see effect.h */                     \
+    X(DISMISS, "dismiss")               /* likewise */
 
 enum kmr_msg_type {
 #define X(name, text) KMR_MSG_##name,
@@ -83,6 +86,16 @@ enum kmr_msg_type {
 
 /* Returns the text from the table above, as a static string. */
 const char *kmr_msg_text(enum kmr_msg_type type);
+
+/*
+ * Returns true if a type also travels by UDP, because corosync blocks while a
+ * node is failing. Its receiver must tolerate duplicates and any order.
+ */
+static inline bool kmr_msg_is_urgent(enum kmr_msg_type type)
+{
+    return type == KMR_MSG_PAXOS || type == KMR_MSG_JOIN ||
+           type == KMR_MSG_READY;
+}
 
 struct kmr_quantiles {
     uint64_t p50, p95, p99, max;
@@ -159,6 +172,8 @@ struct kmr_pair_status {
     bool draining;                 /* A stop is planned. */
     uint32_t memory_mib, disk_mib; /* see struct kmr_demand */
     bool no_space;                 /* likewise */
+    struct kmr_spare_status spare;
+    struct kmr_network_report spare_network; /* the owner's, toward the spare */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */
@@ -186,6 +201,7 @@ struct kmr_msg {
     uint32_t blob_len;
     bool secret;   /* It is never sent unencrypted. This is not on the wire. */
     bool moving;   /* INVITE: for a migration */
+    bool spare;    /* INVITE: as a spare */
     bool postcopy; /* INVITE: by post-copy */
     char from[32], to[32];        /* EVENT: the old and the new state */
     uint64_t time_us, mono_us;    /* EVENT: wall and monotonic clocks */
@@ -200,6 +216,7 @@ struct kmr_msg {
     uint64_t target_boot;
     uint32_t settle_ms;
     struct kmr_verify_request verify;
+    struct kmr_move_request move;
     uint32_t suspend_s; /* SUSPEND: the duration, or 0 to resume */
     bool last;          /* STATUS: this is the last message of the report. */
     uint16_t count;

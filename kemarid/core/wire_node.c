@@ -33,6 +33,11 @@ void kmr_wire_node_load(struct walk *walk, struct kmr_load *load)
     walk_u64(walk, &load->used_mib);
     walk_syncs(walk, &load->sending);
     walk_syncs(walk, &load->receiving);
+    if (walk->version >= KMR_WIRE_SPARES) {
+        walk_u64(walk, &load->spare_mib);
+        walk_u32(walk, &load->sending.spares);
+        walk_u32(walk, &load->receiving.spares);
+    }
     end_part(walk, part);
 }
 

@@ -43,8 +43,7 @@ void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg)
                kmr_msg_text(msg->type));
         return;
     }
-    if (msg->type == KMR_MSG_PAXOS) {
-        /* Corosync blocks while a node is failing, so votes also go by UDP. */
+    if (kmr_msg_is_urgent(msg->type)) {
         kmr_udp_channel_send(daemon->udp, buf, len);
     }
     if (msg->secret || (msg->blob && kmr_broadcast_can_encrypt(daemon, msg))) {

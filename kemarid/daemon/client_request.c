@@ -20,6 +20,7 @@
 #include "daemon/cluster_task.h"
 #include "daemon/hardware_report.h"
 #include "daemon/health_query.h"
+#include "daemon/move_request.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/pending_request.h"
@@ -294,9 +295,9 @@ static void health(const struct request *req)
     kmr_health_query_reply(req->daemon, req->client);
 }
 
-static void move_standby(const struct request *req)
+static void move(const struct request *req)
 {
-    kmr_rebalance_request_move(req->vm, req->client, req->argv[1]);
+    kmr_move_request_send(req->vm, req->client, req->argc, req->argv);
 }
 
 static void promote_early(const struct request *req)
@@ -361,6 +362,13 @@ static bool to_query(const struct request *req)
     return has_option(req, "--list") || has_option(req, "--status");
 }
 
+/* Pacemaker lets that group drain a node anyway. */
+static bool to_drain(const struct request *req)
+{
+    return kmr_ipc_value(req->argc, req->argv, "id")[0] == '\0' &&
+           kmr_ipc_value(req->argc, req->argv, "to")[0] == '\0';
+}
+
 static bool to_compare(const struct request *req)
 {
     return strcmp(req->argv[1], kmr_verify_action_text(KMR_VERIFY_COMPARE)) ==
@@ -395,7 +403,7 @@ static const struct route {
     { "handover", handover, .args = 1, .vm = true, .haclient = always },
     { "hardware", hardware, .args = 0 },
     { "health", health, .args = 0, .haclient = always },
-    { "move-standby", move_standby, .args = 2, .vm = true },
+    { "move", move, .args = 2, .vm = true, .haclient = to_drain },
     { "promote-early", promote_early, .args = 1, .vm = true },
     { "rebalance", rebalance, .args = 0, .haclient = always },
     { "recording", save_recording, .args = 0 },

@@ -49,4 +49,11 @@ void kmr_device_change_on_tray_moved(struct kmr_vm *vm)
                      vm->pair.peer);
         kmr_vm_step(vm, &event);
     }
+    if (kmr_pair_owns(&vm->pair) && vm->pair.phase != KMR_PHASE_PROTECTED &&
+        vm->pair.spare.choice.id[0]) {
+        kmr_text_set(event.reason, sizeof(event.reason), "a CD was changed");
+        kmr_text_set(event.invite_reply.id, sizeof(event.invite_reply.id),
+                     vm->pair.spare.choice.id);
+        kmr_vm_step(vm, &event);
+    }
 }

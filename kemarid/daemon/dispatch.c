@@ -144,6 +144,8 @@ static void execute_effect(struct kmr_vm *vm, const struct kmr_effect *effect)
     case KMR_EFFECT_READY:
     case KMR_EFFECT_REFUSE:
     case KMR_EFFECT_DROP:
+    case KMR_EFFECT_JOIN:
+    case KMR_EFFECT_DISMISS:
     case KMR_EFFECT_HANDOVER:
     case KMR_EFFECT_TAKEOVER:
         send_effect(vm, effect);
@@ -250,6 +252,28 @@ static void report_postcopy(struct kmr_vm *vm, enum kmr_reason_code old_code,
     }
 }
 
+/* Adds the events of the owner's spare, which change no phase either. */
+static void report_spare(struct kmr_vm *vm, enum kmr_feed_state old_state,
+                         unsigned old_failures)
+{
+    const struct kmr_spare *spare = &vm->pair.spare;
+    bool follows = spare->feed.state == KMR_FEED_FOLLOWING;
+
+    if (spare->failures > old_failures) {
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "spare", "failed",
+                            spare->failure);
+    } else if (spare->choice.node[0] && spare->feed.state != old_state &&
+               (follows || spare->feed.state == KMR_FEED_COPYING)) {
+        g_autofree char *text =
+            g_strdup_printf("the spare on %s %s", spare->choice.node,
+                            follows ? "has caught up" : "is copying");
+
+        qb_log(LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "spare",
+                            follows ? "following" : "copying", text);
+    }
+}
+
 /* Handles one event. kmr_vm_step() ensures that calls never nest. */
 static void step(struct kmr_vm *vm, struct kmr_event *event)
 {
@@ -264,6 +288,9 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     bool draining = vm->pair.drain_ms != 0;
     bool suspended = vm->pair.suspended_until_ms != 0;
     uint64_t generation = vm->pair.consensus.record.generation;
+    uint64_t spare_digest = kmr_message_spare_digest(&vm->pair);
+    enum kmr_feed_state feed_state = vm->pair.spare.feed.state;
+    unsigned spare_failures = vm->pair.spare.failures;
     uint64_t start_us = kmr_now_us();
 
     assert(!running && !kmr_loop_in_source_callback());
@@ -299,6 +326,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     kmr_memory_keeper_update(vm);
     check_phase(vm);
     report_postcopy(vm, code, fallback_ms);
+    report_spare(vm, feed_state, spare_failures);
     /*
      * 4. Tell the other nodes about a change of the phase, the role that
      *    Pacemaker wants, the guest's run state, a same-named domain that
@@ -311,6 +339,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     }
     if (event->type == KMR_EVENT_REPLICA || event->type == KMR_EVENT_DAMAGE ||
         event->type == KMR_EVENT_SUSPEND ||
+        spare_digest != kmr_message_spare_digest(&vm->pair) ||
         draining != (vm->pair.drain_ms != 0)) {
         kmr_status_schedule(vm->daemon);
     }

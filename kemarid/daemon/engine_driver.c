@@ -15,7 +15,6 @@
 #include <string.h>
 
 #include <glib.h>
-#include <qb/qbdefs.h>
 #include <qb/qblog.h>
 
 #include "cluster/links.h"
@@ -25,7 +24,6 @@
 #include "core/postcopy.h"
 #include "core/process.h"
 #include "core/text.h"
-#include "daemon/bitmap_file.h"
 #include "daemon/frame_relay.h"
 #include "daemon/guest_watch.h"
 #include "daemon/memory_keeper.h"
@@ -34,39 +32,18 @@
 #include "daemon/online_verify.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
-#include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
-#include "daemon/stream_setup.h"
+#include "daemon/stream_commands.h"
 #include "hypervisor/qmp_client.h"
-#include "hypervisor/smc.h"
-#include "hypervisor/stream_address.h"
 
 #define POLL_MS 5000u           /* the normal poll interval */
 #define POLL_FAST_MS 500u       /* the interval during a sync or an overload */
 #define POLL_TRANSITION_MS 100u /* the delay after a phase change */
-#define SEQUENCE_MAX 7          /* as needed by build_stream_sequence() */
-/* With several per timeout, one late heartbeat causes no takeover. */
-#define HEARTBEATS_PER_TIMEOUT 4u
-
-/* A sequence holds the QMP commands for one command of the state machine. */
-struct sequence {
-    char text[SEQUENCE_MAX][KMR_QMP_COMMAND_MAX];
-    unsigned count, current;
-    unsigned may_fail; /* Bit n is set if QEMU may reject text[n]. */
-    enum kmr_command command;
-    uint32_t tag; /* identifies the command in KMR_EVENT_DONE */
-};
 
 struct kmr_engine_driver {
-    struct sequence sequence;
-    char address[KMR_NODE_MAX]; /* the standby's migration URI */
-    uint32_t staging_mib;       /* the size of the standby's staging buffer */
-    uint32_t link_mbit;         /* the speed of the standby's NIC, or 0 */
-    uint32_t rate_mib_s;        /* the bandwidth limit that QEMU has */
-    bool compares_ram;          /* The standby can compare its RAM. */
-    struct kmr_links *links;    /* to the inviting primary, or NULL */
-    unsigned unreached; /* standbys in a row that the primary never reached */
+    struct kmr_sequence sequence;
+    struct kmr_stream_end end;
     struct kmr_timer poll;
     uint64_t polled_generation; /* pair.engine_generation at the last poll */
     bool overloaded;            /* The engine asks to continue unprotected. */
@@ -91,28 +68,28 @@ void kmr_engine_driver_reset(struct kmr_vm *vm)
 
 void kmr_engine_driver_on_invite(struct kmr_vm *vm, const char *addresses)
 {
-    g_clear_pointer(&vm->engine->links, kmr_links_free);
-    vm->engine->links =
+    g_clear_pointer(&vm->engine->end.links, kmr_links_free);
+    vm->engine->end.links =
         kmr_links_test(vm->daemon->config.replication_address, addresses);
 }
 
 void kmr_engine_driver_fill_ready(const struct kmr_vm *vm, struct kmr_msg *msg)
 {
-    kmr_text_set(msg->address, sizeof(msg->address), vm->engine->address);
-    msg->staging_mib = vm->engine->staging_mib;
-    msg->link_mbit = vm->engine->link_mbit;
+    kmr_text_set(msg->address, sizeof(msg->address), vm->engine->end.address);
+    msg->staging_mib = vm->engine->end.staging_mib;
+    msg->link_mbit = vm->engine->end.link_mbit;
     msg->sync_channels = vm->sync_channels;
     msg->compares_ram = kmr_memory_keeper_can_compare(vm);
 }
 
 void kmr_engine_driver_on_ready(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
-    kmr_text_set(vm->engine->address, sizeof(vm->engine->address),
+    kmr_text_set(vm->engine->end.address, sizeof(vm->engine->end.address),
                  msg->address);
-    vm->engine->staging_mib = msg->staging_mib;
-    vm->engine->link_mbit = msg->link_mbit;
+    vm->engine->end.staging_mib = msg->staging_mib;
+    vm->engine->end.link_mbit = msg->link_mbit;
     vm->sync_channels = msg->sync_channels;
-    vm->engine->compares_ram = msg->compares_ram;
+    vm->engine->end.compares_ram = msg->compares_ram;
 }
 
 bool kmr_engine_driver_is_local(const struct kmr_vm *vm, const char *instance)
@@ -136,6 +113,7 @@ void kmr_engine_driver_on_status(struct kmr_vm *vm,
     event.engine.silent_ms = (uint32_t)MIN(status->silent_ms, UINT32_MAX);
     event.engine.generation = status->generation;
     event.engine.checkpoint = status->checkpoint;
+    event.engine.feed = status->feed;
     kmr_text_set(event.engine.id, sizeof(event.engine.id), status->instance);
     kmr_text_set(event.engine.peer, sizeof(event.engine.peer), status->peer);
     kmr_text_set(event.reason, sizeof(event.reason), status->reason);
@@ -153,7 +131,7 @@ void kmr_engine_driver_on_status(struct kmr_vm *vm,
 static void on_queried(const struct kmr_qmp_client_reply *reply, void *user)
 {
     struct kmr_vm *vm = user;
-    struct sequence *sequence = &vm->engine->sequence;
+    struct kmr_sequence *sequence = &vm->engine->sequence;
     struct kmr_qmp_status status;
     uint32_t tag = sequence->tag;
     enum kmr_command command = sequence->command;
@@ -183,7 +161,7 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
                               void *user)
 {
     struct kmr_vm *vm = user;
-    struct sequence *sequence = &vm->engine->sequence;
+    struct kmr_sequence *sequence = &vm->engine->sequence;
     char text[KMR_REASON_MAX];
 
     bool passed =
@@ -208,7 +186,7 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
 
 static void run_sequence(struct kmr_vm *vm)
 {
-    struct sequence *sequence = &vm->engine->sequence;
+    struct kmr_sequence *sequence = &vm->engine->sequence;
     int err;
 
     err = kmr_qemu_monitor_send(vm, sequence->text[sequence->current],
@@ -219,129 +197,9 @@ static void run_sequence(struct kmr_vm *vm)
     }
 }
 
-/* Writes the QMP command that gives the engine its identity and settings. */
-static void format_prepare(struct kmr_vm *vm, const struct kmr_effect *effect,
-                           char *ret_text)
-{
-    const struct kmr_vm_config *config = &vm->config;
-    /* An ID that the peer does not know forces a full comparison. */
-    const char *replica_uuid =
-        vm->replica_uuid[0] ? vm->replica_uuid : effect->id;
-    const struct kmr_qmp_settings settings = {
-        .data_id = vm->pair.consensus.record.replicated ? replica_uuid : NULL,
-        /* Heartbeats are used only if a takeover needs no node fencing. */
-        .heartbeat_interval_ms =
-            kmr_record_needs_no_fencing(&vm->pair.consensus.record)
-                ? config->timeouts.heartbeat_ms / HEARTBEATS_PER_TIMEOUT
-                : 0,
-        .timeout_ms = config->timeouts.stream_ms,
-        .interval_ms = config->checkpoint_interval_ms,
-        .min_interval_ms = config->checkpoint_period_ms,
-        .max_in_flight = config->max_in_flight,
-        .sync_channels = vm->sync_channels,
-        /* Without throttling, a busy guest could never leave this node. */
-        .overload =
-            kmr_pair_must_move(&vm->pair) ? "throttle" : config->overload,
-        /*
-         * The engines negotiate the smaller size only after the initial sync.
-         * But that sync already needs it: it ends when the remainder fits.
-         */
-        .staging_mib = QB_MIN(config->staging_mib, vm->engine->staging_mib),
-    };
-
-    kmr_qmp_prepare(effect->id, effect->peer, effect->generation, &settings,
-                    ret_text, KMR_QMP_COMMAND_MAX);
-}
-
-/*
- * Builds the commands that start the replication stream. The last one is
- * `migrate` on the primary, and `migrate-incoming` on the standby. Returns 0 or
- * -errno.
- */
-static int build_stream_sequence(struct kmr_vm *vm,
-                                 const struct kmr_effect *effect, bool standby)
-{
-    struct sequence *sequence = &vm->engine->sequence;
-    char dir[KMR_CONFIG_TEXT_MAX];
-    const char *kind;
-    unsigned n = 0;
-    int err = kmr_stream_setup_tls(vm, standby ? effect->id : effect->peer,
-                                   &kind, dir, sizeof(dir));
-
-    /* QEMU must first load the saved list of blocks where replicas differ. */
-    if (err || (err = kmr_mismatch_restore(vm))) {
-        return err;
-    }
-    if (standby) {
-        kmr_memory_keeper_pass(vm);
-    } else if (vm->engine->compares_ram) {
-        kmr_memory_keeper_compare(vm, effect->peer);
-    }
-    format_prepare(vm, effect, sequence->text[n++]);
-    sequence->may_fail = 0;
-    if (!standby && kmr_config_compresses(&vm->config, vm->engine->link_mbit)) {
-        sequence->may_fail |= 1u << n; /* Release 0.1 lacks the command. */
-        kmr_text_set(sequence->text[n++], KMR_QMP_COMMAND_MAX,
-                     KMR_QMP("x-kemari-compress"));
-    }
-    kmr_qmp_set_capability(sequence->text[n++], KMR_QMP_COMMAND_MAX);
-    if (kind) {
-        /* Old credentials exist only if this QEMU has had a stream before. */
-        sequence->may_fail |= 1u << n;
-        kmr_qmp_remove_tls_creds(standby, sequence->text[n++],
-                                 KMR_QMP_COMMAND_MAX);
-        err = kmr_qmp_add_tls_creds(kind, dir, standby, sequence->text[n++],
-                                    KMR_QMP_COMMAND_MAX);
-    }
-    vm->engine->rate_mib_s = kmr_node_load_rate_mib_s(vm);
-    kmr_qmp_set_parameters(kind, standby, vm->engine->rate_mib_s,
-                           sequence->text[n++], KMR_QMP_COMMAND_MAX);
-    if (err == 0 && kmr_migration_uses_postcopy(vm->pair.migration)) {
-        err = kmr_qmp_postcopy(vm->engine->address,
-                               vm->pair.migration == KMR_MIGRATION_HYBRID,
-                               sequence->text[n++], KMR_QMP_COMMAND_MAX);
-    } else if (err == 0) {
-        g_autofree char *uri =
-            kmr_smc_uri(vm->engine->address, vm->daemon->config.transport);
-
-        err = kmr_qmp_migrate(uri, standby, sequence->text[n++],
-                              KMR_QMP_COMMAND_MAX);
-    }
-    sequence->count = n;
-    return err;
-}
-
-/* Chooses the standby's address, and builds the commands to listen on it. */
-static int build_standby_sequence(struct kmr_vm *vm,
-                                  const struct kmr_effect *effect)
-{
-    const char *host;
-    int port;
-
-    /* An earlier kemarid may have got the invitation. */
-    if (!vm->engine->links) {
-        kmr_engine_driver_on_invite(vm, "");
-    }
-    host = kmr_links_choose(vm->engine->links, vm->engine->unreached++);
-    port = kmr_stream_setup_port(vm->daemon, host);
-    if (port < 0) {
-        return port;
-    }
-    if (kmr_stream_address_uri(host, (uint16_t)port, vm->engine->address,
-                               sizeof(vm->engine->address)) < 0) {
-        return -ENAMETOOLONG;
-    }
-    qb_log(LOG_NOTICE, "pair %s: the standby listens at %s", vm->pair.vm,
-           vm->engine->address);
-    vm->engine->staging_mib = vm->config.staging_mib;
-    vm->engine->link_mbit = kmr_links_mbit(vm->engine->links, host);
-    kmr_bitmap_file_pass(vm);
-    return build_stream_sequence(vm, effect, true);
-}
-
 static void on_reserved(struct kmr_vm *vm, const char *error)
 {
-    const struct sequence *sequence = &vm->engine->sequence;
+    const struct kmr_sequence *sequence = &vm->engine->sequence;
 
     kmr_qemu_command_done(vm, sequence->command, sequence->tag, !error, false,
                           error);
@@ -376,7 +234,7 @@ static bool renew_reservation(struct kmr_vm *vm)
 void kmr_engine_driver_execute(struct kmr_vm *vm,
                                const struct kmr_effect *effect)
 {
-    struct sequence *sequence = &vm->engine->sequence;
+    struct kmr_sequence *sequence = &vm->engine->sequence;
     int err = 0;
 
     if (retries_io(sequence->command)) {
@@ -398,11 +256,17 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         kmr_qemu_start(vm, effect);
         return;
     case KMR_COMMAND_PREPARE:
-        err = build_standby_sequence(vm, effect);
+    case KMR_COMMAND_LISTEN:
+        err = kmr_stream_commands_build(vm, effect, &vm->engine->end, sequence);
+        break;
+    case KMR_COMMAND_END_FEED:
+        strcpy(sequence->text[0], KMR_QMP("x-kemari-drop-spare"));
         break;
     case KMR_COMMAND_SYNC:
         kmr_status_report_period(vm);
-        err = build_stream_sequence(vm, effect, false);
+        /* fall through */
+    case KMR_COMMAND_FEED:
+        err = kmr_stream_commands_build(vm, effect, &vm->engine->end, sequence);
         kmr_timer_start(&vm->engine->poll, POLL_FAST_MS, poll_engine, vm);
         break;
     case KMR_COMMAND_CONFIRM:
@@ -515,7 +379,10 @@ static void poll_engine(void *data)
     struct kmr_vm *vm = data;
     bool syncing = vm->pair.phase == KMR_PHASE_SYNCING;
     /* An overloaded guest is slowed down until kemarid has decided. */
-    bool fast = syncing || vm->engine->overloaded ||
+    bool fast = syncing || vm->pair.spare.hurried ||
+                (kmr_pair_owns(&vm->pair) &&
+                 vm->pair.spare.choice.stage == KMR_SPARE_COPYING) ||
+                vm->engine->overloaded ||
                 kmr_postcopy_is_incomplete(vm->pair.postcopy.status);
 
     if (!kmr_phase_has_qemu(vm->pair.phase)) {
@@ -532,6 +399,10 @@ static void poll_engine(void *data)
     kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_poll);
     kmr_guest_watch_query(vm);
     kmr_node_load_query_memory(vm);
+    kmr_node_load_measure_cpus(vm);
+    if (vm->pair.spare.caught_up) {
+        vm->engine->end.unreached = 0;
+    }
     if (sends_memory(&vm->pair)) {
         kmr_qemu_monitor_send(vm, KMR_QMP("query-migrate"), on_progress);
     }
@@ -540,7 +411,7 @@ static void poll_engine(void *data)
         kmr_qemu_monitor_send(vm, KMR_QMP("x-kemari-expedite"), NULL);
     }
     if (syncing) {
-        kmr_node_load_update_rate(vm, &vm->engine->rate_mib_s);
+        kmr_node_load_update_rate(vm, &vm->engine->end.rate_mib_s);
     }
 }
 
@@ -556,7 +427,7 @@ void kmr_engine_driver_on_transition(struct kmr_vm *vm)
 {
     if (vm->pair.phase == KMR_PHASE_STANDBY_SYNCING ||
         vm->pair.phase == KMR_PHASE_SYNCHRONIZED || kmr_pair_owns(&vm->pair)) {
-        vm->engine->unreached = 0;
+        vm->engine->end.unreached = 0;
     }
     if (vm->pair.phase != KMR_PHASE_SYNCING &&
         vm->pair.phase != KMR_PHASE_IN_SYNC) {
@@ -591,6 +462,6 @@ void kmr_engine_driver_attach(struct kmr_vm *vm)
 void kmr_engine_driver_detach(struct kmr_vm *vm)
 {
     kmr_timer_stop(&vm->engine->poll);
-    g_clear_pointer(&vm->engine->links, kmr_links_free);
+    g_clear_pointer(&vm->engine->end.links, kmr_links_free);
     g_clear_pointer(&vm->engine, g_free);
 }

@@ -149,9 +149,9 @@ static void summarize_pair(const struct kmr_vm *vm,
         .owns = kmr_pair_hosts_guest(pair),
         .nonpromotable = pair->nonpromotable,
         .no_network = pair->network.move == KMR_NETWORK_MOVE_REFUSED,
-        /* A move can start if the standby stays and no vote is in progress. */
-        .ready = pair->phase == KMR_PHASE_PROTECTED && !pair->replacing &&
-                 pair->claim == KMR_CLAIM_NONE,
+        /* A move can start if no vote is in progress. */
+        .ready =
+            pair->phase == KMR_PHASE_PROTECTED && pair->claim == KMR_CLAIM_NONE,
         .busy = pair->phase == KMR_PHASE_HANDING_OVER ||
                 pair->phase == KMR_PHASE_HANDED_OVER,
     };
@@ -397,7 +397,8 @@ void kmr_host_health_on_memory_failure(struct kmr_vm *vm, bool guest,
         kmr_health_request_move(&daemon->health->core, vm->pair.vm, verdict,
                                 text);
         kmr_host_health_evaluate(daemon);
-    } else if (kmr_pair_hosts_standby(&vm->pair) &&
+    } else if ((kmr_pair_hosts_standby(&vm->pair) ||
+                vm->pair.phase == KMR_PHASE_SPARE) &&
                verdict != KMR_VERDICT_NOTE) {
         /* The standby has lost a page, so it must be replaced. */
         struct kmr_event drop = { .type = KMR_EVENT_DROP };

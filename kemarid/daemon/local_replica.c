@@ -248,8 +248,9 @@ void kmr_local_replica_submit(struct kmr_vm *vm)
     bool later = vm->pair.phase == KMR_PHASE_CLAIMED ||
                  vm->pair.phase == KMR_PHASE_TAKING_OVER;
 
-    kmr_timer_start(&vm->replica->store_timer, later ? KMR_SETTLE_MS / 2 : 0,
-                    start_store, vm);
+    kmr_timer_start(&vm->replica->store_timer,
+                    later ? kmr_pair_settle_ms(&vm->pair) / 2 : 0, start_store,
+                    vm);
 }
 
 void kmr_local_replica_attach(struct kmr_vm *vm)

@@ -116,7 +116,7 @@ static void discard_excess(struct kmr_daemon *daemon)
             continue;
         }
         mib = (uint32_t)(lseek(vm->keeper->fd, 0, SEEK_END) >> 20);
-        if (kmr_load_lacks_mib(&load, mib) != 0) {
+        if (kmr_load_spare_lacks_mib(&load, mib) != 0) {
             discard(vm, "other VMs need the memory");
         } else {
             load.used_mib += mib;

@@ -54,6 +54,7 @@
 
 struct kmr_network_watch {
     struct kmr_network_session session;
+    struct kmr_network_session spare_session; /* the owner's, with its spare */
     /* for each NIC, the TAP device for its probes, or "" to use its bridge */
     char ports[KMR_NICS_MAX][KMR_IFNAME_MAX];
     struct kmr_live_domain live;
@@ -63,24 +64,10 @@ struct kmr_network_watch {
     bool announcing;                 /* An announce-self is in flight. */
 };
 
-/* Returns the status from the node of the peer QEMU (`pair.peer`), or NULL. */
-static const struct kmr_pair_status *peer_status(const struct kmr_vm *vm)
-{
-    for (unsigned i = 0; vm->pair.peer[0] && i < KMR_GROUP_MAX; i++) {
-        const struct kmr_pair_status *status = kmr_status_of_member(vm, i);
-
-        if (status && strcmp(status->instance, vm->pair.peer) == 0) {
-            return status;
-        }
-    }
-    return NULL;
-}
-
 static void send_probes(struct kmr_vm *vm,
+                        const struct kmr_network_report *local,
                         const struct kmr_network_report *peer)
 {
-    const struct kmr_network_report *local = &vm->network->session.report;
-
     for (unsigned i = 0; i < local->count; i++) {
         const struct kmr_nic *nic = &local->nics[i];
         const struct kmr_nic *target = kmr_network_probe_target(nic, peer);
@@ -104,6 +91,13 @@ static void send_probes(struct kmr_vm *vm,
     }
 }
 
+static void count_probe(struct kmr_vm *vm,
+                        const struct kmr_network_probe *probe)
+{
+    kmr_network_receive(&vm->network->session, probe);
+    kmr_network_receive(&vm->network->spare_session, probe);
+}
+
 /* The loop does not watch the socket, so a flood can't keep it busy. */
 static void receive_probes(const struct kmr_daemon *daemon)
 {
@@ -115,7 +109,7 @@ static void receive_probes(const struct kmr_daemon *daemon)
             return;
         }
         for (unsigned i = 0; !err && i < daemon->vm_count; i++) {
-            kmr_network_receive(&daemon->vms[i]->network->session, &probe);
+            count_probe(daemon->vms[i], &probe);
         }
     }
 }
@@ -138,7 +132,7 @@ static void receive_on_ports(struct kmr_vm *vm)
             if (!err &&
                 !memcmp(probe.nic, session->report.nics[i].id, KMR_MAC_BYTES)) {
                 strcpy(probe.bridge, session->report.nics[i].bridge);
-                kmr_network_receive(session, &probe);
+                count_probe(vm, &probe);
             }
         }
     }
@@ -167,9 +161,22 @@ static void report_change(struct kmr_vm *vm,
     }
 }
 
-/* On the owner: evaluates both nodes' reports, and passes on any change. */
+/* A planned switch needs what a handover to the spare's node would need. */
+static enum kmr_network_move judge_spare(const struct kmr_vm *vm,
+                                         const struct kmr_pair_status *spare)
+{
+    struct kmr_network_verdict verdict;
+
+    kmr_network_evaluate(&vm->network->spare_session.report, "",
+                         spare ? &spare->network : NULL, "", &verdict);
+    kmr_status_require_storage(spare, &verdict);
+    return verdict.move;
+}
+
+/* On the owner: evaluates the nodes' reports, and passes on any change. */
 static void notify_pair(struct kmr_vm *vm,
-                        const struct kmr_network_report *peer)
+                        const struct kmr_network_report *peer,
+                        const struct kmr_pair_status *spare)
 {
     const struct kmr_pair *pair = &vm->pair;
     uint32_t hold_ms =
@@ -180,7 +187,9 @@ static void notify_pair(struct kmr_vm *vm,
     kmr_network_evaluate(&vm->network->session.report, pair->node, peer,
                          pair->peer_node, &verdict);
     report_change(vm, &verdict);
-    kmr_status_require_storage(peer_status(vm), &verdict);
+    kmr_status_require_storage(kmr_status_of_instance(vm, pair->peer),
+                               &verdict);
+    event.network.spare_move = judge_spare(vm, spare);
     /*
      * `move` says whether a handover is refused, allowed or wanted. It is
      * wanted only once the fault has lasted for `hold_ms`.
@@ -189,6 +198,7 @@ static void notify_pair(struct kmr_vm *vm,
         kmr_network_debounce(&vm->network->session, verdict.move, hold_ms,
                              kmr_now_ms());
     if (event.network.move != pair->network.move ||
+        event.network.spare_move != pair->network.spare_move ||
         strcmp(verdict.reason, pair->network.reason) != 0) {
         kmr_text_set(event.reason, sizeof(event.reason), verdict.reason);
         kmr_vm_step(vm, &event);
@@ -197,30 +207,53 @@ static void notify_pair(struct kmr_vm *vm,
 }
 
 /*
- * Exchanges probes with the peer, and publishes the result. A new peer is
- * probed at once, so that a handover does not have to wait for the timer.
+ * Exchanges probes with `peer`, which may be NULL. A new one is probed at once,
+ * so that a handover does not have to wait for the timer.
  */
-static void update(struct kmr_vm *vm, bool probes_due)
+static void exchange(struct kmr_vm *vm, struct kmr_network_session *session,
+                     const struct kmr_network_report *peer, bool probes_due)
 {
-    struct kmr_network_session *session = &vm->network->session;
-    const struct kmr_pair_status *status = peer_status(vm);
-    const struct kmr_network_report *peer = status ? &status->network : NULL;
     /* `changed` is true if the other nodes need our new report. */
     bool changed = kmr_network_set_peer(session, peer);
 
     if (peer && (probes_due || changed)) {
         changed |= kmr_network_count_sent(session);
-        send_probes(vm, peer);
+        send_probes(vm, &session->report, peer);
     }
     receive_probes(vm->daemon);
     receive_on_ports(vm);
-    changed |= kmr_network_count_lost(session, peer);
-    kmr_status_set_network(vm, &session->report);
-    if (changed) {
+    if (kmr_network_count_lost(session, peer) || changed) {
         kmr_status_schedule(vm->daemon);
     }
-    if (kmr_pair_owns(&vm->pair)) {
-        notify_pair(vm, peer);
+}
+
+static void publish(struct kmr_vm *vm)
+{
+    kmr_status_set_network(vm, &vm->network->session.report,
+                           &vm->network->spare_session.report);
+}
+
+static void update(struct kmr_vm *vm, bool probes_due)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    const struct kmr_pair_status *status =
+        kmr_status_of_instance(vm, pair->peer);
+    const struct kmr_pair_status *spare =
+        kmr_pair_owns(pair) ? kmr_status_of_instance(vm, pair->spare.choice.id)
+                            : NULL;
+    const struct kmr_network_report *peer = NULL;
+
+    if (status) {
+        peer = pair->spare.is_local ? &status->spare_network : &status->network;
+    }
+    exchange(vm, &vm->network->session, peer, probes_due);
+    if (spare || vm->network->spare_session.report.peer_token) {
+        exchange(vm, &vm->network->spare_session,
+                 spare ? &spare->network : NULL, probes_due);
+    }
+    publish(vm);
+    if (kmr_pair_owns(pair)) {
+        notify_pair(vm, peer, spare);
     }
 }
 
@@ -332,7 +365,10 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
      */
     while (session->report.token == 0) {
         session->report.token = (uint64_t)g_random_int() << 32;
+        vm->network->spare_session.report.token =
+            session->report.token + INT32_MAX;
     }
+    kmr_network_set_links(&vm->network->spare_session, nics, count);
     if (kmr_network_set_links(session, nics, count) ||
         session->report.host_only != vm->network->live.host_only) {
         session->report.host_only = vm->network->live.host_only;
@@ -451,19 +487,23 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 {
     update_macvtaps(vm);
     /* A small guest may be in sync before the first periodic check. */
-    if (phase == KMR_PHASE_INVITING || phase == KMR_PHASE_STANDBY_READY) {
+    if (phase == KMR_PHASE_INVITING || phase == KMR_PHASE_STANDBY_READY ||
+        phase == KMR_PHASE_SPARE) {
         struct kmr_bridge_scan *scan = kmr_bridge_scan_new(KMR_SYS_NET);
 
         check_links(vm, scan);
         kmr_bridge_scan_free(scan);
-        vm->invited_settings = vm->network->live.settings;
+        /* A spare has the settings of an earlier time. */
+        if (vm->pair.spare.choice.stage == KMR_SPARE_NONE) {
+            vm->invited_settings = vm->network->live.settings;
+        }
         vm->network->replace_ms = 0;
         update(vm, false);
     } else if (!kmr_phase_has_qemu(phase)) {
         kmr_live_domain_clear(&vm->network->live);
         memset(vm->network, 0, sizeof(*vm->network));
         vm->invited_settings = 0;
-        kmr_status_set_network(vm, &vm->network->session.report);
+        publish(vm);
     }
 }
 

@@ -48,6 +48,7 @@ struct kmr_node_attrs {
     bool needs_purge;       /* Attributes are set that the VM lacks at rest. */
     bool has_state;         /* kemari-VM-state is set. */
     bool has_disks;         /* kemari-VM-disks is set. */
+    bool has_spare;         /* kemari-VM-spare is set. */
     struct kmr_inst owner;  /* at the last update */
 };
 
@@ -152,8 +153,34 @@ static void schedule_purge(struct kmr_vm *vm)
     }
 }
 
+/* The lag is rounded up to a power of ten, which limits the CIB writes. */
+static void publish_spare(struct kmr_vm *vm,
+                          const struct kmr_spare_status *spare)
+{
+    const char *state = spare ? kmr_status_spare_state(spare) : NULL;
+    g_autofree char *text = NULL;
+    uint64_t bound_s = 10;
+
+    if (state && spare->connected && spare->percent < 100) {
+        text = g_strdup_printf("%s: %s %d%%", spare->choice.node, state,
+                               spare->percent / 10 * 10);
+    } else if (state && spare->connected) {
+        while (bound_s <= spare->lag_ms / 1000) {
+            bound_s *= 10;
+        }
+        text = g_strdup_printf("%s: %s, lag under %" PRIu64 "s",
+                               spare->choice.node, state, bound_s);
+    } else if (state) {
+        text = g_strdup_printf("%s: %s", spare->choice.node, state);
+    }
+    set_attr(vm, "spare", text);
+    vm->attrs->needs_purge |= vm->attrs->has_spare && !text;
+    vm->attrs->has_spare = text != NULL;
+}
+
 static void delete_state(struct kmr_vm *vm)
 {
+    publish_spare(vm, NULL);
     set_attr(vm, "state", NULL);
     set_attr(vm, "peer", NULL);
     set_attr(vm, "lag", NULL);
@@ -244,6 +271,7 @@ static void publish_status(void *data)
         return;
     }
     publish_state(vm, &view);
+    publish_spare(vm, &view.local.spare);
     set_attr(vm, "peer", pair->peer_node[0] ? pair->peer_node : NULL);
     if (pair->phase == KMR_PHASE_PROTECTED) {
         /* The idle time between two checkpoints does not count as lag. */

@@ -9,6 +9,8 @@
  */
 #include "daemon/node_load.h"
 
+#include <stdlib.h>
+
 #include "common/clock.h"
 #include "common/proc.h"
 #include "core/text.h"
@@ -17,6 +19,9 @@
 
 /* By default, the rest is left to the host and to the QEMUs' own data. */
 #define VM_MEMORY_PERCENT 90u
+
+/* A guest that has just moved, a starting QEMU and Pacemaker want one each. */
+#define IDLE_CPUS 3
 
 static uint32_t memory_limit_mib(const struct kmr_config *config)
 {
@@ -75,6 +80,14 @@ void kmr_node_load_update_rate(struct kmr_vm *vm, uint32_t *rate_mib_s)
         kmr_qemu_monitor_send(vm, text, NULL) == 0) {
         *rate_mib_s = share_mib_s;
     }
+}
+
+void kmr_node_load_measure_cpus(struct kmr_vm *vm)
+{
+    double busy;
+
+    vm->pair.demand.idle_cpus =
+        getloadavg(&busy, 1) == 1 && busy + IDLE_CPUS <= g_get_num_processors();
 }
 
 static void set_memory(struct kmr_vm *vm, uint64_t guest_bytes,

@@ -30,4 +30,7 @@ void kmr_node_load_set_memory(struct kmr_vm *vm, const struct kmr_domxml *dom);
  * if it has huge pages. */
 void kmr_node_load_query_memory(struct kmr_vm *vm);
 
+/* Tells the VM's state machine whether this host has idle CPUs. */
+void kmr_node_load_measure_cpus(struct kmr_vm *vm);
+
 #endif

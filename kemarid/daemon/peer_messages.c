@@ -23,6 +23,7 @@
 #include "daemon/frame_relay.h"
 #include "daemon/host_health.h"
 #include "daemon/membership.h"
+#include "daemon/move_request.h"
 #include "daemon/node_load.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
@@ -50,6 +51,7 @@ static void route_vm_message(struct kmr_daemon *daemon,
 {
     struct kmr_vm *vm = kmr_vm_lookup(daemon, msg->vm, true);
     struct kmr_event event;
+    bool invited;
 
     if (msg->type == KMR_MSG_EVENT) {
         /* An event about a node has no VM. */
@@ -73,10 +75,8 @@ static void route_vm_message(struct kmr_daemon *daemon,
                                          .suspend.seconds = msg->suspend_s });
         return;
     }
-    if (msg->type == KMR_MSG_MOVE_STANDBY) {
-        event = (struct kmr_event){ .type = KMR_EVENT_MOVE_STANDBY };
-        strcpy(event.move_standby.node, msg->target);
-        kmr_vm_step(vm, &event);
+    if (msg->type == KMR_MSG_MOVE) {
+        kmr_move_request_on_message(vm, msg);
         return;
     }
     if (!kmr_message_to_event(msg, daemon->config.node_name, &event)) {
@@ -96,14 +96,14 @@ static void route_vm_message(struct kmr_daemon *daemon,
                                     replication_addresses(daemon, msg->node));
         event.invite.load = kmr_node_load_get(daemon);
     }
-    /* A reply counts only from the standby that is being invited now. */
-    if (vm->pair.phase == KMR_PHASE_INVITING &&
-        strcmp(vm->pair.peer, msg->id) == 0) {
-        if (msg->type == KMR_MSG_READY) {
-            kmr_engine_driver_on_ready(vm, msg);
-        } else if (msg->type == KMR_MSG_REFUSE && event.invite_reply.busy) {
-            kmr_qemu_binary_on_busy(vm);
-        }
+    /* A reply counts only from the QEMU that is being invited now. */
+    invited = vm->pair.phase == KMR_PHASE_INVITING &&
+              strcmp(vm->pair.peer, msg->id) == 0;
+    if (msg->type == KMR_MSG_READY && invited) {
+        kmr_engine_driver_on_ready(vm, msg);
+    } else if (msg->type == KMR_MSG_REFUSE && event.invite_reply.busy &&
+               (invited || strcmp(vm->pair.spare.choice.id, msg->id) == 0)) {
+        kmr_qemu_binary_on_busy(vm);
     }
     kmr_vm_step(vm, &event);
 }
@@ -186,8 +186,8 @@ void kmr_peer_messages_udp(uint32_t nodeid, const uint8_t *buf, size_t len,
     struct kmr_member *node = kmr_group_by_id(&daemon->group, nodeid);
     struct kmr_msg msg = { .pairs = NULL };
 
-    /* Only votes go by UDP. Corosync delivers them, too, so a drop is safe. */
-    if (kmr_wire_decode(buf, len, &msg) && msg.type == KMR_MSG_PAXOS &&
+    /* Corosync delivers these messages, too, so a drop is safe. */
+    if (kmr_wire_decode(buf, len, &msg) && kmr_msg_is_urgent(msg.type) &&
         kmr_group_accepts_datagram(node, msg.boot)) {
         route_vm_message(daemon, &msg);
     }

@@ -123,7 +123,9 @@ void kmr_qemu_binary_invite(struct kmr_vm *vm, struct kmr_msg *msg)
     } else {
         msg->release = primary.release;
         msg->previous_build =
-            kmr_release_falls_back(&primary, vm->pair.failures);
+            kmr_release_falls_back(&primary, msg->spare
+                                                 ? vm->pair.spare.failures
+                                                 : vm->pair.failures);
     }
     vm->binary->upgrade_tried = true;
 }

@@ -9,7 +9,6 @@
 
 #include "core/rebalance.h"
 #include "core/text.h"
-#include "daemon/broadcast.h"
 #include "daemon/json_text.h"
 #include "daemon/status.h"
 
@@ -81,8 +80,9 @@ static void add_vm(struct kmr_rebalance *cluster, struct kmr_vm *vm)
         } else if (status->phase == KMR_PHASE_SYNCHRONIZED) {
             entry->standby = node;
             sides += usable;
-        } else if (status->phase == KMR_PHASE_IDLE && usable &&
-                   accepts_resync(view.best, status)) {
+        } else if ((status->phase == KMR_PHASE_IDLE ||
+                    status->phase == KMR_PHASE_SPARE) &&
+                   usable && accepts_resync(view.best, status)) {
             entry->targets |= 1u << node;
         }
     }
@@ -149,19 +149,4 @@ void kmr_rebalance_request_plan(struct kmr_daemon *daemon,
     text = json_dumps(plan, JSON_COMPACT);
     kmr_ipc_reply(client, text ? 0 : 1, text ? text : "",
                   text ? "" : "out of memory");
-}
-
-void kmr_rebalance_request_move(struct kmr_vm *vm,
-                                struct kmr_ipc_client *client, const char *node)
-{
-    struct kmr_msg msg = { .type = KMR_MSG_MOVE_STANDBY };
-
-    if (!kmr_group_by_name(&vm->daemon->group, node)) {
-        kmr_ipc_reply(client, 1, "", "no such node");
-    } else if (check_cluster(&vm->daemon->group, client)) {
-        kmr_text_set(msg.vm, sizeof(msg.vm), vm->pair.vm);
-        kmr_text_set(msg.target, sizeof(msg.target), node);
-        kmr_broadcast_message(vm->daemon, &msg);
-        kmr_ipc_reply(client, 0, "", "");
-    }
 }

@@ -11,12 +11,4 @@
 void kmr_rebalance_request_plan(struct kmr_daemon *daemon,
                                 struct kmr_ipc_client *client);
 
-/*
- * Asks the owner to move the VM's standby to `node`, and replies at once. The
- * client finds the result in the status.
- */
-void kmr_rebalance_request_move(struct kmr_vm *vm,
-                                struct kmr_ipc_client *client,
-                                const char *node);
-
 #endif

@@ -128,6 +128,7 @@ void kmr_mismatch_reset(struct kmr_vm *vm)
 
 void kmr_mismatch_store(struct kmr_vm *vm, json_t *list)
 {
+    vm->pair.demand.mismatched |= json_array_size(list) > 0;
     if (json_is_array(list) &&
         !json_equal(list, json_object_get(stored(vm), "mismatches"))) {
         store(vm, "mismatches", json_incref(list));

@@ -25,6 +25,7 @@
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
 #include "daemon/replica_watch.h"
+#include "daemon/status.h"
 #include "daemon/stream_setup.h"
 #include "hypervisor/domxml_backends.h"
 #include "hypervisor/domxml_disks.h"
@@ -51,7 +52,8 @@ static void refuse(struct kmr_vm *vm, const char *reason)
 {
     struct kmr_event event = { .type = KMR_EVENT_REFUSED };
 
-    qb_log(LOG_ERR, "pair %s: not protected: %s", vm->pair.vm, reason);
+    qb_log(LOG_ERR, "pair %s: %s: %s", vm->pair.vm,
+           vm->invite->invitation.spare ? "no spare" : "not protected", reason);
     kmr_text_set(event.invite_reply.id, sizeof(event.invite_reply.id),
                  vm->invite->invitation.id);
     kmr_text_set(event.reason, sizeof(event.reason), reason);
@@ -84,13 +86,17 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
 {
     struct kmr_msg *msg = &vm->invite->invitation;
     char reason[KMR_REASON_MAX];
+    const struct kmr_pair_status *standby =
+        kmr_status_of_instance(vm, vm->pair.peer);
     const char *setting;
     xmlNode *root;
     char *text;
 
     (void)unused;
     /* Compare the UUIDs of the expected standby and of the invited one. */
-    if (!vm->invite->live || strcmp(vm->pair.peer, msg->id) != 0) {
+    if (!vm->invite->live ||
+        strcmp(msg->spare ? vm->pair.spare.choice.id : vm->pair.peer,
+               msg->id) != 0) {
         return; /* The invitation was withdrawn in the meantime. */
     }
     if (!kmr_replica_watch_has_disks(vm, vm->invite->live, reason)) {
@@ -120,6 +126,10 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
         return;
     }
     kmr_qemu_binary_invite(vm, msg);
+    /* After a takeover, the spare has to accept the standby's release. */
+    if (msg->spare && standby) {
+        msg->release = MAX(msg->release, standby->binary.release);
+    }
     msg->blob = text;
     msg->blob_len = (uint32_t)strlen(text);
     kmr_broadcast_message(vm->daemon, msg);

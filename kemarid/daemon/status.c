@@ -42,7 +42,8 @@ struct kmr_status {
     struct kmr_qmp_status engine; /* the last reply to query-kemari */
     uint64_t engine_ms;           /* when it arrived */
     struct kmr_sync_progress progress;
-    struct kmr_network_report network;
+    struct kmr_network_report network, spare_network;
+    char spare_address[KMR_NODE_MAX];
     struct kmr_transport_status transport;
     int period_ms; /* of the stream; -1 if an earlier kemarid has started it */
     uint64_t compared; /* bytes that the resync had compared at the last poll */
@@ -73,21 +74,32 @@ static void update_transport(struct kmr_vm *vm)
 void kmr_status_set_engine(struct kmr_vm *vm,
                            const struct kmr_qmp_status *status)
 {
+    struct kmr_verify_status verify;
+
     /* Log the disks' changes. Broadcast them, or a resync's progress, soon. */
     if (kmr_pair_owns(&vm->pair) &&
         kmr_disk_report_changes(vm, &vm->status->engine.disks,
                                 &status->disks)) {
         kmr_status_schedule(vm->daemon);
     }
+    kmr_mismatch_status(vm, &verify);
+    vm->pair.demand.mismatched = verify.mismatch_bytes != 0;
     vm->status->engine = *status;
     vm->status->engine_ms = kmr_now_ms();
     update_transport(vm);
 }
 
 void kmr_status_set_network(struct kmr_vm *vm,
-                            const struct kmr_network_report *report)
+                            const struct kmr_network_report *report,
+                            const struct kmr_network_report *spare_report)
 {
     vm->status->network = *report;
+    vm->status->spare_network = *spare_report;
+}
+
+void kmr_status_set_spare_address(struct kmr_vm *vm, const char *address)
+{
+    kmr_text_set(vm->status->spare_address, KMR_NODE_MAX, address);
 }
 
 void kmr_status_report_period(struct kmr_vm *vm)
@@ -160,6 +172,34 @@ const struct kmr_pair_status *kmr_status_of_member(const struct kmr_vm *vm,
     return vm->status->members[member];
 }
 
+const struct kmr_pair_status *kmr_status_of_instance(const struct kmr_vm *vm,
+                                                     const char *id)
+{
+    for (unsigned i = 0; id[0] && i < KMR_GROUP_MAX; i++) {
+        const struct kmr_pair_status *status = vm->status->members[i];
+
+        if (status && strcmp(status->instance, id) == 0) {
+            return status;
+        }
+    }
+    return NULL;
+}
+
+const char *kmr_status_spare_state(const struct kmr_spare_status *spare)
+{
+    enum kmr_spare_stage stage = spare->choice.stage;
+
+    if (stage == KMR_SPARE_NONE || stage == KMR_SPARE_JOINING) {
+        return NULL;
+    }
+    if (!spare->connected && stage != KMR_SPARE_SWITCHING) {
+        return spare->percent != 0 || stage == KMR_SPARE_FOLLOWING
+                   ? "disconnected"
+                   : kmr_spare_stage_text(KMR_SPARE_INVITED);
+    }
+    return kmr_spare_stage_text(stage);
+}
+
 static void copy_quantiles(struct kmr_quantiles *to,
                            const struct kmr_qmp_quantiles *from)
 {
@@ -215,6 +255,12 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->progress = status->progress.percent;
     ret->left_s = status->progress.left_s;
     ret->network = status->network;
+    if (ret->spare.choice.stage != KMR_SPARE_NONE) {
+        ret->spare_network = status->spare_network;
+    }
+    if (ret->spare.source[0]) {
+        strcpy(ret->spare.address, status->spare_address);
+    }
     ret->transport = status->transport;
     kmr_mismatch_status(vm, &ret->verify);
     ret->checkpoints = status->engine.checkpoints;
@@ -233,13 +279,36 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     copy_quantiles(&ret->ack_us, &status->engine.ack_us);
 }
 
+/*
+ * Besides the primary, a VM may have an old, a new and a spare QEMU, whose
+ * reports may be out of date. The one with the highest rank is its standby.
+ */
+static int standby_rank(const struct kmr_vm *vm,
+                        const struct kmr_pair_status *view)
+{
+    const struct kmr_record *record = &vm->pair.consensus.record;
+
+    if (!view) {
+        return 0;
+    }
+    if (kmr_inst_is(&record->standby, view->instance) ||
+        (kmr_pair_owns(&vm->pair) &&
+         strcmp(vm->pair.peer, view->instance) == 0)) {
+        return 3;
+    }
+    if (view->spare.is_local) {
+        return 0;
+    }
+    return kmr_phase_is_owner((enum kmr_phase)view->phase) ? 1 : 2;
+}
+
 void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
 {
     const struct kmr_daemon *daemon = vm->daemon;
     bool has_candidate = false;
 
     memset(ret, 0, sizeof(*ret));
-    ret->node = ret->standby_node = "";
+    ret->node = ret->standby_node = ret->spare_node = "";
     fill_status(vm, &ret->local);
     /*
      * Index -1 stands for this node. The loop finds the reports of the owner
@@ -270,9 +339,13 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
         } else if (view->reason_code == KMR_REASON_POSTCOPY ||
                    view->reason_code == KMR_REASON_POSTCOPY_PAUSED) {
             ret->source = view;
-        } else if (kmr_phase_has_qemu(phase) && phase != KMR_PHASE_KILLING) {
+        } else if (kmr_phase_has_qemu(phase) && phase != KMR_PHASE_KILLING &&
+                   standby_rank(vm, view) > standby_rank(vm, ret->standby)) {
             ret->standby = view;
             ret->standby_node = node ? node->name : daemon->config.node_name;
+        } else if (view->spare.is_local) {
+            ret->spare = view;
+            ret->spare_node = node ? node->name : daemon->config.node_name;
         }
         /*
          * Another node on which the resource is started could host a standby.

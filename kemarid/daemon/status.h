@@ -31,8 +31,10 @@ struct kmr_status_view {
     const char *node;                      /* the owner's node, or "" */
     const struct kmr_pair_status *standby; /* NULL if there is no standby */
     const char *standby_node;              /* "" if there is no standby */
-    const struct kmr_pair_status *source;  /* of a post-copy, or NULL */
-    struct kmr_pair_status local;          /* this node's report */
+    const struct kmr_pair_status *spare; /* NULL unless its node reports one */
+    const char *spare_node;
+    const struct kmr_pair_status *source; /* of a post-copy, or NULL */
+    struct kmr_pair_status local;         /* this node's report */
 };
 
 /* These statistics are not broadcast, so only the primary's node has them. */
@@ -54,9 +56,13 @@ void kmr_status_set_engine(struct kmr_vm *vm,
 bool kmr_status_get_stream(const struct kmr_vm *vm,
                            struct kmr_status_stream *ret);
 
-/* Stores the state of the guest's network on this node. */
+/* Stores the state of the guest's network, toward the peer and the spare. */
 void kmr_status_set_network(struct kmr_vm *vm,
-                            const struct kmr_network_report *report);
+                            const struct kmr_network_report *report,
+                            const struct kmr_network_report *spare_report);
+
+/* Stores where the local spare listens for its feed. */
+void kmr_status_set_spare_address(struct kmr_vm *vm, const char *address);
 
 /*
  * Updates the progress of a synchronization, from the last engine status and
@@ -78,6 +84,13 @@ void kmr_status_set_member(struct kmr_vm *vm, unsigned member,
 /* Returns the last report of group.members[member] on the VM, or NULL. */
 const struct kmr_pair_status *kmr_status_of_member(const struct kmr_vm *vm,
                                                    unsigned member);
+
+/* Returns the last report from the node of the instance `id`, or NULL. */
+const struct kmr_pair_status *kmr_status_of_instance(const struct kmr_vm *vm,
+                                                     const char *id);
+
+/* Returns the state of the spare in an owner's report, or NULL without one. */
+const char *kmr_status_spare_state(const struct kmr_spare_status *spare);
 
 /* Merges the reports of all nodes that are online into `ret`. */
 void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret);

@@ -98,6 +98,48 @@ static json_t *instance_json(const struct kmr_vm *vm, const char *node,
                      outdated);
 }
 
+/* The owner may know a spare whose node does not report, and the other way. */
+static json_t *spare_json(const struct kmr_vm *vm,
+                          const struct kmr_status_view *view)
+{
+    const struct kmr_spare_status *spare = &view->best->spare;
+    const char *state = kmr_status_spare_state(spare);
+    struct kmr_pair_status unreported = { 0 };
+    const struct kmr_pair_status *report =
+        state ? kmr_status_of_instance(vm, spare->choice.id) : view->spare;
+    json_t *json;
+
+    if (!state && !report) {
+        return json_null();
+    }
+    strcpy(unreported.instance, spare->choice.id);
+    json = instance_json(vm, state ? spare->choice.node : view->spare_node,
+                         report ? report : &unreported);
+    json_object_update_new(json, json_pack("{s:s, s:i, s:I}", "state",
+                                           state ? state : "disconnected",
+                                           "progress", spare->percent, "lag_ms",
+                                           (json_int_t)spare->lag_ms));
+    return json;
+}
+
+static json_t *spare_plan_json(const struct kmr_vm *vm,
+                               const struct kmr_status_view *view)
+{
+    struct kmr_spare_status spare = view->best->spare;
+
+    /* The old protocol carries none of this. */
+    if (kmr_pair_old_kemarid(&vm->pair) &&
+        spare.obstacle == KMR_OBSTACLE_NONE) {
+        spare.obstacle = KMR_OBSTACLE_UNSUPPORTED;
+        strcpy(spare.reason, KMR_SPARE_OLD_KEMARID);
+    }
+    return json_pack("{s:b, s:s, s:o, s:I, s:I}", "permanent", spare.permanent,
+                     "obstacle", kmr_spare_obstacle_text(spare.obstacle),
+                     "reason", kmr_json_text(spare.reason), "failures",
+                     (json_int_t)spare.failures, "gap_ms",
+                     (json_int_t)spare.gap_ms);
+}
+
 static json_t *network_json(const struct kmr_status_view *view)
 {
     const struct kmr_network_report *report = &view->best->network;
@@ -194,7 +236,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I, s:o,"
         " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I,"
-        " s:b, s:o, s:o, s:o, s:b, s:i}",
+        " s:b, s:o, s:o, s:o, s:b, s:i, s:o, s:o}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
         "since", since[0] ? json_string(since) : json_null(), "progress",
@@ -216,7 +258,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         "stale", is_stale(vm->daemon, &view), "stream", stream_json(vm),
         "voters", voters_json(&vm->pair, false), "bottleneck",
         bottleneck_json(&best->stream), "compressed", best->stream.compressed,
-        "checkpoint_period_ms", best->stream.period_ms);
+        "checkpoint_period_ms", best->stream.period_ms, "spare",
+        spare_json(vm, &view), "spare_plan", spare_plan_json(vm, &view));
 }
 
 /*

@@ -157,4 +157,5 @@ void kmr_vm_configure(struct kmr_vm *vm)
     vm->config = kmr_config_for_vm(config, vm->pair.vm, vm->guest_mib);
     vm->pair.timeouts = vm->config.timeouts;
     vm->pair.policy = config->policy;
+    vm->pair.spare.permanent = vm->config.spare;
 }

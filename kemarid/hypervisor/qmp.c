@@ -246,6 +246,28 @@ static struct kmr_stream_load get_stream_load(const json_t *obj)
     };
 }
 
+static int get_feed(const json_t *obj, struct kmr_feed *ret)
+{
+    static const char *const states[] = {
+#define X(name, text) text,
+        KMR_FEED_STATES(X)
+#undef X
+    };
+    int state =
+        lookup(json_object_get(obj, "state"), states, G_N_ELEMENTS(states));
+
+    ret->unsupported = !obj;
+    ret->state = state < 0 ? KMR_FEED_NONE : (enum kmr_feed_state)state;
+    get_u64(obj, "total", &ret->total);
+    get_u64(obj, "pending", &ret->pending);
+    get_u64(obj, "sent", &ret->sent);
+    get_u64(obj, "rounds", &ret->rounds);
+    get_u64(obj, "round-ms", &ret->round_ms);
+    get_u64(obj, "lag-ms", &ret->lag_ms);
+    return get_uuid(obj, "instance", ret->id) ? -EBADMSG
+                                              : get_reason(obj, ret->reason);
+}
+
 int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
 {
     static const struct {
@@ -271,6 +293,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
     }
     if (!json_is_object(obj) || get_common(obj, &st) ||
         get_disks(json_object_get(obj, "disks"), &st.disks) ||
+        get_feed(json_object_get(obj, "spare"), &st.feed) ||
         get_quantiles(obj, "freeze-us", &st.freeze_us) ||
         get_quantiles(obj, "hold-us", &st.hold_us) ||
         get_quantiles(obj, "ack-us", &st.ack_us)) {
@@ -423,24 +446,31 @@ int kmr_qmp_set_capability(char *ret_text, size_t size)
     return format_command("migrate-set-capabilities", args, ret_text, size);
 }
 
-static const char *tls_creds_id(bool server)
+static const char *tls_creds_id(enum kmr_qmp_keys keys)
 {
-    return server ? "kemari-standby-keys" : "kemari-primary-keys";
+    static const char *const ids[] = {
+        [KMR_QMP_KEYS_PRIMARY] = "kemari-primary-keys",
+        [KMR_QMP_KEYS_STANDBY] = "kemari-standby-keys",
+        [KMR_QMP_KEYS_FEED] = "kemari-feed-keys",
+    };
+
+    return ids[keys];
 }
 
-int kmr_qmp_remove_tls_creds(bool server, char *ret_text, size_t size)
+int kmr_qmp_remove_tls_creds(enum kmr_qmp_keys keys, char *ret_text,
+                             size_t size)
 {
     return format_command("object-del",
-                          json_pack("{s:s}", "id", tls_creds_id(server)),
+                          json_pack("{s:s}", "id", tls_creds_id(keys)),
                           ret_text, size);
 }
 
-int kmr_qmp_add_tls_creds(const char *kind, const char *dir, bool server,
-                          char *ret_text, size_t size)
+int kmr_qmp_add_tls_creds(const char *kind, const char *dir,
+                          enum kmr_qmp_keys keys, char *ret_text, size_t size)
 {
-    bool psk = strcmp(kind, "psk") == 0;
+    bool psk = strcmp(kind, "psk") == 0, server = keys == KMR_QMP_KEYS_STANDBY;
     json_t *args =
-        json_pack("{s:s,s:s,s:s}", "id", tls_creds_id(server), "endpoint",
+        json_pack("{s:s,s:s,s:s}", "id", tls_creds_id(keys), "endpoint",
                   server ? "server" : "client", "dir", dir);
 
     json_object_set_new(args, "qom-type",
@@ -456,13 +486,13 @@ int kmr_qmp_add_tls_creds(const char *kind, const char *dir, bool server,
     return format_command("object-add", args, ret_text, size);
 }
 
-int kmr_qmp_set_parameters(const char *kind, bool server,
+int kmr_qmp_set_parameters(const char *kind, enum kmr_qmp_keys keys,
                            uint32_t sync_rate_mib_s, char *ret_text,
                            size_t size)
 {
     return format_command("migrate-set-parameters",
                           json_pack("{s:s,s:I}", "tls-creds",
-                                    kind ? tls_creds_id(server) : "",
+                                    kind ? tls_creds_id(keys) : "",
                                     "max-bandwidth",
                                     (json_int_t)sync_rate_mib_s << 20),
                           ret_text, size);
@@ -472,6 +502,26 @@ int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text, size_t size)
 {
     return format_command(incoming ? "migrate-incoming" : "migrate",
                           json_pack("{s:s}", "uri", uri), ret_text, size);
+}
+
+int kmr_qmp_spare(const char *uri, bool tls, char *ret_text, size_t size)
+{
+    json_t *args = json_pack("{s:s,s:s*}", "uri", uri, "tls-creds",
+                             tls ? tls_creds_id(KMR_QMP_KEYS_STANDBY) : NULL);
+
+    return format_command("x-kemari-spare", args, ret_text, size);
+}
+
+int kmr_qmp_feed(const struct kmr_qmp_feed *feed, char *ret_text, size_t size)
+{
+    json_t *args =
+        json_pack("{s:s,s:s,s:s*,s:I,s:I}", "spare", feed->spare, "uri",
+                  feed->uri, "tls-creds",
+                  feed->tls ? tls_creds_id(KMR_QMP_KEYS_FEED) : NULL,
+                  "max-bandwidth", (json_int_t)feed->rate_mib_s << 20,
+                  "interval-ms", (json_int_t)feed->interval_ms);
+
+    return format_command("x-kemari-feed", args, ret_text, size);
 }
 
 int kmr_qmp_postcopy(const char *uri, bool hybrid, char *ret_text, size_t size)

@@ -23,6 +23,7 @@
 #include <stdint.h>
 
 #include "core/pair.h"
+#include "core/spare_state.h"
 #include "core/transport.h"
 
 #define KMR_QMP_REASON_MAX 256
@@ -51,6 +52,7 @@ struct kmr_qmp_status {
     uint64_t silent_ms; /* how long QEMU has waited for data from its peer */
     struct kmr_disk_list disks;
     struct kmr_stream_load stream;
+    struct kmr_feed feed;
     /* query-kemari and KEMARI_OVERLOAD set these members. */
     uint64_t throttle; /* percent of the last second */
     bool overload;     /* The guest dirties memory too fast. */
@@ -111,28 +113,47 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
 /* Builds the command that enables the migration capability x-kemari. */
 int kmr_qmp_set_capability(char *ret_text, size_t size);
 
+/* A QEMU has TLS credentials for each of these uses. */
+enum kmr_qmp_keys {
+    KMR_QMP_KEYS_PRIMARY,
+    KMR_QMP_KEYS_STANDBY, /* These are a server's, and also serve a spare. */
+    KMR_QMP_KEYS_FEED
+};
+
 /*
  * Builds the object-del of the TLS credentials, which are recreated for each
  * stream to pick up new keys. The command fails harmlessly the first time.
- * `server` is true on the standby.
  */
-int kmr_qmp_remove_tls_creds(bool server, char *ret_text, size_t size);
+int kmr_qmp_remove_tls_creds(enum kmr_qmp_keys keys, char *ret_text,
+                             size_t size);
 
 /*
  * Builds the object-add of the credentials in `dir`. `kind` is "psk" or "x509".
  */
-int kmr_qmp_add_tls_creds(const char *kind, const char *dir, bool server,
-                          char *ret_text, size_t size);
+int kmr_qmp_add_tls_creds(const char *kind, const char *dir,
+                          enum kmr_qmp_keys keys, char *ret_text, size_t size);
 
 /* Builds migrate-set-parameters with the credentials and the bandwidth limit of
  * the initial synchronization. A NULL `kind` disables TLS. */
-int kmr_qmp_set_parameters(const char *kind, bool server,
+int kmr_qmp_set_parameters(const char *kind, enum kmr_qmp_keys keys,
                            uint32_t sync_rate_mib_s, char *ret_text,
                            size_t size);
 
 /* Builds migrate, or migrate-incoming if `incoming` is true. */
 int kmr_qmp_migrate(const char *uri, bool incoming, char *ret_text,
                     size_t size);
+
+/* Builds x-kemari-spare, which listens for a feed. */
+int kmr_qmp_spare(const char *uri, bool tls, char *ret_text, size_t size);
+
+struct kmr_qmp_feed {
+    const char *spare, *uri;
+    bool tls;
+    uint32_t rate_mib_s, interval_ms;
+};
+
+/* Builds x-kemari-feed. */
+int kmr_qmp_feed(const struct kmr_qmp_feed *feed, char *ret_text, size_t size);
 
 /* Builds x-kemari-postcopy, which replaces both of those commands. */
 int kmr_qmp_postcopy(const char *uri, bool hybrid, char *ret_text, size_t size);

@@ -35,6 +35,7 @@ kemarictl_SOURCES = \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \
 	%D%/vm/lock.c %D%/vm/lock.h \
+	%D%/vm/move.c %D%/vm/move.h \
 	%D%/vm/nodes.c %D%/vm/nodes.h \
 	%D%/vm/operation.c %D%/vm/operation.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \

@@ -180,6 +180,22 @@ tests:
               description: "For the command that finishes it, run on a cluster node: kemarictl status"
   - interval: 1m
     input_series:
+      - series: 'kemari_vm_spare_missing{vm="vm0"}'
+        values: 1x400
+      - series: 'kemari_vm_spare_missing{vm="vm1"}'
+        values: 0x100 1x300
+    alert_rule_test:
+      - eval_time: 370m
+        alertname: KemariSpareMissing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm0
+            exp_annotations:
+              summary: "vm0 has had no usable spare for 6 hours"
+              description: "For the reason, run on a cluster node: kemarictl status"
+  - interval: 1m
+    input_series:
       - series: 'kemari_vm_filesystem_used_ratio{instance="node1",vm="vm0"}'
         values: 0.95x5
       - series: 'kemari_state_filesystem_used_ratio{instance="node2"}'

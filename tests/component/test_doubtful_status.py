@@ -44,7 +44,7 @@ def set_status(**changes):
                     for number, name in enumerate(NODES, 1)],
         "pairs": [{"name": "vm0", "state": "protected", "voters": NODES,
                    "primary": {"node": "node1"}, "standby": {"node": "node2"},
-                   **changes}]}))
+                   "spare_plan": {"obstacle": "none"}, **changes}]}))
     path.rename(path.with_suffix(".json"))
 
 

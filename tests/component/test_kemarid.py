@@ -107,10 +107,11 @@ def test_haclient_has_only_the_listed_requests(kemarid):
     table = (build.TOP / "kemarid/daemon/client_request.c").read_text()
     requests = {f"{name} vm0 x x x"
                 for name in re.findall(r'^    { "([a-z-]+)",', table, re.M)}
-    requests |= {"verify compare repair x 0", "takeover vm0 --list"}
+    requests |= {"verify compare repair x 0", "takeover vm0 --list",
+                 "move vm0 from=node1 id=x", "move vm0 from=node1 to=node2"}
     allowed = {f"{name} vm0 x x x" for name in (
-        "check-move doctor emulators events handover health rebalance resync "
-        "status").split()}
+        "check-move doctor emulators events handover health move rebalance "
+        "resync status").split()}
     assert allowed < requests
     allowed |= {"fence --list", "fence node2 --status",
                 "verify vm0 compare x 0", "verify vm0 cancel x 0"}

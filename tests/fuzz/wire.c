@@ -178,6 +178,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type,
     strcpy(msg->id, UUID);
     strcpy(msg->peer, UUID);
     strcpy(msg->target, "node2");
+    msg->move = (struct kmr_move_request){ .from = "node1", .to = "node3" };
     strcpy(msg->reason, "because");
     strcpy(msg->address, "tcp:10.77.2.12:49300");
     strcpy(msg->from, "DEGRADED");

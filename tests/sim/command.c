@@ -55,7 +55,12 @@ void sim_command_submit(struct sim *sim, unsigned n,
         pending->generation = node->pair.consensus.record.generation;
     }
     pending->inst = sim_qemu_find(sim, effect->id);
-    pending->peer = sim_qemu_find(sim, effect->peer);
+    pending->peer = sim_qemu_find(sim, effect->command == KMR_COMMAND_FEED
+                                           ? node->pair.spare.choice.id
+                                           : effect->peer);
+    if (effect->command == KMR_COMMAND_FEED) {
+        node->poll_ms = sim->now_ms + 500;
+    }
     pending->outcome = (uint8_t)sim_libvirt_draw_outcome(sim, n);
     pending->at_ms = sim->now_ms + sim_rng_delay(sim, 1, 8);
     if (sim->faults.handover_fails && effect->command == KMR_COMMAND_HANDOVER) {
@@ -107,7 +112,8 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
         return false;
     }
     if (!other || !other->exists || other->role != KMR_ENGINE_ROLE_STANDBY ||
-        other->state != KMR_ENGINE_PREPARING || other->peer != index ||
+        other->state != KMR_ENGINE_PREPARING || other->feed.listens ||
+        other->peer != index ||
         other->postcopy != sim_postcopy_initial(sim, inst->node) ||
         !sim_stream_connected(sim, inst->node, other->node)) {
         if (sim_rng_chance(sim, 50)) {
@@ -132,6 +138,9 @@ static bool start_sync(struct sim *sim, int index, uint64_t generation,
     sim_replica_on_resync_begin(sim, index, peer);
     inst->work_ms = sim->now_ms + sim_rng_delay(sim, 50, 3000) +
                     sim->node[inst->node].script.sync_ms;
+    if (sim_feed_is_short(sim, index, peer)) {
+        inst->work_ms = sim->now_ms + sim_rng_delay(sim, 20, 200);
+    }
     sim_qmp_emit(sim, index, KMR_ENGINE_SYNCING, false);
     sim_qmp_emit(sim, peer, KMR_ENGINE_SYNCING, false);
     return true;
@@ -156,10 +165,20 @@ static bool execute(struct sim *sim, enum kmr_command command, int index,
     case KMR_COMMAND_RESERVE:
     case KMR_COMMAND_PREEMPT:
         return sim_command_reserve(sim, index, generation);
+    case KMR_COMMAND_FEED:
+        return sim_feed_start(sim, index, peer);
+    case KMR_COMMAND_END_FEED:
+        inst->feed.spare = 0;
+        return true;
+    case KMR_COMMAND_LISTEN:
     case KMR_COMMAND_PREPARE:
-        if (!newer || inst->role != KMR_ENGINE_ROLE_NONE || inst->ran) {
+        if (!newer || inst->ran ||
+            (inst->role != KMR_ENGINE_ROLE_NONE && !inst->feed.listens)) {
             return false;
         }
+        inst->feed.listens = command == KMR_COMMAND_LISTEN;
+        inst->feed.is_spare |= inst->feed.listens;
+        inst->feed.source = 0;
         inst->generation = generation;
         inst->role = KMR_ENGINE_ROLE_STANDBY;
         inst->state = KMR_ENGINE_PREPARING;

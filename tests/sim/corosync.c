@@ -122,7 +122,9 @@ void sim_corosync_send(struct sim *sim, unsigned n, int msg)
         sim_corosync_unref(sim, msg);
         return;
     }
-    if (sim->faults.heartbeats && sim->pool[msg].type == KMR_MSG_PAXOS) {
+    if (sim->faults.heartbeats && kmr_msg_is_urgent(sim->pool[msg].type) &&
+        /* The kept seeds are older than datagrams other than votes. */
+        (sim->pool[msg].type == KMR_MSG_PAXOS || sim->faults.spares)) {
         send_datagrams(sim, n, msg);
     }
     if (node->out_count == SIM_SEND_QUEUE) {

@@ -207,6 +207,8 @@ static void do_effect(struct sim *sim, unsigned n,
     case KMR_EFFECT_READY:
     case KMR_EFFECT_REFUSE:
     case KMR_EFFECT_DROP:
+    case KMR_EFFECT_JOIN:
+    case KMR_EFFECT_DISMISS:
     case KMR_EFFECT_HANDOVER:
     case KMR_EFFECT_TAKEOVER:
         send_effect(sim, n, effect);
@@ -236,8 +238,10 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
     enum kmr_run_state run = node->pair.fault.run;
     bool unmanaged = node->pair.unmanaged;
     bool draining = node->pair.drain_ms != 0;
+    uint64_t spare_digest = kmr_message_spare_digest(&node->pair);
 
     event->now_ms = sim->now_ms;
+    node->pair.spare.permanent = sim->permanent_spare;
     kmr_pair_step(&node->pair, event, &effects);
     for (unsigned i = 0; i < effects.count; i++) {
         do_effect(sim, n, &effects.list[i]);
@@ -247,6 +251,7 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
     if ((node->pair.phase != phase || node->pair.want != want ||
          node->pair.fault.run != run || node->pair.unmanaged != unmanaged ||
          event->type == KMR_EVENT_REPLICA ||
+         spare_digest != kmr_message_spare_digest(&node->pair) ||
          draining != (node->pair.drain_ms != 0)) &&
         (node->status_ms == 0 ||
          node->status_ms > sim->now_ms + STATUS_SOON_MS)) {
@@ -254,6 +259,12 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
     }
     if (node->leave_ms != 0 && kmr_pair_has_left(&node->pair)) {
         node->leave_ms = sim->now_ms;
+    }
+    /* A switch is too short for most faults, so many are aimed at it. */
+    if (sim->faults.spares && !sim->faults.quiet && !sim->scripted &&
+        node->pair.spare.choice.stage >= KMR_SPARE_SWITCHING &&
+        sim_rng_chance(sim, 3)) {
+        sim->faults.at_ms = sim->now_ms + 1;
     }
     sim_agent_latch_promote(sim, n);
     sim_invariants_check_step(sim, n, event, &effects);
@@ -288,7 +299,8 @@ void sim_daemon_step(struct sim *sim, unsigned n, struct kmr_event *event)
     }
     sim_world_new_uuid(sim, event->fresh);
     step(sim, n, event);
-    if (!sim->in_site && kmr_placement_is_due(&sim->node[n].pair)) {
+    if (!sim->in_site &&
+        kmr_sync_queue_is_waiting(&sim->node[n].pair, &sim->node[n].load)) {
         place(sim, n);
     }
 }

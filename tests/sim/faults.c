@@ -129,7 +129,6 @@ static void suspend(struct sim *sim)
 static void change_load(struct sim *sim, unsigned n)
 {
     struct sim_node *node = &sim->node[n];
-    struct kmr_event move = { .type = KMR_EVENT_MOVE_STANDBY };
     struct kmr_event drain = { .type = KMR_EVENT_DRAIN };
 
     sim_trace_log(sim, "%s has a new load", node->name);
@@ -140,12 +139,10 @@ static void change_load(struct sim *sim, unsigned n)
     node->pair.demand.disk_mib = sim_rng_below(sim, 40000);
     node->pair.demand.keeps_memory = true;
     drain.drain.planned = sim_rng_chance(sim, 15);
-    strcpy(move.move_standby.node, node->name);
-    for (unsigned m = 0; m < sim->nodes; m++) {
-        if (sim->node[m].kemarid) {
-            sim_daemon_step(sim, m, m == n ? &drain : &move);
-        }
+    if (node->kemarid) {
+        sim_daemon_step(sim, n, &drain);
     }
+    sim_feed_request_move(sim, n);
 }
 
 void sim_faults_inject(struct sim *sim)
@@ -166,6 +163,11 @@ void sim_faults_inject(struct sim *sim)
         if (sim_rng_chance(sim, 50)) {
             sim->faults.at_ms = sim->now_ms + 1 + sim_rng_below(sim, 100);
         }
+        return;
+    }
+    if (sim->faults.spares && sim_rng_chance(sim, 60)) {
+        sim_feed_request_move(sim, n);
+        sim->faults.at_ms += sim_rng_below(sim, 5000);
         return;
     }
     if (sim->faults.loads && sim_rng_chance(sim, 40)) {

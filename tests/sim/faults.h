@@ -27,6 +27,7 @@ struct sim_faults {
     bool health;         /* Nodes turn yellow, red and green. */
     bool heartbeats;     /* Heartbeats and votes also travel as datagrams. */
     bool suspensions;    /* The operator suspends the protection. */
+    bool spares;         /* Nodes are drained, and QEMUs are replaced. */
     bool postcopy;       /* Migrations use post-copy. */
     bool loads;          /* Nodes are full, busy or drained; standbys move. */
     bool sbd;            /* Fencing is confirmed after the node has rebooted. */

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "core/ocf.h"
 #include "postcopy.h"
 #include "qemu.h"
 #include "replica.h"
@@ -240,6 +241,28 @@ void sim_invariants_check_result(struct sim *sim, enum sim_action action,
     }
 }
 
+/*
+ * Invariant 20: a spare has no authority. It is in no record, claims nothing,
+ * cannot be promoted, and gets no command that would run the guest.
+ */
+static void check_spare(struct sim *sim, unsigned n)
+{
+    const struct kmr_pair *pair = &sim->node[n].pair;
+    const struct kmr_record *record = &pair->consensus.record;
+    const struct sim_inst *inst =
+        sim_qemu_get(sim, sim_qemu_find(sim, pair->instance));
+
+    if (inst && inst->exists && inst->feed.is_spare &&
+        (inst->ran || inst->named ||
+         kmr_inst_is(&record->owner, pair->instance) ||
+         pair->claim == KMR_CLAIM_BOOT || pair->claim == KMR_CLAIM_TAKEOVER ||
+         pair->command == KMR_COMMAND_TAKEOVER ||
+         kmr_ocf_promotion_score(pair) > 0)) {
+        sim_world_fail(sim, "invariant 20: the spare i%u has authority",
+                       inst->id);
+    }
+}
+
 void sim_invariants_check_step(struct sim *sim, unsigned n,
                                const struct kmr_event *event,
                                const struct kmr_effects *effects)
@@ -257,6 +280,7 @@ void sim_invariants_check_step(struct sim *sim, unsigned n,
         }
     }
     check_phase(sim, n);
+    check_spare(sim, n);
     if (record->generation != node->checked) {
         if (record->generation < node->checked) {
             sim_world_fail(sim,

@@ -9,6 +9,7 @@ tests_sim_libsim_a_SOURCES = \
 	tests/sim/daemon.c tests/sim/daemon.h \
 	tests/sim/disaster.c tests/sim/disaster.h \
 	tests/sim/faults.c tests/sim/faults.h \
+	tests/sim/feed.c tests/sim/feed.h \
 	tests/sim/heartbeat.c tests/sim/heartbeat.h \
 	tests/sim/invariants.c tests/sim/invariants.h \
 	tests/sim/libvirt.c tests/sim/libvirt.h \

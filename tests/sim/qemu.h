@@ -15,6 +15,7 @@
 #include "core/engine.h"
 #include "core/guest_fault.h"
 #include "core/migration.h"
+#include "feed.h"
 
 struct sim;
 
@@ -41,6 +42,8 @@ struct sim_inst {
     uint64_t broken_ms;  /* when this end detects a broken stream */
     uint64_t run_ms;     /* when the takeover completes */
     uint64_t work_ms;    /* when the checkpoint interval ends */
+
+    struct sim_feed feed;
 
     /* Post-copy */
     enum kmr_postcopy_status postcopy;

@@ -122,6 +122,7 @@ static void report(struct sim *sim, unsigned n,
     event.engine.unsolicited = !queried;
     if (queried) {
         sim_qemu_uuid(sim, entry->peer, event.engine.peer);
+        event.engine.feed = sim_feed_query(sim, entry->inst);
     }
     sim_daemon_step(sim, n, &event);
 }
@@ -173,7 +174,11 @@ void sim_qmp_poll(struct sim *sim, unsigned n)
     const struct sim_inst *inst = &sim->insts[node->qemu];
 
     node->poll_ms =
-        sim->now_ms + (node->pair.phase == KMR_PHASE_SYNCING ? 500 : 5000);
+        sim->now_ms +
+        (node->pair.phase == KMR_PHASE_SYNCING || node->pair.spare.hurried ||
+                 node->pair.spare.choice.stage == KMR_SPARE_COPYING
+             ? 500
+             : 5000);
     if (node->script.hung) {
         return;
     }

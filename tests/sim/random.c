@@ -35,7 +35,7 @@
 static struct sim sim;
 static enum sim_kind kind = SIM_KIND_COUNT;
 static bool replicated, reserved, mistakes, suspensions, loads, postcopy;
-static bool disasters;
+static bool disasters, spares;
 
 static enum sim_kind kind_for_seed(uint64_t seed)
 {
@@ -173,6 +173,59 @@ static bool check_unfenced_failover(void)
     return true;
 }
 
+/* Returns the node of the spare once that follows the guest on `n`, or -1. */
+static int await_spare(int n)
+{
+    const struct kmr_spare_choice *choice = &sim.node[n].pair.spare.choice;
+
+    sim_daemon_event(&sim, (unsigned)n, KMR_EVENT_RESYNC);
+    for (unsigned s = 0; s < 300 && sim_scheduler_run(&sim, 1000); s++) {
+        if (choice->stage == KMR_SPARE_FOLLOWING) {
+            return sim.insts[sim_qemu_find(&sim, choice->id)].node;
+        }
+        if (sim.node[n].pair.spare.obstacle == KMR_OBSTACLE_NO_NODE) {
+            return -1;
+        }
+    }
+    sim_world_fail(&sim, "invariant 7: the VM gets no permanent spare");
+    return -1;
+}
+
+/* Invariant 21: no fault of a spare costs the standby. */
+static bool check_faults_of_spare(void)
+{
+    int n = await_idle() ? running_node() : -1;
+    int spare = n < 0 ? -1 : await_spare(n), standby;
+
+    if (spare < 0) {
+        return sim.failure[0] == '\0';
+    }
+    standby = sim.insts[sim.node[n].qemu].link;
+    sim_trace_log(&sim, "---- the spare fails");
+    switch (sim_rng_below(&sim, 4)) {
+    case 0:
+        sim_qemu_exit(&sim, sim.node[spare].qemu, true);
+        break;
+    case 1:
+        sim.node[spare].script.hung = true;
+        break;
+    case 2:
+        sim.repl[spare] = 1;
+        break;
+    default:
+        sim.node[spare].load =
+            (struct kmr_load){ .memory_mib = 1, .used_mib = 2 };
+    }
+    if (sim_scheduler_run(&sim, VANISHED_MS) &&
+        (sim.insts[standby].state != KMR_ENGINE_SYNCHRONIZED ||
+         !sim.insts[standby].exists)) {
+        sim_world_fail(&sim, "invariant 21: the spare has cost the standby");
+    }
+    sim.node[spare].script.hung = false;
+    sim_faults_repair_all(&sim);
+    return sim.failure[0] == '\0';
+}
+
 static bool faults_and_repair(uint64_t steps)
 {
     uint64_t end = sim.steps + steps;
@@ -225,6 +278,8 @@ static bool episode(uint64_t seed, unsigned nodes)
     sim.faults.loads = loads;
     sim.faults.disasters = disasters;
     sim.faults.postcopy = postcopy;
+    sim.faults.spares = spares;
+    sim.permanent_spare = spares && seed % 3 != 0;
     sim.pcmk.freezes = sim_rng_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_rng_below(&sim, 4)];
     sim.faults.paxos = sim_rng_chance(&sim, 30);
@@ -244,6 +299,11 @@ static bool episode(uint64_t seed, unsigned nodes)
             return false;
         }
     }
+    /* Hardware errors outlast the repair, and move standbys by themselves. */
+    if (sim.permanent_spare && sim.kind != SIM_NONPROMOTABLE &&
+        !sim.faults.health && !check_faults_of_spare()) {
+        return false;
+    }
     return (sim.kind == SIM_PROMOTABLE || check_planned_move()) &&
            (!(replicated || reserved) || sim.kind == SIM_NONPROMOTABLE ||
             nodes < 3 || check_unfenced_failover());
@@ -260,7 +320,7 @@ int main(int argc, char **argv)
     unsigned nodes = 0, episodes = 0;
     bool keep_going = false, trace = false;
     unsigned failed = 0, mistake_count = 0, questions = 0;
-    unsigned forced = 0, diverged = 0;
+    unsigned forced = 0, diverged = 0, joins = 0;
 
     for (int i = 1; i < argc; i++) {
         if (strcmp(argv[i], "--trace") == 0) {
@@ -277,6 +337,8 @@ int main(int argc, char **argv)
             suspensions = true;
         } else if (strcmp(argv[i], "--loads") == 0) {
             loads = true;
+        } else if (strcmp(argv[i], "--spares") == 0) {
+            spares = true;
         } else if (strcmp(argv[i], "--postcopy") == 0) {
             postcopy = true;
             kind = SIM_NONPROMOTABLE;
@@ -292,13 +354,13 @@ int main(int argc, char **argv)
                    sim_world_parse_kind(argv[i + 1]) != SIM_KIND_COUNT) {
             kind = sim_world_parse_kind(argv[++i]);
         } else {
-            fprintf(
-                stderr,
-                "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
-                "[--kind promotable|nonpromotable|elections] "
-                "[--replicated|--mistakes|--reserved] [--disasters] [--trace] "
-                "[--suspensions] [--loads] [--postcopy] [--keep-going]\n",
-                argv[0]);
+            fprintf(stderr,
+                    "usage: %s [--seed S] [--steps N] [--nodes 2..5] "
+                    "[--kind promotable|nonpromotable|elections] "
+                    "[--replicated|--mistakes|--reserved] [--trace] "
+                    "[--suspensions] [--loads] [--postcopy] [--spares] "
+                    "[--disasters] [--keep-going]\n",
+                    argv[0]);
             return 2;
         }
     }
@@ -317,7 +379,8 @@ int main(int argc, char **argv)
                 sim_trace_print_nodes(&sim);
                 printf("seed %" PRIu64 ", step %" PRIu64
                        ": %s\nto reproduce: %s "
-                       "--seed %" PRIu64 " --steps 1 --kind %s%s%s%s%s%s%s%s\n",
+                       "--seed %" PRIu64
+                       " --steps 1 --kind %s%s%s%s%s%s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
                        sim_world_kind_text(sim.kind),
                        mistakes     ? " --mistakes"
@@ -326,8 +389,8 @@ int main(int argc, char **argv)
                                     : "",
                        disasters ? " --disasters" : "",
                        suspensions ? " --suspensions" : "",
-                       loads ? " --loads" : "", postcopy ? " --postcopy" : "",
-                       nodes ? " --nodes " : "",
+                       loads ? " --loads" : "", spares ? " --spares" : "",
+                       postcopy ? " --postcopy" : "", nodes ? " --nodes " : "",
                        nodes == 2   ? "2"
                        : nodes == 3 ? "3"
                        : nodes == 4 ? "4"
@@ -342,12 +405,16 @@ int main(int argc, char **argv)
         forced += sim.data.forced;
         diverged += sim.data.diverged;
         virtual_ms += sim.now_ms;
+        joins += sim.joins;
     }
     if (trace) {
         sim_trace_print();
     }
     if (disasters) {
         printf("%u forced quorums, %u after a divergence; ", forced, diverged);
+    }
+    if (spares) {
+        printf("%u spares have joined; ", joins);
     }
     if (replicated) {
         printf("%u mistakes, %u questions; ", mistake_count, questions);

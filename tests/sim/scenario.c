@@ -98,6 +98,18 @@ void scenario_stop_for_move(unsigned n)
     scenario_step(n, &event);
 }
 
+void scenario_move(unsigned n, const char *to)
+{
+    struct kmr_event event = { .type = KMR_EVENT_MOVE };
+
+    strcpy(event.move.from, sim.node[n].name);
+    strcpy(event.move.id, scenario_pair(n)->instance);
+    strcpy(event.move.to, to);
+    for (unsigned m = 0; m < sim.nodes; m++) {
+        scenario_step(m, &event);
+    }
+}
+
 void scenario_engine(unsigned n, enum kmr_engine state, const char *reason)
 {
     scenario_engine_failure(n, state, KMR_ENGINE_CAUSE_OTHER, reason);

@@ -56,6 +56,9 @@ void scenario_demote_for_move(unsigned n);
 /* Stops the resource on a node, while it stays started on others. */
 void scenario_stop_for_move(unsigned n);
 
+/* Asks all nodes to replace the QEMU of node `n` by one on `to`, or "". */
+void scenario_move(unsigned n, const char *to);
+
 /* Puts a node's engine into a state, and reports that to its kemarid. */
 void scenario_engine(unsigned n, enum kmr_engine state, const char *reason);
 

@@ -15,6 +15,7 @@
 #define VMS_MAX 256
 #define SLICE_MS 20 /* as COALESCE_MS in standby_queue.c */
 #define TIMEOUT_MS 300000
+#define SWITCH_MS 300
 #define MAX_SYNCS 2
 #define GIB 1024
 
@@ -23,6 +24,8 @@ static unsigned count, nodes;
 static const struct kmr_pair *pairs[SIM_NODES][VMS_MAX];
 static struct kmr_group reported; /* what the nodes know of each other */
 static uint64_t stage_ms;         /* when the current stage began */
+
+static bool switching; /* Spares become standbys, which skips the queue. */
 
 static void require(bool ok, const char *failure)
 {
@@ -84,8 +87,11 @@ static void run_slice(void)
         struct kmr_load load = reported.members[n].load = load_of(n);
 
         require(kmr_load_lacks_mib(&load, 0) == 0, "memory is overcommitted");
-        require(load.sending.all <= MAX_SYNCS &&
-                    load.receiving.all <= MAX_SYNCS,
+        require(load.sending.spares <= MAX_SYNCS &&
+                    load.receiving.spares <= MAX_SYNCS,
+                "a node fills too many spares");
+        require(switching || (load.sending.all <= MAX_SYNCS &&
+                              load.receiving.all <= MAX_SYNCS),
                 "a node has too many synchronizations");
     }
     for (unsigned n = 0; n < nodes; n++) {
@@ -93,11 +99,17 @@ static void run_slice(void)
     }
     for (struct sim *vm = vms; vm < vms + count; vm++) {
         unsigned owner = find(vm, KMR_PHASE_INVITING);
+        unsigned paired = find(vm, KMR_PHASE_PROTECTED);
+        const char *invited = owner < nodes ? vm->node[owner].pair.peer_node
+                              : paired < nodes
+                                  ? vm->node[paired].pair.spare.choice.node
+                                  : "";
 
-        for (unsigned n = 0; owner < nodes && n < nodes; n++) {
+        for (unsigned n = 0; n < nodes; n++) {
             struct sim_node *node = &vm->node[n];
 
-            if (strcmp(vm->node[owner].pair.peer_node, node->name) == 0) {
+            node->load = reported.members[n].load;
+            if (strcmp(invited, node->name) == 0) {
                 require(node->pair.drain_ms == 0, "a draining node is invited");
                 node->load = load_of(n);
             }
@@ -209,6 +221,37 @@ static void come_back(unsigned n)
     require(qemus == 0, "a returning node has moved a VM");
 }
 
+static uint64_t unprotected_ms(const struct sim *vm)
+{
+    return kmr_unprotected_total_ms(&vm->node[0].pair, vm->now_ms);
+}
+
+/* `kemarictl drain` does this before Pacemaker's part. */
+static void move_away(unsigned n)
+{
+    struct kmr_event event = { .type = KMR_EVENT_MOVE };
+    uint64_t end_ms = vms->now_ms + TIMEOUT_MS, before_ms[VMS_MAX];
+
+    strcpy(event.move.from, vms->node[n].name);
+    for (unsigned i = 0; i < count; i++) {
+        before_ms[i] = unprotected_ms(&vms[i]);
+    }
+    switching = true;
+    while (!event.move.cancel) {
+        require(vms->now_ms < end_ms, "a drain does not end");
+        event.move.cancel = load_of(n).pairs == 0;
+        for (unsigned i = 0; i < count * nodes; i++) {
+            sim_daemon_step(&vms[i / nodes], i % nodes, &event);
+        }
+        run(2000);
+    }
+    switching = false;
+    for (unsigned i = 0; i < count; i++) {
+        require(unprotected_ms(&vms[i]) - before_ms[i] < SWITCH_MS,
+                "a drain has left a VM unprotected");
+    }
+}
+
 /* Pacemaker notifies, demotes, and stops the instances a while later. */
 static void drain(unsigned n)
 {
@@ -233,7 +276,7 @@ static bool rebalance_once(void)
 {
     struct kmr_rebalance_vm list[VMS_MAX] = { 0 };
     struct kmr_rebalance cluster = { .vms = list, .count = count };
-    struct kmr_event event = { .type = KMR_EVENT_MOVE_STANDBY };
+    struct kmr_event event = { .type = KMR_EVENT_MOVE };
     struct kmr_rebalance_move move;
     struct sim *vm;
 
@@ -260,8 +303,11 @@ static bool rebalance_once(void)
     if (move.handover) {
         sim_daemon_event(vm, move.from, KMR_EVENT_HANDOVER);
     } else {
-        strcpy(event.move_standby.node, vm->node[move.to].name);
+        strcpy(event.move.from, vm->node[move.from].name);
+        strcpy(event.move.id, vm->node[move.from].pair.instance);
+        strcpy(event.move.to, vm->node[move.to].name);
         sim_daemon_step(vm, list[move.vm].primary, &event);
+        run(3000);
     }
     wait_protected();
     require(find(vm, KMR_PHASE_PROTECTED) == list[move.vm].primary &&
@@ -294,6 +340,9 @@ int main(int argc, char **argv)
     come_back(1);
     report("node2 returns");
     for (unsigned n = 0; n < 3; n++) {
+        if (n != 1) {
+            move_away(n);
+        }
         drain(n);
         come_back(n);
     }

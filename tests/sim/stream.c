@@ -79,6 +79,7 @@ static void on_checkpoint_received(struct sim *sim, int index)
     if (!other->exists || other->link != index || other->acks_stopped) {
         return;
     }
+    sim_feed_on_checkpoint(sim, index, inst->link);
     other->committed = inst->sent;
     sim->node[other->node].copy_of = index;
     sim->node[other->node].copy_has = inst->sent;

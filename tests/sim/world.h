@@ -46,6 +46,8 @@ struct sim {
     bool reserved;              /* disks=reserved */
     int writer;                 /* the instance that holds the reservation */
     uint64_t writer_generation; /* the generation of that reservation */
+    bool permanent_spare;       /* the setting on all nodes */
+    unsigned joins;             /* the spares that have become standbys */
     bool deterministic;         /* Each delay has its minimum. */
     bool scripted;              /* A test drives this run; see scenario.h. */
     bool in_site;               /* site.c serves the queue of standbys. */

@@ -20,45 +20,12 @@ static void set_health(unsigned node, enum kmr_color color)
     }
 }
 
-/* Expects node1's standby to move from the red node `from` (F) to `to` (T). */
-static void expect_replacement(const char *from, const char *to)
+static void expect_replacement(unsigned to)
 {
-    static const char *const lines[] = {
-        "node1 the standby on F, which is red, is replaced by one on T",
-        "F SYNCHRONIZED -> KILLING "
-        "(the standby on F, which is red, is replaced by one on T)",
-        "node1 PROTECTED -> HOLDING (connection reset)",
-        "F KILLING -> IDLE (QEMU is dead)",
-        "node1 HOLDING -> DEGRADED (continuing without a standby)",
-        "node1 DEGRADED -> INVITING (starting a standby on T)",
-        "T IDLE -> STANDBY_STARTING (invited by node1)",
-        "T STANDBY_STARTING -> STANDBY_PREPARING (QEMU has started)",
-        "T STANDBY_PREPARING -> STANDBY_READY (listening for the primary)",
-        "node1 INVITING -> SYNCING (the standby on T is ready)",
-        "T STANDBY_READY -> STANDBY_SYNCING (receiving memory)",
-        "T STANDBY_SYNCING -> SYNCHRONIZED (holds a committed checkpoint)",
-        "node1 SYNCING -> IN_SYNC (standby on T acknowledged checkpoint 1)",
-        "node1 IN_SYNC -> PROTECTED (the cluster has registered the standby; "
-        "the guest's output is released)",
-    };
-    char text[2048] = "";
-
-    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
-        for (const char *at = lines[i]; *at; at++) {
-            char letter[2] = { *at, '\0' };
-            bool name =
-                (*at == 'F' || *at == 'T') &&
-                (at[1] == ' ' || at[1] == ',' || at[1] == ')' || at[1] == '\0');
-
-            strncat(text,
-                    !name        ? letter
-                    : *at == 'F' ? from
-                                 : to,
-                    sizeof(text) - strlen(text) - 1);
-        }
-        strncat(text, "\n", sizeof(text) - strlen(text) - 1);
-    }
-    scenario_expect(text);
+    assert_non_null(strstr(scenario_log(), "its node reports hardware errors"));
+    assert_non_null(strstr(scenario_log(), "switching to the spare"));
+    assert_int_equal(scenario_pair(to)->phase, KMR_PHASE_SYNCHRONIZED);
+    scenario_clear_log();
 }
 
 /* A standby on a failing node is replaced by one on a healthier node. */
@@ -74,21 +41,17 @@ static void test_standby_replaced(void **state)
     scenario_run(1000);
     scenario_expect("node3 STOPPED -> IDLE (started by Pacemaker)\n");
     set_health(1, KMR_COLOR_RED);
-    scenario_run(1000);
-    expect_replacement("node2", "node3");
+    scenario_run(3000);
+    expect_replacement(2);
     assert_int_equal(sim.max_running, 1);
     /* There is no second replacement within a minute. */
     set_health(2, KMR_COLOR_RED);
     set_health(1, KMR_COLOR_GREEN);
-    scenario_run(KMR_REPLACE_MIN_MS - 5000);
+    scenario_run(KMR_MOVE_REST_MS - 5000);
     scenario_expect("");
     scenario_run(10000);
-    expect_replacement("node3", "node2");
-    /* The next interval is twice as long. */
-    set_health(1, KMR_COLOR_RED);
+    expect_replacement(1);
     set_health(2, KMR_COLOR_GREEN);
-    scenario_run(2 * KMR_REPLACE_MIN_MS - 20000);
-    scenario_expect("");
     /* A standby stays if its node is healthier than the owner's. */
     set_health(1, KMR_COLOR_YELLOW);
     set_health(0, KMR_COLOR_RED);
@@ -326,8 +289,7 @@ static void test_time_without_protection(void **state)
 
 static void move_standby_to_node4(void)
 {
-    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_MOVE_STANDBY,
-                                          .move_standby.node = "node4" });
+    scenario_move(1, "node4");
 }
 
 static void test_standby_moves_only_where_it_fits(void **state)
@@ -337,10 +299,12 @@ static void test_standby_moves_only_where_it_fits(void **state)
     boot();
     scenario_clear_log();
     move_standby_to_node4();
-    sim.node[3].load.used_mib = 3 * VM_MIB;
     expect_standby(1);
-    scenario_expect("node1 the standby stays: the other node cannot take it\n");
-    move_standby_to_node4();
+    scenario_expect("");
+    assert_non_null(
+        strstr(scenario_pair(0)->spare.reason, "node4 lacks the memory"));
+    sim.node[3].load.used_mib = 3 * VM_MIB;
+    scenario_run(STATUS_MS);
     expect_standby(3);
 }
 
@@ -391,8 +355,11 @@ static void test_move_outlasts_a_busy_target(void **state)
     sim.node[3].load.receiving.all = 2;
     move_standby_to_node4();
     scenario_run(1000);
-    assert_non_null(strstr(scenario_log(), "node4: it synchronizes other VMs"));
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_PROTECTED);
+    assert_int_equal(scenario_pair(0)->spare.failures, 0);
+    assert_int_equal(scenario_pair(3)->phase, KMR_PHASE_IDLE);
     sim.node[3].load.receiving.all = 0;
+    scenario_run(STATUS_MS);
     expect_standby(3);
 }
 

@@ -344,17 +344,21 @@ static void test_commands(void **state)
     assert_int_equal(kmr_qmp_migrate("a\"b\\", false, text, sizeof(text)), 0);
     assert_string_equal(text, "{\"execute\":\"migrate\",\"arguments\":"
                               "{\"uri\":\"a\\\"b\\\\\"}}");
-    assert_int_equal(kmr_qmp_remove_tls_creds(true, text, sizeof(text)), 0);
+    assert_int_equal(kmr_qmp_remove_tls_creds(KMR_QMP_KEYS_STANDBY, text,
+                                              sizeof(text)),
+                     0);
     assert_string_equal(text, "{\"execute\":\"object-del\",\"arguments\":"
                               "{\"id\":\"kemari-standby-keys\"}}");
-    assert_int_equal(kmr_qmp_add_tls_creds("x509", "/etc/k", true, text,
+    assert_int_equal(kmr_qmp_add_tls_creds("x509", "/etc/k",
+                                           KMR_QMP_KEYS_STANDBY, text,
                                            sizeof(text)),
                      0);
     assert_string_equal(text, "{\"execute\":\"object-add\",\"arguments\":"
                               "{\"id\":\"kemari-standby-keys\",\"endpoint\":"
                               "\"server\",\"dir\":\"/etc/k\",\"qom-type\":"
                               "\"tls-creds-x509\"}}");
-    assert_int_equal(kmr_qmp_add_tls_creds("psk", "/etc/k", false, text,
+    assert_int_equal(kmr_qmp_add_tls_creds("psk", "/etc/k",
+                                           KMR_QMP_KEYS_PRIMARY, text,
                                            sizeof(text)),
                      0);
     assert_string_equal(text, "{\"execute\":\"object-add\",\"arguments\":"
@@ -362,15 +366,15 @@ static void test_commands(void **state)
                               "\"client\",\"dir\":\"/etc/k\",\"qom-type\":"
                               "\"tls-creds-psk\",\"priority\":\"NORMAL:"
                               "-CHACHA20-POLY1305\",\"username\":\"kemari\"}}");
-    assert_int_equal(kmr_qmp_set_parameters("psk", false, 128, text,
-                                            sizeof(text)),
+    assert_int_equal(kmr_qmp_set_parameters("psk", KMR_QMP_KEYS_PRIMARY, 128,
+                                            text, sizeof(text)),
                      0);
     assert_string_equal(text, "{\"execute\":\"migrate-set-parameters\","
                               "\"arguments\":{\"tls-creds\":"
                               "\"kemari-primary-keys\","
                               "\"max-bandwidth\":134217728}}");
-    assert_int_equal(kmr_qmp_set_parameters(NULL, true, 100000, text,
-                                            sizeof(text)),
+    assert_int_equal(kmr_qmp_set_parameters(NULL, KMR_QMP_KEYS_STANDBY, 100000,
+                                            text, sizeof(text)),
                      0);
     assert_string_equal(text, "{\"execute\":\"migrate-set-parameters\","
                               "\"arguments\":{\"tls-creds\":\"\","

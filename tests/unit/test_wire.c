@@ -84,6 +84,7 @@ static void fill(struct kmr_msg *msg, enum kmr_msg_type type)
     strcpy(msg->id, UUID_A);
     strcpy(msg->peer, UUID_B);
     strcpy(msg->target, "node2");
+    msg->move = (struct kmr_move_request){ .from = "node1", .to = "node3" };
     msg->generation = 41;
     fill_paxos(&msg->paxos, KMR_PAXOS_PROMISE);
     strcpy(msg->reason, "because of \"that\"");
@@ -150,6 +151,20 @@ static bool decodes(const uint8_t *bytes, size_t len)
     memcpy(again + LATEST_AT, bytes + LATEST_AT, 2);
     assert_memory_equal(again, bytes, len);
     return true;
+}
+
+/* Release 0.1 would reject the status of all VMs for one unknown phase. */
+static void test_spare_in_the_oldest_version(void **state)
+{
+    struct kmr_msg msg, got = { .pairs = decoded_pairs };
+
+    (void)state;
+    fill(&msg, KMR_MSG_STATUS);
+    msg.version = KMR_WIRE_OLDEST;
+    pairs[0].phase = KMR_PHASE_SPARE;
+    assert_true(
+        kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
+    assert_int_equal(got.pairs[0].phase, KMR_PHASE_KILLING);
 }
 
 static void test_round_trip(void **state)
@@ -479,6 +494,7 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_round_trip),
+        cmocka_unit_test(test_spare_in_the_oldest_version),
         cmocka_unit_test(test_paxos),
         cmocka_unit_test(test_lengths),
         cmocka_unit_test(test_corrupted_byte),

@@ -182,8 +182,9 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         has_reason(e, KMR_REASON_SUPERSEDED)) {
         return; /* The cause is already part of an incident. */
     }
-    if (equals(e->from, "STOPPED") || equals(e->from, "IDLE")) {
-        return; /* The node had no QEMU. */
+    if (equals(e->from, "STOPPED") || equals(e->from, "IDLE") ||
+        equals(e->from, "SPARE")) {
+        return; /* The node had neither a primary nor a standby. */
     }
     if (!equals(guest->owner, e->node)) {
         /*
@@ -228,7 +229,8 @@ static void add_notice(struct history *history, const struct event *e)
     bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
                      equals(e->from, "memory") || equals(e->from, "bitmap") ||
                      equals(e->from, "checkpoints") ||
-                     equals(e->from, "migration") || equals(e->from, "quorum");
+                     equals(e->from, "spare") || equals(e->from, "migration") ||
+                     equals(e->from, "quorum");
 
     begin_incident(history, &unrelated,
                    is_notice ? KMR_INCIDENT_NOTICE : KMR_INCIDENT_HEALTH, e)

@@ -124,6 +124,30 @@ static void print_emulators(const json_t *pairs)
     }
 }
 
+static void print_spares(const json_t *pairs)
+{
+    const json_t *pair;
+    size_t i;
+
+    print_family("kemari_vm_spare_missing", "gauge",
+                 "Whether the VM should have a spare, and none follows it.");
+    json_array_foreach(pairs, i, pair) {
+        print_sample("kemari_vm_spare_missing", pair, NULL, NULL,
+                     kmr_ctl_pair_status_lacks_spare(pair));
+    }
+    print_family("kemari_vm_spare_lag_seconds", "gauge",
+                 "Age of the oldest change that the spare may lack.");
+    json_array_foreach(pairs, i, pair) {
+        const json_t *spare = json_object_get(pair, "spare");
+
+        if (kmr_ctl_json_is(spare, "state", "following")) {
+            print_sample("kemari_vm_spare_lag_seconds", pair, "node",
+                         kmr_ctl_json_str(spare, "node"),
+                         (double)kmr_ctl_json_int(spare, "lag_ms") / 1e3);
+        }
+    }
+}
+
 static void print_vms(const json_t *pairs)
 {
     const json_t *pair;
@@ -175,6 +199,7 @@ static void print_vms(const json_t *pairs)
         }
     }
     print_emulators(pairs);
+    print_spares(pairs);
     print_family("kemari_vm_checkpoints_total", "counter",
                  "Number of checkpoints since protection started.");
     json_array_foreach(pairs, i, pair) {

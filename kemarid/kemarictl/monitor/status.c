@@ -96,6 +96,25 @@ static void print_instance(const json_t *pair, const char *role)
     puts(json_is_true(json_object_get(qemu, "outdated")) ? " (old)" : "");
 }
 
+static void print_spare(const json_t *pair)
+{
+    const json_t *spare = json_object_get(pair, "spare");
+    const char *state = kmr_ctl_json_str(spare, "state");
+    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
+
+    if (!*state && !kmr_ctl_pair_status_lacks_spare(pair)) {
+        return;
+    }
+    print_instance(pair, "spare");
+    printf("  %-9s %s", *state ? "" : "spare", *state ? state : "none");
+    if (strcmp(state, "copying") == 0) {
+        printf(" %lld%%", kmr_ctl_json_int(spare, "progress"));
+    } else if (strcmp(state, "following") == 0) {
+        printf(", %lld ms behind", kmr_ctl_json_int(spare, "lag_ms"));
+    }
+    printf("%s%s\n", *reason ? ": " : "", reason);
+}
+
 static void print_stream(const json_t *pair)
 {
     const json_t *bottleneck = json_object_get(pair, "bottleneck");
@@ -259,6 +278,7 @@ static void print_details(const json_t *pair)
     }
     print_instance(pair, "primary");
     print_instance(pair, "standby");
+    print_spare(pair);
     if (kmr_ctl_pair_status_is_outdated(pair)) {
         printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
                "emulator", kmr_ctl_json_str(pair, "name"));

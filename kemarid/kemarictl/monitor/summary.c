@@ -99,6 +99,26 @@ const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict)
     return texts[verdict];
 }
 
+static char *spare_remark(const json_t *pair)
+{
+    const json_t *spare = json_object_get(pair, "spare");
+    const char *node = kmr_ctl_json_str(spare, "node");
+    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
+
+    if (kmr_ctl_json_is(spare, "state", "following")) {
+        return g_strdup_printf("spare on %s, %.1f s behind", node,
+                               (double)kmr_ctl_json_int(spare, "lag_ms") / 1e3);
+    }
+    if (*node) {
+        return g_strdup_printf("spare on %s: %s, %lld%%", node,
+                               kmr_ctl_json_str(spare, "state"),
+                               kmr_ctl_json_int(spare, "progress"));
+    }
+    return kmr_ctl_pair_status_lacks_spare(pair)
+               ? g_strconcat("no spare", *reason ? ": " : "", reason, NULL)
+               : NULL;
+}
+
 /* Returns the first remark that applies, to g_free(), or NULL. */
 static char *first_remark(const json_t *pair)
 {
@@ -140,7 +160,7 @@ static char *first_remark(const json_t *pair)
         return g_strdup_printf("tcp instead of smc-r; see kemarictl status %s",
                                vm);
     }
-    return NULL;
+    return spare_remark(pair);
 }
 
 char *kmr_ctl_summary_note(const json_t *pair)

@@ -1,20 +1,24 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Puts a node in Pacemaker's standby mode, if all its guests can leave at once.
- * If one loses its standby after that check, the resource agent keeps it
- * running (resource-agents/drain.sh).
+ * Moves each VM off a node by way of a spare (vm/move.h), and then puts the
+ * node in Pacemaker's standby mode. Pacemaker moves the VMs that can have no
+ * spare, if the user accepts that. If one of these loses its standby meanwhile,
+ * the resource agent keeps it running (resource-agents/drain.sh).
  */
 #include <errno.h>
 #include <stdio.h>
 
 #include <glib.h>
 
+#include "common/clock.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/monitor/hosts.h"
 #include "kemarictl/monitor/overview.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/move.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
@@ -22,8 +26,14 @@
 #define PACEMAKER_TIMEOUT_S 20u
 #define STALL_MS 300000u /* The agent gives up after two minutes. */
 #define POLL_MS 1000
+#define OBSTACLE_MS 5000u /* A shorter one, as from a restart, is ignored. */
+#define ACCEPT "--accept-unprotected"
 
 struct drain {
+    json_t *accepted; /* Its keys are the VMs that move without a spare. */
+    json_t *moving;   /* for each other VM, the last line about its progress */
+    json_t *stuck;    /* since when a VM has had an obstacle */
+    uint64_t renewed_ms;
     json_t *checked;       /* the overview on which the plan rests */
     char down[KMR_VM_MAX]; /* a VM whose guest has ended since, or "" */
 };
@@ -36,6 +46,11 @@ static const json_t *find_host(const json_t *overview, const char *node)
 static bool has_role(const json_t *pair, const char *role, const char *node)
 {
     return strcmp(kmr_ctl_pair_status_node(pair, role), node) == 0;
+}
+
+static bool uses(const json_t *pair, const char *node)
+{
+    return has_role(pair, "primary", node) || has_role(pair, "standby", node);
 }
 
 static bool is_in_service(const json_t *overview, const json_t *pair,
@@ -147,7 +162,7 @@ static int check_operations(const json_t *overview, const char *node,
                  : 0;
 }
 
-/* Prints the plan. The error has a line for each obstacle. */
+/* The error has a line for each obstacle. */
 static int check_guests(const json_t *overview, const xmlDoc *plan,
                         const char *node, char **ret_error)
 {
@@ -171,11 +186,6 @@ static int check_guests(const json_t *overview, const xmlDoc *plan,
                     ? obstacle
                     : "would be stopped or restarted by Pacemaker; check its "
                       "constraints and its group");
-        } else if (has_role(pair, "primary", node)) {
-            printf("%s moves to %s, and needs a new standby\n", vm,
-                   kmr_ctl_pair_status_node(pair, "standby"));
-        } else if (has_role(pair, "standby", node)) {
-            printf("%s needs a new standby\n", vm);
         }
     }
     if (errors->len > 0) {
@@ -183,9 +193,110 @@ static int check_guests(const json_t *overview, const xmlDoc *plan,
                                  "%s cannot be drained now:%s", node,
                                  errors->str);
     }
+    return 0;
+}
+
+/* ---- VMs without a spare ---- */
+
+static bool has_obstacle(const json_t *pair, const char *obstacle)
+{
+    return kmr_ctl_json_is(json_object_get(pair, "spare_plan"), "obstacle",
+                           obstacle);
+}
+
+/* The kemarid of release 0.1 reports no plan. */
+static bool can_have_spare(const json_t *pair)
+{
+    return !has_obstacle(pair, "") && !has_obstacle(pair, "no-node") &&
+           !has_obstacle(pair, "unsupported");
+}
+
+static void print_exposure(const json_t *pair, const char *node)
+{
+    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
+    long long gap_s =
+        (kmr_ctl_json_int(json_object_get(pair, "spare_plan"), "gap_ms") +
+         999) /
+        1000;
+
+    printf("%s would be UNPROTECTED ", kmr_ctl_json_str(pair, "name"));
+    if (has_obstacle(pair, "no-node") || has_obstacle(pair, "failed")) {
+        printf("until %s is back or another node can take it, and then ", node);
+    }
+    if (gap_s == 0) {
+        printf("during a full copy");
+    } else {
+        printf("for about %lld %s", gap_s > 120 ? gap_s / 60 : gap_s,
+               gap_s > 120 ? "min" : "s");
+    }
+    printf(": %s\n", *reason ? reason : KMR_SPARE_OLD_KEMARID);
+}
+
+static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),
+               char **ret_error)
+{
+    const char *node = op->args->operands[0];
+
+    if (kmr_ctl_command_flag(op->args, ACCEPT) ||
+        (!op->dry_run &&
+         kmr_ctl_command_confirm_busy("Drain", node, idle, op))) {
+        return 0;
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ECANCELED,
+        "%s stays in service; to accept the time without protection, run: "
+        "kemarictl drain %s " ACCEPT,
+        node, node);
+}
+
+static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *node = op->args->operands[0];
+    struct drain *drain = op->state;
+    const json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(drain->checked, "pairs"), i, pair) {
+        const char *vm = kmr_ctl_json_str(pair, "name");
+
+        if (has_role(pair, "primary", node)) {
+            printf("%s moves to %s, and needs a new standby\n", vm,
+                   kmr_ctl_pair_status_node(pair, "standby"));
+        } else if (has_role(pair, "standby", node)) {
+            printf("%s needs a new standby\n", vm);
+        }
+        if (uses(pair, node) && !can_have_spare(pair)) {
+            print_exposure(pair, node);
+            json_object_set_new(drain->accepted, vm, json_true());
+        }
+    }
+    if (json_object_size(drain->accepted) > 0 &&
+        ask(op, NULL, ret_error) != 0) {
+        return -ECANCELED;
+    }
     kmr_ctl_hosts_warn_of_shutdown(node);
     printf("%s can be drained\n", node);
     return 0;
+}
+
+/* ---- The moves ---- */
+
+/* Each VM gets the request, so that no spare starts or stays on the node. */
+static void request_moves(struct drain *drain, const json_t *status,
+                          const char *node, bool cancel)
+{
+    struct kmr_move_request request = { .cancel = cancel };
+    const json_t *pair;
+    size_t i;
+
+    if (!cancel && kmr_now_ms() < drain->renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
+        return;
+    }
+    drain->renewed_ms = kmr_now_ms();
+    g_strlcpy(request.from, node, sizeof(request.from));
+    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        kmr_ctl_move_request(kmr_ctl_json_str(pair, "name"), &request, NULL);
+    }
 }
 
 static bool is_down(const json_t *pair)
@@ -193,6 +304,102 @@ static bool is_down(const json_t *pair)
     return !pair || kmr_ctl_pair_status_is(pair, "stopped") ||
            kmr_ctl_pair_status_is(pair, "failed");
 }
+
+/* The copies of hours must outlast a question that nobody sees at once. */
+static void keep_moving(void *data)
+{
+    const struct kmr_ctl_operation *op = data;
+    struct drain *drain = op->state;
+
+    request_moves(drain, drain->checked, op->args->operands[0], false);
+}
+
+/* Returns true once the VM has had an obstacle for a while. */
+static bool is_stuck(struct drain *drain, const json_t *pair)
+{
+    const char *vm = kmr_ctl_json_str(pair, "name");
+    json_int_t now_ms = (json_int_t)kmr_now_ms();
+
+    if (has_obstacle(pair, "none") || !json_object_get(drain->stuck, vm)) {
+        json_object_set_new(drain->stuck, vm, json_integer(now_ms));
+    }
+    return now_ms >= kmr_ctl_json_int(drain->stuck, vm) + OBSTACLE_MS;
+}
+
+/* Keeps the VM in `moving` until it is protected elsewhere, or is given up. */
+static int follow(struct kmr_ctl_operation *op, const json_t *pair,
+                  struct kmr_ctl_wait *wait, char **ret_error)
+{
+    const char *node = op->args->operands[0];
+    const char *vm = kmr_ctl_json_str(pair, "name");
+    bool protected = kmr_ctl_pair_status_is_fresh(pair, "protected");
+    g_autofree char *progress = kmr_ctl_move_progress(pair);
+    struct drain *drain = op->state;
+    int err = 0;
+
+    if (kmr_ctl_pair_status_is_copying(pair)) {
+        kmr_ctl_wait_restart(wait);
+    }
+    if (json_object_get(drain->accepted, vm) ||
+        (!uses(pair, node) && !json_object_get(drain->moving, vm))) {
+        return 0;
+    }
+    if (kmr_ctl_pair_status_is(pair, "stopped")) {
+        g_strlcpy(drain->down, vm, sizeof(drain->down));
+    } else if (protected && !uses(pair, node)) {
+        printf("%s is protected on %s and %s\n", vm,
+               kmr_ctl_pair_status_node(pair, "primary"),
+               kmr_ctl_pair_status_node(pair, "standby"));
+    } else if (is_stuck(drain, pair) && protected) {
+        print_exposure(pair, node);
+        json_object_set_new(drain->accepted, vm, json_true());
+        err = ask(op, keep_moving, ret_error);
+    } else {
+        if (!kmr_ctl_json_is(drain->moving, vm, progress)) {
+            printf("%s: %s\n", vm, progress);
+        }
+        json_object_set_new(drain->moving, vm, json_string(progress));
+        return 0;
+    }
+    json_object_del(drain->moving, vm);
+    kmr_ctl_wait_restart(wait);
+    return err;
+}
+
+static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
+    const char *node = op->args->operands[0];
+    struct drain *drain = op->state;
+
+    while (kmr_ctl_wait_next(&wait)) {
+        json_auto_t *status =
+            kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+        bool certain = kmr_ctl_json_bool(status, "quorate");
+        const json_t *pair;
+        size_t i;
+
+        json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+            int err = follow(op, pair, &wait, ret_error);
+
+            if (err) {
+                return err;
+            }
+            certain &= !kmr_ctl_json_bool(pair, "stale") && !is_unsettled(pair);
+        }
+        request_moves(drain, status, node, false);
+        if (certain && json_object_size(drain->moving) == 0) {
+            return 0;
+        }
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT,
+        "%s stays in service, because its VMs make no progress; see "
+        "kemarictl status",
+        node);
+}
+
+/* ---- Pacemaker's standby mode ---- */
 
 /* Returns what the drain still waits for, or "", to g_free(). */
 static char *list_remaining(struct drain *drain, const char *node)
@@ -211,11 +418,12 @@ static char *list_remaining(struct drain *drain, const char *node)
             !is_down(kmr_ctl_pair_status_find(drain->checked, vm))) {
             g_strlcpy(drain->down, vm, sizeof(drain->down));
         }
-        if (has_role(pair, "primary", node) ||
-            has_role(pair, "standby", node) || is_unsettled(pair)) {
+        if (uses(pair, node) || has_role(pair, "spare", node) ||
+            is_unsettled(pair)) {
             g_string_append_printf(text, "%s%s", text->len ? ", " : "", vm);
         }
     }
+    request_moves(drain, overview, node, false);
     if (*kmr_ctl_json_str(overview, "problem")) {
         g_string_printf(text, "the cluster (%s)",
                         kmr_ctl_json_str(overview, "summary"));
@@ -286,49 +494,91 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+/* Replaces `*overview`, and fails unless the node can enter standby mode. */
+static int check_node(const char *node, json_t **overview, char **ret_error)
 {
-    const char *node = op->args->operands[0];
-    struct drain *drain = op->state;
     xmlDoc *plan = NULL;
-    int err = collect(node, &drain->checked, ret_error);
+    int err;
 
-    if (err || kmr_ctl_command_flag(op->args, "--cancel")) {
-        return err;
-    }
     /* Another node may fail or be drained during the simulation. */
-    if (!(err = check_operations(drain->checked, node, ret_error)) &&
+    if (!(err = collect(node, overview, ret_error)) &&
+        !(err = check_operations(*overview, node, ret_error)) &&
         !(err = simulate(node, &plan, ret_error)) &&
-        !(err = collect(node, &drain->checked, ret_error))) {
-        err = check_guests(drain->checked, plan, node, ret_error);
+        !(err = collect(node, overview, ret_error))) {
+        err = check_guests(*overview, plan, node, ret_error);
     }
     xmlFreeDoc(plan);
     return err;
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
-    bool cancel = kmr_ctl_command_flag(op->args, "--cancel");
     const char *node = op->args->operands[0];
+    struct drain *drain = op->state;
+    int err;
+
+    if (kmr_ctl_command_flag(op->args, "--cancel")) {
+        return collect(node, &drain->checked, ret_error);
+    }
+    drain->accepted = json_object();
+    drain->moving = json_object();
+    drain->stuck = json_object();
+    err = check_node(node, &drain->checked, ret_error);
+    return err ? err : print_plan(op, ret_error);
+}
+
+static int set_standby_mode(const char *node, bool on, char **ret_error)
+{
     int err =
         kmr_ctl_program_run(KMR_ARGV("crm_attribute", "--node", node,
                                      "--name=standby", "--lifetime=forever",
-                                     cancel ? "--delete" : "--update=on"),
+                                     on ? "--update=on" : "--delete"),
                             NULL, PACEMAKER_TIMEOUT_S * 1000, NULL, ret_error);
 
     if (!err) {
-        printf("%s is %s\n", node,
-               cancel ? "back in service" : "in standby mode");
+        printf("%s is %s\n", node, on ? "in standby mode" : "back in service");
     }
-    return err || cancel ? err : wait_until_empty(op->state, node, ret_error);
+    return err;
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *node = op->args->operands[0];
+    struct drain *drain = op->state;
+    json_auto_t *overview = NULL;
+    int err;
+
+    if (kmr_ctl_command_flag(op->args, "--cancel")) {
+        request_moves(drain, drain->checked, node, true);
+        err = set_standby_mode(node, false, ret_error);
+        /* The next drain needs this node's instances for its spares. */
+        kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
+                            3 * PACEMAKER_TIMEOUT_S * 1000, NULL, NULL);
+        return err;
+    }
+    /* The moves may have taken hours, so the checks are repeated. */
+    if (!(err = move_vms(op, ret_error)) &&
+        !(err = check_node(node, &overview, ret_error)) &&
+        !(err = move_vms(op, ret_error)) &&
+        !(err = set_standby_mode(node, true, ret_error))) {
+        err = wait_until_empty(drain, node, ret_error);
+    }
+    request_moves(drain, drain->checked, node, true);
+    return err;
 }
 
 static void clear(void *state)
 {
-    json_decref(((struct drain *)state)->checked);
+    struct drain *drain = state;
+
+    json_decref(drain->checked);
+    json_decref(drain->accepted);
+    json_decref(drain->moving);
+    json_decref(drain->stuck);
 }
 
 static const struct kmr_ctl_option options[] = {
+    { ACCEPT, NULL, "Also move the VMs that can have no spare", false },
     { "--cancel", NULL, "Return the node to service", false },
     { 0 },
 };

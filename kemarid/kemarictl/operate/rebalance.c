@@ -13,11 +13,11 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/move.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
-#define BEGIN_MS 20000 /* The owner has this long to drop its standby. */
 
 /* Replaces `*plan`. */
 static int refresh_plan(json_t **plan, char **ret_error)
@@ -55,7 +55,7 @@ static void print_move(const char *verb, const json_t *move)
            kmr_ctl_json_str(move, "role"), kmr_ctl_json_str(move, "vm"),
            kmr_ctl_json_str(move, "from"), kmr_ctl_json_str(move, "to"));
     if (kmr_ctl_json_int(move, "disk_mib") > 0) {
-        printf(", with a resync of up to %lld MiB",
+        printf(", with a copy of up to %lld MiB",
                kmr_ctl_json_int(move, "disk_mib"));
     }
     putchar('\n');
@@ -73,7 +73,6 @@ static bool is_at(const json_t *pair, const json_t *move, const char *end)
 static int make_move(struct kmr_ctl_vm *vm, const json_t *move,
                      char **ret_error)
 {
-    struct kmr_ctl_wait wait = { .timeout_ms = BEGIN_MS };
     long long generation = vm->generation;
     int err;
 
@@ -84,21 +83,15 @@ static int make_move(struct kmr_ctl_vm *vm, const json_t *move,
             "%s is not moved: its status has changed; try again", vm->name);
     }
     print_move("Moving", move);
-    err = kmr_ctl_json_is(move, "role", "primary")
-              ? kmr_ctl_vm_hand_over(vm, ret_error)
-              : kmr_ctl_client_call(KMR_ARGV("move-standby", vm->name,
-                                             kmr_ctl_json_str(move, "to")),
-                                    KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
-    if (err) {
-        return kmr_ctl_error_prefix(ret_error, err,
-                                    "%s is not moved: ", vm->name);
-    }
-    while (is_at(vm->pair, move, "from") && kmr_ctl_wait_next(&wait)) {
-        kmr_ctl_vm_refresh(vm, NULL);
-    }
-    if (!is_at(vm->pair, move, "from")) {
+    /* A handover only swaps the roles, so both nodes have the data already. */
+    if (!kmr_ctl_json_is(move, "role", "primary")) {
+        err = kmr_ctl_move_replace(vm, "standby", kmr_ctl_json_str(move, "to"),
+                                   ret_error);
+    } else if (!(err = kmr_ctl_vm_hand_over(vm, ret_error))) {
         err = kmr_ctl_protection_wait_replaced(vm, generation, ret_error);
     }
+    kmr_ctl_error_prefix(ret_error, err,
+                         "the move of %s has failed: ", vm->name);
     if (!err && !is_at(vm->pair, move, "to")) {
         return kmr_ctl_error_set(
             ret_error, -EIO,

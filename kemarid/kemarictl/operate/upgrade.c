@@ -5,7 +5,9 @@
  *
  * 1. Check that the new emulator runs on each node.
  * 2. Replace the standby by one that runs the new emulator.
- * 3. Hand the guest over, and wait for its next standby.
+ * 3. Replace the primary, by a handover.
+ *
+ * Both are moves (vm/move.h), so a third host keeps the VM protected meanwhile.
  *
  * The command keeps no state, and skips the steps that the VM's status (its
  * `pair`, see pair_status.h) shows as done. It has nothing to undo either: if
@@ -19,13 +21,12 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/move.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
-/* Protection resumes after this time if the command dies in step 2. */
-#define SUSPEND_S 20
 
 /* The emulator to which the guest moves. */
 struct target {
@@ -142,10 +143,8 @@ static int check_pair(const struct kmr_ctl_operation *op, char **ret_error)
     const struct kmr_ctl_vm *vm = &op->vm;
     int err;
 
-    /* A short suspension may be left from an interrupted upgrade. */
-    if (vm->suspended_s ? vm->suspended_s > SUSPEND_S
-                        : kmr_ctl_pair_status_is(vm->pair, "unprotected") ||
-                              kmr_ctl_pair_status_is(vm->pair, "failed")) {
+    if (vm->suspended_s || kmr_ctl_pair_status_is(vm->pair, "unprotected") ||
+        kmr_ctl_pair_status_is(vm->pair, "failed")) {
         return kmr_ctl_error_set(ret_error, -EAGAIN, "it has no standby: %s",
                                  kmr_ctl_pair_status_reason(vm->pair));
     }
@@ -213,7 +212,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 /* ---- Steps ---- */
 
-/* Reports why the first standby since the last suspension has failed. */
+/* Reports why the first standby since the last move has failed. */
 static int explain(const char *vm, const char *fallback, char **ret_error)
 {
     json_auto_t *events = NULL;
@@ -224,7 +223,7 @@ static int explain(const char *vm, const char *fallback, char **ret_error)
     kmr_ctl_client_call(KMR_ARGV("events", vm), KMR_CTL_CLIENT_WAIT_MS, &events,
                         NULL);
     json_array_foreach(events, i, event) {
-        if (kmr_ctl_json_is(event, "reason_code", "suspended")) {
+        if (kmr_ctl_json_is(event, "reason_code", "standby-stopped")) {
             cause = NULL;
         } else if (!cause && kmr_ctl_json_is(event, "to", "DEGRADED") &&
                    (kmr_ctl_json_is(event, "from", "INVITING") ||
@@ -235,65 +234,53 @@ static int explain(const char *vm, const char *fallback, char **ret_error)
     return kmr_ctl_error_set(ret_error, -EIO, "%s", cause ? cause : fallback);
 }
 
-/* Even a request that has failed may have cost the VM its standby. */
-static int await_standby(struct kmr_ctl_operation *op, long long generation,
-                         char **ret_error)
-{
-    int err = kmr_ctl_protection_wait_replaced(&op->vm, generation, ret_error);
-
-    op->halt = err != 0;
-    return err;
-}
-
-static int replace_standby(struct kmr_ctl_operation *op, char **ret_error)
+static int replace(struct kmr_ctl_operation *op, const char *role,
+                   char **ret_error)
 {
     const struct target *target = op->state;
     struct kmr_ctl_vm *vm = &op->vm;
     json_auto_t *request =
         json_pack("{s:s, s:s}", "vm", vm->name, "release", target->version);
     json_auto_t *results = NULL;
-    g_autofree char *error = NULL;
-    long long generation = vm->generation;
-    int err = check_handover(vm, ret_error);
-
-    if (err || (err = kmr_ctl_protection_suspend(vm, SUSPEND_S, ret_error))) {
-        await_standby(op, 0, NULL);
-        return err;
-    }
-    /* After an error here, the next standby simply has the old emulator. */
-    kmr_ctl_nodes_run("select-emulator", request, &results, NULL);
-    printf("Starting a standby of %s with QEMU %s\n", vm->name,
-           target->version);
-    kmr_ctl_protection_resume(vm, NULL);
-    if (await_standby(op, generation, &error) != 0) {
-        return explain(vm->name, error, ret_error);
-    }
-    if (!runs_target(op, "standby")) {
-        printf("%s is protected again, with the old emulator\n", vm->name);
-        return explain(vm->name,
-                       "its new standby has the old emulator; try again",
-                       ret_error);
-    }
-    return 0;
-}
-
-static int replace_primary(struct kmr_ctl_operation *op, char **ret_error)
-{
-    struct kmr_ctl_vm *vm = &op->vm;
-    long long generation = vm->generation;
-    /* The new standby's resync may have found a mismatch. */
+    /* The last synchronization may have found a mismatch. */
     int err = check_handover(vm, ret_error);
 
     if (err) {
         return err;
     }
-    printf("Handing %s over to %s\n", vm->name, vm->standby);
-    if ((err = kmr_ctl_vm_hand_over(vm, ret_error))) {
-        await_standby(op, 0, NULL);
-        return err;
+    /* After an error here, the next QEMU simply has the old emulator. */
+    kmr_ctl_nodes_run("select-emulator", request, &results, NULL);
+    printf("Replacing the %s of %s by QEMU %s\n", role, vm->name,
+           target->version);
+    err = kmr_ctl_move_replace(vm, role, "", ret_error);
+    op->halt = err && (!vm->is_protected || err == -ENETDOWN);
+    return err;
+}
+
+static int replace_standby(struct kmr_ctl_operation *op, char **ret_error)
+{
+    g_autofree char *error = NULL;
+    int err = replace(op, "standby", &error);
+
+    if (!err && runs_target(op, "standby")) {
+        return 0;
     }
-    printf("Waiting for the next standby of %s\n", vm->name);
-    err = await_standby(op, generation, ret_error);
+    if (op->vm.is_protected) {
+        printf("%s is protected with the old emulator\n", op->vm.name);
+    }
+    if (err && op->vm.is_protected) {
+        return kmr_ctl_error_set(ret_error, err, "%s", error);
+    }
+    return explain(op->vm.name,
+                   err ? error
+                       : "its new standby has the old emulator; try again",
+                   ret_error);
+}
+
+static int replace_primary(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = replace(op, "primary", ret_error);
+
     if (!err && (!runs_target(op, "primary") || !runs_target(op, "standby"))) {
         return kmr_ctl_error_set(
             ret_error, -EAGAIN,
@@ -313,9 +300,11 @@ static int upgrade(struct kmr_ctl_operation *op, char **ret_error)
         return 0;
     }
     /* The pair is checked again, because its standby may be a new one. */
-    if ((vm->suspended_s && (err = kmr_ctl_protection_resume(vm, ret_error))) ||
-        (err = kmr_ctl_protection_wait_replaced(vm, 0, ret_error)) ||
+    if ((err = kmr_ctl_protection_wait_replaced(vm, 0, ret_error)) ||
         (err = check_pair(op, ret_error)) ||
+        (*kmr_ctl_pair_status_node(vm->pair, "spare") &&
+         !runs_target(op, "spare") &&
+         (err = replace(op, "spare", ret_error))) ||
         (!runs_target(op, "standby") &&
          (err = replace_standby(op, ret_error))) ||
         (!runs_target(op, "primary") &&

@@ -230,13 +230,23 @@ int kmr_ctl_command_timeout_ms(const struct kmr_ctl_args *args,
 
 bool kmr_ctl_command_confirm(const char *verb, const char *vm)
 {
+    return kmr_ctl_command_confirm_busy(verb, vm, NULL, NULL);
+}
+
+bool kmr_ctl_command_confirm_busy(const char *verb, const char *name,
+                                  void (*idle)(void *data), void *data)
+{
+    GPollFD input = { .fd = STDIN_FILENO, .events = G_IO_IN };
     char answer[16];
 
     if (!isatty(STDIN_FILENO)) {
         return false;
     }
-    printf("%s %s now? [y/N] ", verb, vm);
+    printf("%s %s now? [y/N] ", verb, name);
     fflush(stdout);
+    while (idle && g_poll(&input, 1, 1000) == 0) {
+        idle(data);
+    }
     return fgets(answer, sizeof(answer), stdin) &&
            g_ascii_tolower(answer[0]) == 'y';
 }

@@ -7,6 +7,8 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
 
+#define LONG_ROUND_MS 10000
+
 const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm)
 {
     return kmr_ctl_json_find(json_object_get(status, "pairs"), "name", vm);
@@ -59,6 +61,30 @@ const json_t *kmr_ctl_pair_status_disks(const json_t *pair)
 const char *kmr_ctl_pair_status_network_fault(const json_t *pair)
 {
     return kmr_ctl_json_str(json_object_get(pair, "network"), "reason");
+}
+
+const char *kmr_ctl_pair_status_spare_reason(const json_t *pair)
+{
+    return kmr_ctl_json_str(json_object_get(pair, "spare_plan"), "reason");
+}
+
+bool kmr_ctl_pair_status_lacks_spare(const json_t *pair)
+{
+    return kmr_ctl_json_bool(json_object_get(pair, "spare_plan"),
+                             "permanent") &&
+           !kmr_ctl_json_is(json_object_get(pair, "spare"), "state",
+                            "following");
+}
+
+bool kmr_ctl_pair_status_is_copying(const json_t *pair)
+{
+    const json_t *spare = json_object_get(pair, "spare");
+
+    /* The rounds that follow the first one can be long, too. */
+    return kmr_ctl_pair_status_is_fresh(pair, "syncing") ||
+           kmr_ctl_json_is(spare, "state", "copying") ||
+           (kmr_ctl_json_is(spare, "state", "following") &&
+            kmr_ctl_json_int(spare, "lag_ms") > LONG_ROUND_MS);
 }
 
 const char *kmr_ctl_pair_status_fallback(const json_t *pair)
@@ -142,11 +168,9 @@ bool kmr_ctl_pair_status_is_deleted(const json_t *pair)
 
 bool kmr_ctl_pair_status_is_outdated(const json_t *pair)
 {
-    const json_t *primary = json_object_get(pair, "primary");
-    const json_t *standby = json_object_get(pair, "standby");
-
-    return json_is_true(json_object_get(primary, "outdated")) ||
-           json_is_true(json_object_get(standby, "outdated"));
+    return kmr_ctl_json_bool(json_object_get(pair, "primary"), "outdated") ||
+           kmr_ctl_json_bool(json_object_get(pair, "standby"), "outdated") ||
+           kmr_ctl_json_bool(json_object_get(pair, "spare"), "outdated");
 }
 
 const char *kmr_ctl_pair_status_mismatch(const json_t *pair)

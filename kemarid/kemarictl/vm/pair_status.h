@@ -39,11 +39,20 @@ bool kmr_ctl_pair_status_is_fresh(const json_t *pair, const char *state);
 const char *kmr_ctl_pair_status_state(const json_t *pair);
 const char *kmr_ctl_pair_status_reason(const json_t *pair);
 
-/* Returns the node that has `role` ("primary" or "standby"), or "". */
+/* Returns the node that has `role` ("primary", "standby" or "spare"), or "". */
 const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role);
 
 /* Returns the QEMU version of `role`, or "". */
 const char *kmr_ctl_pair_status_qemu(const json_t *pair, const char *role);
+
+/* Returns what keeps the VM from a spare that is up to date, or "". */
+const char *kmr_ctl_pair_status_spare_reason(const json_t *pair);
+
+/* Returns true if a permanent spare is wanted, and none follows the guest. */
+bool kmr_ctl_pair_status_lacks_spare(const json_t *pair);
+
+/* Returns true during a copy to a standby or a spare, which may take hours. */
+bool kmr_ctl_pair_status_is_copying(const json_t *pair);
 
 /* Returns why the stream uses TCP instead of SMC-R, or "". */
 const char *kmr_ctl_pair_status_fallback(const json_t *pair);
@@ -63,7 +72,7 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair);
  */
 bool kmr_ctl_pair_status_is_deleted(const json_t *pair);
 
-/* Returns true if the primary or the standby runs an outdated emulator. */
+/* Returns true if any QEMU of the VM runs an outdated emulator. */
 bool kmr_ctl_pair_status_is_outdated(const json_t *pair);
 
 /* Returns the message about a fault of the guest's network, or "". */

@@ -205,6 +205,7 @@ static bool shows_suspension(const struct kmr_ctl_vm *vm, unsigned seconds)
 {
     return seconds == 0 ? vm->suspended_s == 0
                         : vm->suspended_s != 0 && !vm->standby[0] &&
+                              !*kmr_ctl_pair_status_node(vm->pair, "spare") &&
                               kmr_ctl_pair_status_is(vm->pair, "unprotected");
 }
 

@@ -66,6 +66,7 @@ def test_upgrade_from_last_release(new_stage, guest):
     cmos(first, "o /b 0x71 0x5a")
 
     upgrade(second)
+    assert_kemarictl(second, f"drain {second}", 1, "too old for a spare")
     run_tasks()
     fail_over(first, second)
     upgrade(third)

@@ -5,7 +5,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.engine import series
-from kmrtest.lab import admin, base, cluster, emulators, faults, pair
+from kmrtest.lab import admin, base, cluster, emulators, faults, pair, spares
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us, wait_for
 
@@ -73,6 +73,8 @@ def test_security_update(vm):
 
     assert_upgrades(vm.third)
 
+    assert len(pair.transitions(vm.since_us, "INVITING",
+                                reason="to the spare")) == 2
     assert "old emulator" not in pair.output(vm.third, "kemarictl status")
 
 
@@ -83,11 +85,14 @@ def test_failed_update_falls_back_to_the_previous_build(vm, tmp_path):
         emulators.install(incompatible(build.emulator(), tmp_path))
 
     printed = pair.assert_kemarictl(vm.primary, "upgrade --all", 1,
-                                    "vm0 is protected again")
+                                    "vm0 is protected with the old emulator")
 
     print(printed)
     assert "rx_queue_size" in printed.partition("vm0 is not upgraded")[2]
-    assert pair.wait_protected()["primary"]["node"] == vm.primary
+    admin.assert_never_entered(vm.since_us, "HOLDING", "HANDING_OVER")
+    since_us = now_us()
+    faults.signal_qemu(vm.standby)
+    pair.wait_protected_again(since_us)
     assert emulators.running()[1] == f"{OLD}.previous"
     emulators.install(build.emulator())
     assert_upgrades(vm.primary)
@@ -127,8 +132,9 @@ def test_release_of_a_plain_domain_is_not_removed(vm):
     pair.shell(vm.third, f"rm {domain}; {remove}")
 
 
-@pytest.mark.parametrize("step", ["Checking", "Suspending", "Starting",
-                                  "Handing", "Waiting"])
+@pytest.mark.parametrize("step", [
+    "Checking", "Replacing the standby", "  protected; its spare",
+    "Replacing the primary"])
 def test_killed_upgrade_is_repeated(vm, step):
     emulators.install(build.emulator())
     # Without timeout in between, nsenter would stop together with its child.
@@ -143,6 +149,21 @@ def test_killed_upgrade_is_repeated(vm, step):
 
     pair.wait_protected()  # This needs no help.
     assert_upgrades(vm.primary)
+
+
+def test_two_hosts(vm, pinned):
+    emulators.install(build.emulator())
+    assert_upgrades(vm.third)
+
+
+def test_permanent_spare(vm):
+    spares.configure_all(spares.PERMANENT)
+    spares.wait()
+    emulators.install(build.emulator())
+    assert_upgrades(vm.third)
+    assert not spares.wait()["spare"]["outdated"]
+    spares.configure_all()
+    wait_for("the spare to end", lambda: not pair.status()["spare"], 60)
 
 
 def test_all_daemons_restart(vm):
@@ -163,7 +184,7 @@ def test_newer_release(newer_emulator, lab, vm, tmp_path):
     lab.discard()
     emulators.install(incompatible(newer_emulator, tmp_path), "10.2")
     wait_outdated(vm.third)
-    pair.assert_kemarictl(vm.third, "upgrade vm0", 1, "vm0 is protected again")
+    pair.assert_kemarictl(vm.third, "upgrade vm0", 1, "with the old emulator")
     assert emulators.running() == [OLD, OLD]
 
     emulators.install(newer_emulator, "10.2")

@@ -38,11 +38,12 @@ def test_vm_with_a_mismatch_is_skipped_among_others(lab):
 
     admin.assert_never_entered(since_us, "HOLDING", "HANDING_OVER", vm="b")
     for guest in first, last:
-        assert guest.wait_protected() == before[guest][::-1]
+        assert guest.wait_protected()[1] == before[guest][1]
         assert set(emulators.running(guest.name)) == {
             emulators.PATH.format("10.0")}
         guest.write()
 
     # The old primary's node gets the standby, although the third one is idle.
+    sides = first.wait_protected()
     first.kemarictl("node1", "drill")
-    assert first.wait_protected() == before[first]
+    assert first.wait_protected() == sides[::-1]

@@ -11,7 +11,7 @@ import time
 import pytest
 
 from kmrtest.lab import admin, cluster, disks, faults, ledger, net, pair
-from kmrtest.lab.protected import ProtectedVM
+from kmrtest.lab.spares import ThreeHostVM
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = pytest.mark.lab(
@@ -21,15 +21,9 @@ pytestmark = pytest.mark.lab(
     "[node]\nvm_memory_mib = 420\n")  # vm0 and its buffers need 416 MiB.
 
 
-class UnlimitedVM(ProtectedVM):
-    def create(self, command):
-        # Without a limit, the third node competes for the standby.
-        super().create([word for word in command if word != "clone-max=2"])
-
-
 @pytest.fixture
 def vm_class():
-    return UnlimitedVM
+    return ThreeHostVM  # The third node competes for the standby.
 
 
 def hand_over(primary, standby):

@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Requests a move, and follows it in the VM's status. See move.h. */
+#include "kemarictl/vm/move.h"
+
+#include <errno.h>
+
+#include "common/clock.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/protection.h"
+
+#define STATUS_DELAY_MS 1000u /* An earlier status may predate the request. */
+#define NO_NODE_MS 10000u
+#define STALL_MS 300000u
+
+int kmr_ctl_move_request(const char *name,
+                         const struct kmr_move_request *request,
+                         char **ret_error)
+{
+    g_autofree char *from = g_strconcat("from=", request->from, NULL);
+    g_autofree char *id = g_strconcat("id=", request->id, NULL);
+    g_autofree char *to = g_strconcat("to=", request->to, NULL);
+
+    return kmr_ctl_client_call(KMR_ARGV("move", name, from, id, to,
+                                        request->cancel ? "cancel=1"
+                                                        : "cancel="),
+                               KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
+}
+
+char *kmr_ctl_move_progress(const json_t *pair)
+{
+    const json_t *spare = json_object_get(pair, "spare");
+    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
+    GString *text = g_string_new(NULL);
+
+    if (!kmr_ctl_pair_status_is_fresh(pair, "protected")) {
+        g_string_append(text, kmr_ctl_pair_status_state(pair));
+        reason = kmr_ctl_pair_status_reason(pair);
+    } else if (json_is_object(spare)) {
+        g_string_printf(text, "protected; its spare on %s is %s",
+                        kmr_ctl_json_str(spare, "node"),
+                        kmr_ctl_json_str(spare, "state"));
+        if (kmr_ctl_json_is(spare, "state", "copying")) {
+            g_string_append_printf(text, " %lld%%",
+                                   kmr_ctl_json_int(spare, "progress"));
+        }
+        reason = *reason ? reason : kmr_ctl_pair_status_reason(pair);
+    } else {
+        g_string_append(text, "protected; it has no spare yet");
+    }
+    if (*reason) {
+        g_string_append_printf(text, " (%s)", reason);
+    }
+    return g_string_free(text, false);
+}
+
+/* Waits until another QEMU, or none, has the `role`. */
+static int pursue(struct kmr_ctl_vm *vm, const char *role,
+                  const struct kmr_move_request *request, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
+    uint64_t began_ms = kmr_now_ms(), renewed_ms = began_ms;
+    int err = kmr_ctl_move_request(vm->name, request, ret_error);
+
+    while (!err && kmr_ctl_wait_next(&wait)) {
+        uint64_t now_ms = kmr_now_ms();
+        g_autofree char *progress = NULL;
+        const json_t *plan;
+
+        if (now_ms >= renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
+            renewed_ms = now_ms;
+            kmr_ctl_move_request(vm->name, request, NULL);
+        }
+        /* A kemarid that restarts hides its QEMU for a moment. */
+        if (kmr_ctl_vm_refresh(vm, NULL) != 0 ||
+            kmr_ctl_json_bool(vm->pair, "stale")) {
+            continue;
+        }
+        if (!kmr_ctl_json_is(json_object_get(vm->pair, role), "instance",
+                             request->id)) {
+            return 0;
+        }
+        plan = json_object_get(vm->pair, "spare_plan");
+        if ((kmr_ctl_json_int(plan, "failures") != 0 &&
+             now_ms >= began_ms + STATUS_DELAY_MS &&
+             *kmr_ctl_json_str(plan, "reason")) ||
+            (kmr_ctl_json_is(plan, "obstacle", "no-node") && request->to[0] &&
+             now_ms >= began_ms + NO_NODE_MS)) {
+            return kmr_ctl_error_set(ret_error, -EIO, "%s",
+                                     kmr_ctl_json_str(plan, "reason"));
+        }
+        progress = kmr_ctl_move_progress(vm->pair);
+        if (kmr_ctl_wait_progress(&wait, "  %s", progress) ||
+            kmr_ctl_pair_status_is_copying(vm->pair)) {
+            kmr_ctl_wait_restart(&wait);
+        }
+    }
+    return err ? err
+               : kmr_ctl_error_set(
+                     ret_error, -ETIMEDOUT,
+                     "its %s stays on %s; see: kemarictl status %s", role,
+                     request->from, vm->name);
+}
+
+int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, const char *role,
+                         const char *to, char **ret_error)
+{
+    const json_t *qemu = json_object_get(vm->pair, role);
+    long long generation = strcmp(role, "spare") == 0 ? 0 : vm->generation;
+    struct kmr_move_request request = { 0 };
+    int err;
+
+    g_strlcpy(request.from, kmr_ctl_json_str(qemu, "node"), KMR_NODE_MAX);
+    g_strlcpy(request.id, kmr_ctl_json_str(qemu, "instance"), KMR_UUID_MAX);
+    g_strlcpy(request.to, to, KMR_NODE_MAX);
+    err = pursue(vm, role, &request, ret_error);
+    if (!err) {
+        err = kmr_ctl_protection_wait_replaced(vm, generation, ret_error);
+    }
+    request.cancel = true;
+    kmr_ctl_move_request(vm->name, &request, NULL);
+    return err;
+}

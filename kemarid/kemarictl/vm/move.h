@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_MOVE_H
+#define KMR_KEMARICTL_VM_MOVE_H
+
+/*
+ * Asks kemarid to replace a VM's QEMU by way of a spare (core/move.h). The
+ * functions block, and follow error.h.
+ */
+
+#include "kemarictl/vm/vm.h"
+
+/* A request must be repeated at about this interval, or it expires. */
+#define KMR_CTL_MOVE_RENEW_MS 2000u
+
+/* Sends one request for the VM `name`, and does not wait for its effect. */
+int kmr_ctl_move_request(const char *name,
+                         const struct kmr_move_request *request,
+                         char **ret_error);
+
+/* Returns how far the move of `pair` (pair_status.h) is, to g_free(). */
+char *kmr_ctl_move_progress(const json_t *pair);
+
+/*
+ * Replaces the QEMU in `role` ("primary", "standby" or "spare") of a protected
+ * VM, and waits until that is protected again. The new standby goes to the node
+ * `to`, or for "" to the best one. A VM that can have no spare moves without
+ * one. If its spare fails, the VM stays as it is.
+ */
+int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, const char *role,
+                         const char *to, char **ret_error);
+
+#endif
