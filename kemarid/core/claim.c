@@ -59,14 +59,15 @@ static bool may_leave(const struct kmr_pair *pair,
  * Removes one offline voter, and then returns true. There are two reasons:
  * - It is no longer in corosync's node list. That is known only while all
  *   listed nodes are online.
- * - The number of voters is even, so a majority then needs one vote less. Each
- *   majority of the old voters contains one of the new, so nothing is lost.
+ * - A running VM has an even number of voters, so a majority then needs one
+ *   vote less. Each majority of the old voters contains one of the new.
  */
 static bool remove_offline_voter(const struct kmr_pair *pair,
                                  struct kmr_record *next)
 {
     unsigned voters = kmr_record_voters(next), online = 1;
-    bool even = voters > 2 && voters % 2 == 0 && pair->keep_voters_ms == 0;
+    bool even = voters > 2 && voters % 2 == 0 && pair->keep_voters_ms == 0 &&
+                next->mode != KMR_MODE_DOWN;
 
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         online += pair->peers[i].node[0] != '\0' && pair->peers[i].present;

@@ -185,11 +185,14 @@ static void reconcile_protected(struct kmr_step *step)
     if (pair->consensus.record.standby.dead) {
         pair->retry_ms = 0;
         kmr_owner_lost_standby(step, "the standby died");
-    } else if (pair->consensus.record.mode != KMR_MODE_PAIRED) {
-        /* A claim from before kemarid's restart was decided after it. */
+    } else if (!kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
+        /*
+         * A claim from before kemarid's restart was decided after it, or the
+         * newer records were lost.
+         */
         pair->retry_ms = 0;
         kmr_step_transition(step, KMR_PHASE_HOLDING,
-                            "the VM's ownership record names no standby");
+                            "the VM's ownership record lacks this standby");
     } else if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
     } else if (kmr_owner_standby_unreachable(pair)) {
@@ -306,6 +309,9 @@ static void reconcile_handover(struct kmr_step *step)
 
     if (pair->consensus.record.standby.dead) {
         reason = "the standby died in the handover";
+    } else if (pair->phase == KMR_PHASE_HANDING_OVER &&
+               !kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
+        reason = "the VM's ownership record lacks this standby";
     } else if (!peer || !peer->up) {
         reason = "the standby's node died in the handover";
     } else if (kmr_step_expired(step)) {

@@ -146,6 +146,7 @@ def test_vanished_host_is_shown_without_reload(page):
     page.wait("[data-host=node1]", "Offline")
     page.wait(f"{ROW} [data-lane={standby}]", "Primary")
     page.wait(f"[data-host={standby}] .loss", "Quorum would be lost")
+    page.wait("h1", "One more failure would stop 1 VM")
     page.wait("#events [aria-label=critical], #events [aria-label=warning]")
     assert not page.find_all("#verdict [aria-label=ok]")
     faults.repair()
