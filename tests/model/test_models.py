@@ -31,7 +31,6 @@ CORRECT = [
     "paxos GENS=2 LOSSES=3",
     "voters",
     "voters SHARED",
-    "voters N=4 RECORDS=3",
     "voters N=4 MAINTENANCE",
     ci("two_voters"),
     "two_voters BOOTS=1 PROGRESS",
@@ -48,6 +47,7 @@ CORRECT = [
     "bitmap_file OLD_QEMU",
     "bitmap_file JOINS=1 RESTORE",
     # The rest takes minutes, and up to 5 GiB.
+    "voters N=4 RECORDS=3",
     "two_voters PROGRESS",
     "two_voters BALLOTS=3 IN_TURN",
     "paxos GENS=2 BALLOTS=3 LOSSES=0",
