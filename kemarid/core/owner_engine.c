@@ -285,6 +285,15 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
     if (handle_stale_sync(step)) {
         return;
     }
+    /*
+     * R4: until SYNC has reached the engine, it may still report on a standby
+     * that was given up. That must not count for the new one.
+     */
+    if (pair->command == KMR_COMMAND_SYNC &&
+        event->engine.state == KMR_ENGINE_IN_SYNC &&
+        event->engine.generation < pair->engine_generation) {
+        return;
+    }
     switch (event->engine.state) {
     case KMR_ENGINE_NONE:
         /*
