@@ -148,7 +148,7 @@ void kmr_frame_relay_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
     unsigned count;
 
-    if (!vm->relay->taps ||
+    if (!vm->relay->taps || vm->pair.spare.is_local ||
         strcmp(msg->node, vm->daemon->config.node_name) == 0) {
         return;
     }

@@ -15,6 +15,7 @@ pytestmark = [
     pytest.mark.lab(
         why="load must cause no failover, and Corosync must block for long",
         token_ms=10000,
+        mced=False,  # A link that was cut would leave its node yellow.
         settings=cluster.RELAXED_TIMEOUTS["settings"]
         + "standby_ready_ms = 15000\n" + spares.PERMANENT)]
 
