@@ -215,7 +215,7 @@ static void on_timeout(struct sim *sim, unsigned n, uint16_t partition)
                   sim->node[n].name);
     if (sim->kind != SIM_PROMOTABLE && sim->faults.quiet &&
         !sim->faults.disasters &&
-        (hangs ? sim->now_ms : run->since_ms) >
+        (hangs ? run->end_ms : run->since_ms) >
             sim->faults.quiet_ms + SETTLE_MS) {
         sim_world_fail(sim, "invariant 7: %s of %s has timed out",
                        kmr_event_text(events[action]), sim->node[n].name);
