@@ -129,6 +129,34 @@ def test_other_machine_is_refused_while_protected(qemu):
     vm.assert_equal()
 
 
+@pytest.mark.ci
+def test_failed_flush_ends_both_logs(qemu):
+    vm = SpareVm(qemu, size=MIB, blkdebug=(
+        "set-state.0.event=pwritev,set-state.0.state=1,set-state.0.new_state=2,"
+        "inject-error.0.event=flush_to_disk,inject-error.0.iotype=flush,"
+        "inject-error.0.state=2"))
+    vm.add_spare()
+    vm.complete((OUT, 0, BLOCK))
+    vm.flush()
+    assert "a flush" in vm.wait_feed("refused")
+    with pytest.raises(QemuError, match="a flush"):
+        vm.feed()
+    vm.wait_committed()
+    fill(vm.spare, 0, MIB)  # It may have got what the lost cache has left.
+    vm.fail_over()
+    vm.switch()
+    vm.assert_equal()
+
+
+def test_unreadable_sector_is_not_retried(qemu):
+    vm = SpareVm(qemu, size=MIB, blkdebug=(
+        "inject-error.0.event=read_aio,inject-error.0.iotype=read,"
+        "inject-error.0.sector=900"))
+    vm.start_spare()
+    vm.feed()
+    assert "can't be read" in vm.wait_feed("refused")
+
+
 def stop_spare(vm):
     vm.spare.machine.process.send_signal(signal.SIGSTOP)
 

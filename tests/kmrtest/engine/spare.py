@@ -22,10 +22,13 @@ class SpareVm(Vm):
     """Begins as a protected guest with a full disk. The feed uses TLS."""
 
     def __init__(self, qemu, size=64 * MIB, memory_mib=32, arguments=keep_for(),
-                 seed=0, timeout_s=TIMEOUT_S):
+                 seed=0, timeout_s=TIMEOUT_S, blkdebug=None):
         self.nodes = [BitmapNode(qemu, name, size) for name in "abc"]
         for node in self.nodes:
             node.memory_mib, node.arguments = memory_mib, arguments
+            node.device = ",werror=report"
+        if blkdebug:
+            self.nodes[0].use_blkdebug(blkdebug)
         fill(self.nodes[0], 0, size)
         super().__init__(self.nodes[0])
         self.size, self.timeout_s = size, timeout_s

@@ -159,6 +159,8 @@ static bool save_devices(KemariCheckpoint *c, QIOChannelBuffer *bioc,
 /* Stops the guest for a handover, and drains the writes that were released. */
 static void stop_for_handover(void)
 {
+    int ret;
+
     if (!runstate_check(RUN_STATE_FINISH_MIGRATE)) {
         kemari_primary.was_running = guest_should_run();
         kemari_primary.run_state = runstate_get();
@@ -166,7 +168,12 @@ static void stop_for_handover(void)
     }
     /* Leave incoming packets unread, for the QEMU that runs the guest next. */
     filter_kemari_listen(false);
-    kemari_primary.flushed = !vm_stop_force_state(RUN_STATE_FINISH_MIGRATE);
+    ret = vm_stop_force_state(RUN_STATE_FINISH_MIGRATE);
+    /* The stop has flushed all disks, and does not say which one has failed. */
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        QEMU_LOCK_GUARD(&kemari_disks.lock);
+        kemari_disk_flushed(kemari_disks.disk[i], ret);
+    }
     if (runstate_is_live(runstate_get())) {
         /*
          * The handover was canceled while the stop waited for the vCPUs without
@@ -444,7 +451,7 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
         if (c->flags & KEMARI_CKPT_FINAL) {
             kemari_write_intent_clear_unused();
             if (kemari.version >= KEMARI_VERSION_CHANGE_LOG &&
-                kemari_primary.flushed && kemari_disks_are_settled()) {
+                kemari_disks_are_settled()) {
                 c->flags |= KEMARI_CKPT_EQUAL;
             }
         }

@@ -240,6 +240,7 @@ bool kemari_disks_attach(bool standby, Error **errp)
 
             disk->index = i;
             disk->n_failed_writes = 0;
+            disk->flush_failed = false;
         }
         kemari_mismatch_renumber();
     }
@@ -315,6 +316,15 @@ void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
     kemari_change_log_add(&kemari_handover_log, span);
     kemari_resync_map_invalidate(disk, offset, bytes);
     kemari_disk_verify_written(disk, offset, bytes, ret);
+}
+
+void kemari_disk_flushed(KemariDisk *disk, int ret)
+{
+    if (ret < 0) {
+        disk->failed = disk->flush_failed = true;
+        kemari_change_log_stop(&kemari_handover_log, NULL);
+        kemari_change_log_stop(&kemari_spare_log, KEMARI_FLUSH_FAILED);
+    }
 }
 
 int coroutine_fn kemari_disk_submit(KemariDisk *disk, const BlkOp *op)

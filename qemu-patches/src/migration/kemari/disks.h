@@ -39,6 +39,8 @@
 /* A disk with more failed writes cannot have a spare. */
 #define KEMARI_MAX_FAILED_WRITES 256
 
+#define KEMARI_FLUSH_FAILED "a flush of the primary's disk has failed"
+
 #define KEMARI_FOREACH_REGION(r, offset, bytes)                 \
     for (size_t r = (offset) / KEMARI_REGION_SIZE;              \
          r < DIV_ROUND_UP((offset) + (bytes), KEMARI_REGION_SIZE); r++)
@@ -78,6 +80,7 @@ typedef struct KemariDisk {
     uint64_t clear_after;       /* @last_flush that a CLEAR awaits, or 0 */
     KemariMarkAhead ahead;
     bool failed;                /* After an I/O error, regions stay dirty. */
+    bool flush_failed;          /* in this stream */
     KemariSpan failed_writes[KEMARI_MAX_FAILED_WRITES];
     uint64_t n_failed_writes;   /* in this stream; may exceed the array */
 
@@ -163,6 +166,15 @@ void kemari_disk_clear_region(KemariDisk *disk, size_t region);
  */
 void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
                          int ret);
+
+/**
+ * kemari_disk_flushed:
+ *
+ * Note that a flush on the primary has ended with @ret.  A failure may have
+ * lost any cached write, and so ends the change logs.  Called with
+ * kemari_disks.lock held.
+ */
+void kemari_disk_flushed(KemariDisk *disk, int ret);
 
 /**
  * kemari_disk_submit:

@@ -22,11 +22,12 @@
 #include "shared-images.h"
 #include "spare-log.h"
 
-/* A checkpoint finds at most this much of the feed ahead of it. */
+/* The feed is paced in chunks, and awaits a reply for each batch of pages. */
 #define CHUNK_BYTES (256 * KiB)
+#define BATCH_BYTES (2 * MiB)
 
-/* Before each chunk, the feed yields to checkpoints for up to 8 * 250 us. */
-#define YIELDS 8
+/* Before a chunk, the feed yields to checkpoints, for at most half its time. */
+#define YIELD_MAX_US 2000
 #define YIELD_US 250
 
 /* The spare's cache must stay small, because the join flushes it. */
@@ -55,14 +56,18 @@ static bool doze(KemariFeed *feed, int64_t end_us)
 static void pace(KemariFeed *feed, size_t bytes)
 {
     uint64_t bandwidth = stat64_get(&feed->bandwidth);
+    int64_t now_us, end_us;
 
     while (doze(feed, feed->next_us)) {
         /* Wait until the last chunk is paid for. */
     }
-    feed->next_us = g_get_monotonic_time() +
+    now_us = g_get_monotonic_time();
+    feed->next_us = now_us +
                     (bandwidth ? bytes * G_USEC_PER_SEC / bandwidth : 0);
-    for (int i = 0; i < YIELDS && qatomic_read(&kemari_primary.busy); i++) {
+    end_us = now_us + MIN(now_us - feed->yielded_us, YIELD_MAX_US);
+    while (qatomic_read(&kemari_primary.busy) && now_us + YIELD_US < end_us) {
         g_usleep(YIELD_US);
+        feed->yielded_us = now_us = g_get_monotonic_time();
     }
 }
 
@@ -179,11 +184,12 @@ static void copy_ram(KemariFeed *feed, unsigned area, RAMBlock *rb)
         /* Reading a poisoned page would kill this QEMU. */
         if (kvm_hwpoisoned_mem()) {
             error_setg(&feed->err, "guest memory has an uncorrected error");
+            feed->refused = true;
             return;
         }
         queue_pages(feed, area, span);
         g_array_append_val(feed->spans, span);
-        if (feed->output->len >= CHUNK_BYTES ||
+        if (feed->output->len >= BATCH_BYTES ||
             feed->unflushed >= FLUSH_BYTES) {
             complete_writes(feed, false);
         }
@@ -197,6 +203,7 @@ static bool wait_for_read(KemariFeed *feed, KemariRead *read)
         error_setg_errno(&feed->err, -read->ret, "the primary's disk '%s' "
                          "can't be read at offset %" PRId64, read->disk->name,
                          read->offset);
+        feed->refused = true;
     }
     return is_active(feed);
 }

@@ -39,6 +39,7 @@ typedef struct KemariFeed {
     uint64_t ticket;
     uint64_t unflushed;         /* bytes */
     int64_t next_us;            /* earliest next send, for @bandwidth */
+    int64_t yielded_us;         /* when it has last waited for a checkpoint */
     Error *err;
     bool refused;               /* Another connection would fail, too. */
 } KemariFeed;

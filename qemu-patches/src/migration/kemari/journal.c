@@ -352,7 +352,7 @@ static int coroutine_fn handle_flush(KemariDisk *disk, BlockBackend *blk,
     /* From now on, the guest may tell a client that its data is durable. */
     kemari_journal.n_needed = MAX(kemari_journal.n_needed, needed);
     disk->flush_us = g_get_monotonic_time() - began_us;
-    disk->failed |= ret < 0;
+    kemari_disk_flushed(disk, ret);
     return ret;
 }
 

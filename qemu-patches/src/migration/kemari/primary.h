@@ -64,7 +64,6 @@ typedef struct KemariPrimary {
     /* Protected by BQL */
     bool journaling;            /* Writes are being journaled. */
     bool handover;              /* The next checkpoint is the last. */
-    bool flushed;               /* The stop for it has flushed all disks. */
     bool was_running;           /* The guest ran before the handover. */
     bool paused_for_hold; /* output.c has paused the guest, and resumes it. */
     RunState run_state;         /* the run state before the handover */

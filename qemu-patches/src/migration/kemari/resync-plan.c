@@ -207,6 +207,9 @@ static void coroutine_fn flush_entry(void *opaque)
     int ret = kemari_disk_submit(flush->disk,
                                  &(BlkOp) { .kind = BLK_OP_FLUSH });
 
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        kemari_disk_flushed(flush->disk, ret);
+    }
     qatomic_set(&flush->ret, ret);
     g_atomic_rc_box_release(flush);
 }

@@ -37,6 +37,7 @@ static struct {
     uint64_t ticket;
     bool unpacked;              /* It belongs to the checkpoint in capture. */
     uint64_t seq;               /* the checkpoint that has carried it, or 0 */
+    bool has_log;               /* It has given the standby a log. */
     GByteArray *data;
 } announcement;
 
@@ -82,7 +83,7 @@ static void begin_migration(void)
 
     kemari_change_log_check_areas(&kemari_spare_log, areas);
     kemari_change_log_pause(&kemari_spare_log);
-    announcement.unpacked = false;
+    announcement.unpacked = announcement.has_log = false;
     announcement.seq = 0;
     if (kemari.state == KEMARI_STATE_SYNCING &&
         kemari.postcopy == KEMARI_POSTCOPY_NONE &&
@@ -112,6 +113,9 @@ static const char *find_obstacle(void)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     for (unsigned i = 0; i < kemari_disks.n; i++) {
+        if (kemari_disks.disk[i]->flush_failed) {
+            return KEMARI_FLUSH_FAILED;
+        }
         if (kemari_disks.disk[i]->n_failed_writes > KEMARI_MAX_FAILED_WRITES) {
             return "too many writes to the primary's disk have failed";
         }
@@ -150,7 +154,6 @@ void kemari_spare_log_stop(const char *why)
         kemari_change_log_stop(&kemari_spare_log, why);
     }
     kemari_ram_log_unpin();
-    qatomic_set(&round_requested, true);
 }
 
 void kemari_spare_log_request_round(void)
@@ -225,7 +228,10 @@ static GByteArray *new_announcement(void)
 
 void kemari_spare_log_pack(KemariCheckpoint *c)
 {
-    if (!announcement.unpacked) {
+    /* The end of the log is announced at once, because it may be wrong. */
+    if (!announcement.unpacked &&
+        (!announcement.has_log ||
+         kemari_change_log_is_for(&kemari_spare_log, NULL))) {
         return;
     }
     announcement.unpacked = false;
@@ -242,6 +248,7 @@ void kemari_spare_log_pack(KemariCheckpoint *c)
         if (announcement.data->len > MAX_ANNOUNCEMENT) {
             new_announcement();
         }
+        announcement.has_log = announcement.data->len;
     }
 }
 

@@ -14,6 +14,7 @@
 #include "qemu/lockable.h"
 #include "group-commit.h"
 #include "primary.h"
+#include "stats.h"
 #include "trigger.h"
 
 KemariTriggerState kemari_trigger;
@@ -63,6 +64,8 @@ KemariReason kemari_trigger_wait_from(int64_t earliest_us, uint32_t ms)
     while (!kemari_trigger.urgent && g_get_monotonic_time() < end_us &&
            kemari_group_commit_should_wait()) {
         qemu_cond_timedwait(&kemari_trigger.cond, &kemari_trigger.lock, 1);
+        /* The cost of the capture causes this wait. */
+        kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, 1000);
     }
     reason = kemari_trigger.requested ? kemari_trigger.reason :
                                         KEMARI_REASON_INTERVAL;

@@ -182,7 +182,7 @@ static void coroutine_fn flush_before_clear(void *opaque)
     int ret = kemari_disk_submit(disk, &(BlkOp) { .kind = BLK_OP_FLUSH });
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    disk->failed |= ret < 0;
+    kemari_disk_flushed(disk, ret);
     if (disk->clearing_session == kemari_journal.session) {
         disk->clear_after = kemari_journal_cover_writes(disk);
     }
