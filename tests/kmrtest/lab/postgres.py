@@ -185,8 +185,8 @@ class Ledger(threading.Thread):
 class Clients:
     """Runs pgbench and a Ledger, in place of the test workload's Client."""
 
-    def __init__(self, vm):
-        self.pgbench = Pgbench()
+    def __init__(self, vm, pgbench_options=()):
+        self.pgbench = Pgbench(*pgbench_options)
         self.ledger = Ledger()
 
     def start(self):
