@@ -185,7 +185,9 @@ void sim_qmp_poll(struct sim *sim, unsigned n)
     if (!node->unresponsive && node->pair.command == KMR_COMMAND_NONE &&
         node->pair.phase != KMR_PHASE_ADOPTING &&
         kmr_process_is_active(&node->process) &&
-        inst->generation == node->pair.engine_generation) {
+        /* kemarid also polls after a lost command, which a feed relies on. */
+        (inst->generation == node->pair.engine_generation ||
+         node->pair.spare.choice.stage != KMR_SPARE_NONE)) {
         sim_qmp_query(sim, n, node->qemu);
     }
     if (!node->unresponsive && node->pair.command == KMR_COMMAND_NONE &&

@@ -64,6 +64,7 @@ def test_fault_of_the_spare_costs_no_standby(vm, before, fault):
     admin.wait_for_phase(vm.since_us, "failed")
     faults.heal_links()
     configure.kemarid(vm.third)
+    assert_kemarictl(vm.primary, "resync vm0", 0)
 
     assert spares.wait(unlike=before)["standby"] == before["standby"]
     admin.assert_never_entered(vm.since_us, "HOLDING")

@@ -11,7 +11,7 @@ import pytest
 
 from kmrtest.engine import qtest, tpm
 from kmrtest.lab import (admin, backups, base, configure, intruder, kemarid,
-                         ledger, pacemaker, pair, plain)
+                         ledger, pacemaker, pair, plain, spares)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import now_us
@@ -105,6 +105,21 @@ class TpmVM:
 @pytest.fixture
 def machine(guest):
     return TpmVM(guest)
+
+
+def test_drain(machine, guest):
+    guest.create_image("node3")
+    machine.deploy()
+    primary, standby = guest.wait_protected()
+    since_us = now_us()
+    assert_kemarictl(primary, f"drain {standby}", 0, "is drained")
+    spares.assert_one_switch(since_us, guest.name)
+    assert_kemarictl(primary, f"drain {standby} --cancel", 0)
+    _, former_spare = guest.wait_protected()
+    guest.kill(primary)
+    machine.step(former_spare)
+    machine.run("protect")
+    machine.run("verify")
 
 
 def test_live_adoption_and_release(machine, guest):

@@ -20,7 +20,7 @@ TARGETS = ("sdb", "sdc")
 INTERRUPTIONS = {"SIGKILL": 6, "SIGINT": 4, "SIGHUP": 3, "POWER": 1}
 # An interruption comes within so many lines of a command's output.
 LINES = {"adopt": 12, "release": 7, "restore": 11, "backup": 3, "grow": 3,
-         "attach": 5, "detach": 3, "cd": 3, "drain": 2, "upgrade": 3,
+         "attach": 5, "detach": 3, "cd": 3, "drain": 7, "upgrade": 9,
          "start": 1, "stop": 1, "site sync": 3, "site demote": 9,
          "site promote": 12, "provision": 4, "recover": 9, "move-disk": 24}
 # These are factors of a step's weight.
@@ -166,6 +166,9 @@ class Chooser:
         yield self.ctl("protect VM", world.pair.get("suspended_s"), 2)
         if world.protected:
             yield 0.3, Step(self.node(), "update-qemu")
+        if world.protected and world.spare_plan:
+            yield ((0.2, Step(self.node(), "spare no")) if world.wants_spare
+                   else (3, Step(self.node(), "spare yes")))
         if world.drained:
             yield self.ctl(f"drain {world.drained[0]} --cancel", True, 2)
         else:
@@ -250,10 +253,10 @@ class Chooser:
         how = "delete" if node in world.qemus else self.random.choice(
             ("delete", "empty", "empty", "scribble", "scribble"))
         if (world.files[node].get(image) and node != world.guest
-                and (how == "scribble" or self.is_spare(world, node, image))):
+                and (how == "scribble" or self.has_copy(world, node, image))):
             yield 1 if world.qemus else 5, Step(node, f"damage {how} {image}")
 
-    def is_spare(self, world, node, image):
+    def has_copy(self, world, node, image):
         return any(
             world.files[other].get(image, "").startswith(
                 world.files[node][image])

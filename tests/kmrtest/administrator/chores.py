@@ -4,7 +4,8 @@
 from kmrtest.administrator import images, terminal
 from kmrtest.administrator.step import Step
 from kmrtest.administrator.world import World
-from kmrtest.lab import base, cluster, emulators, faults, pacemaker, pair
+from kmrtest.lab import (base, cluster, emulators, faults, pacemaker, pair,
+                         spares)
 from kmrtest.lab.ledger import NODES, TIMEOUT_S
 from kmrtest.wait import wait_for
 
@@ -73,6 +74,9 @@ class Chores:
     def update_qemu(self):
         install_emulator()
 
+    def spare(self, value):
+        spares.configure_all(f"[replication {self.vm}]", f"spare = {value}")
+
     # Images
 
     def damage(self, how, image):
@@ -117,7 +121,8 @@ class Chores:
         """The standby's own process must go on, or else the memory is lost."""
         world = self.world
         if world.protected and self.node in world.qemus:
-            survivor, = set(world.qemus) - {self.node}
+            survivor = (world.standby if self.node == world.guest
+                        else world.guest)
             wait_for(f"the protected guest to go on on {survivor}",
                      lambda: world.runs_on(survivor), TIMEOUT_S, 0.3)
             assert world.qemu_pid(survivor) == world.qemus[survivor], \

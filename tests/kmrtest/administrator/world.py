@@ -116,6 +116,8 @@ class World:
         self.state = self.pair.get("state", "stopped")
         self.protected = self.state == "protected" and not self.pair["stale"]
         self.standby = (self.pair.get("standby") or {}).get("node")
+        self.spare = self.pair.get("spare") or {}
+        self.spare_plan = self.pair.get("spare_plan", {})
         replicated = self.pair.get("replicated_disks") or {}
         self.replicas = replicated.get("replicas", [])
         clone = self.cib.find(f".//clone[@id='{vm}-clone']")
@@ -188,6 +190,10 @@ class World:
                        for name, path in self.places.files(node).items()}
                 for node in NODES}
 
+    @property
+    def wants_spare(self):
+        return self.spare_plan.get("permanent")
+
     def data_on(self, node):
         """Returns the ledgers that the guest would have on a node."""
         return {disk.image: self.files[node].get(disk.image, "")
@@ -196,16 +202,17 @@ class World:
     def fingerprint(self):
         """Returns all that a preview or a refusal must leave as it is.
 
-        kemarid may start a missing standby at any time. So what that would
-        change has the value OPEN.
+        kemarid may start a missing standby, or work on a spare, at any time.
+        So what that would change has the value OPEN.
         """
         found = {f"{name} on {node}": ledger for node in NODES
                  for name, ledger in self.files[node].items()}
         found |= {f"QEMU on {node}": pid for node, pid in self.qemus.items()}
-        if self.enabled and self.guest and not self.protected:
+        if self.enabled and self.guest and (
+                not self.protected or self.spare or self.wants_spare):
+            sides = self.guest, self.protected and self.standby
             found |= {f"{name} on {node}": OPEN for node in NODES
-                      for name in ("QEMU", *self.writable)
-                      if node != self.guest}
+                      for name in ("QEMU", *self.writable) if node not in sides}
         for part in "nodes", "resources", "constraints":
             found |= {f"{item.get('id')} in the CIB": item.attrib for item in
                       self.cib.iterfind(f"configuration/{part}//*[@id]")}
@@ -234,6 +241,7 @@ class World:
         """Tells whether Pacemaker or kemarid is in the middle of something."""
         leader = f"node{self.cib.get('dc-uuid')}"
         return (self.state in ("syncing", "holding")
+                or self.spare.get("state", "following") != "following"
                 or sorted(self.status["nodes"]) != self.nodes
                 or leader not in self.nodes
                 or self.awaits_monitor()
@@ -241,7 +249,9 @@ class World:
 
     def is_as_configured(self):
         if self.enabled:
-            return (self.protected and len(self.qemus) == 2
+            # The spare of an interrupted move may yet become the standby.
+            return (self.protected
+                    and len(self.qemus) == 2 + bool(self.wants_spare)
                     or self.pair.get("suspended_s") and len(self.qemus) == 1)
         return self.state in ("stopped", "failed") and not any(
             each["open"] for each in self.replicas)
