@@ -236,7 +236,9 @@ static void find_obstacle(struct kmr_pair *pair)
     } else if (kmr_move_is_too_slow(pair)) {
         spare->obstacle = KMR_OBSTACLE_SLOW;
         reason = "the guest writes too fast for the spare to catch up";
-    } else if (spare->failures != 0) {
+    } else if (spare->failures != 0 &&
+               (spare->choice.stage < KMR_SPARE_FOLLOWING ||
+                kmr_move_is_pending(pair))) {
         spare->obstacle = spare->failures >= FAILURES_MAX ? KMR_OBSTACLE_FAILED
                                                           : KMR_OBSTACLE_NONE;
         reason = spare->failure;
@@ -436,10 +438,17 @@ static void reconcile_protected(struct kmr_step *step)
     struct kmr_spare *spare = &pair->spare;
     bool moves = kmr_move_is_pending(pair);
 
-    /* The backoff outlasts the pauses between the attempts of one move. */
+    if (spare->choice.stage != KMR_SPARE_FOLLOWING) {
+        spare->behind_ms = step->event->now_ms;
+    }
+    /*
+     * The backoff outlasts the pauses between the attempts of one move, and a
+     * spare that fails soon after its first round, which reads all disks.
+     */
     if (!moves && step->event->now_ms >= pair->move.linger_ms &&
         step->event->now_ms >= pair->move.rest_ms &&
-        (!spare->permanent || spare->choice.stage == KMR_SPARE_FOLLOWING)) {
+        (!spare->permanent ||
+         step->event->now_ms >= spare->behind_ms + KMR_SPARE_BACKOFF_MAX_MS)) {
         spare->failures = 0;
     }
     find_obstacle(pair);

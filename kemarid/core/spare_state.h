@@ -158,6 +158,7 @@ struct kmr_spare {
     uint64_t command_ms;    /* when the last command about the feed was sent */
     uint64_t join_ms, dismiss_ms; /* when these messages may be repeated */
     uint64_t retry_ms;            /* the earliest next invitation */
+    uint64_t behind_ms; /* when the VM last had no spare that followed it */
     unsigned failures;
     char failed_node[KMR_NODE_MAX], failure[KMR_REASON_MAX];
     enum kmr_spare_obstacle obstacle;

@@ -292,6 +292,22 @@ static void test_mismatch_ends_the_spare(void **state)
     assert_int_equal(scenario_pair(1)->spare.choice.stage, KMR_SPARE_NONE);
 }
 
+static void test_spare_that_keeps_failing_backs_off(void **state)
+{
+    unsigned kills = 0;
+
+    (void)state;
+    for (unsigned s = 0; s < 600; s++) {
+        if (scenario_pair(0)->spare.choice.stage == KMR_SPARE_FOLLOWING) {
+            scenario_kill_qemu(2);
+            kills++;
+        }
+        scenario_clear_log();
+        scenario_run(1000);
+    }
+    assert_in_range(kills, 5, 10);
+}
+
 static void test_spare_gives_way(void **state)
 {
     const struct kmr_pair *pair = scenario_pair(2);
@@ -333,6 +349,7 @@ int main(void)
         PERMANENT(test_suspension_ends_the_spare),
         PERMANENT(test_overwritten_image_ends_the_spare),
         PERMANENT(test_mismatch_ends_the_spare),
+        PERMANENT(test_spare_that_keeps_failing_backs_off),
         PERMANENT(test_spare_gives_way),
     };
 

@@ -305,13 +305,22 @@ static bool is_down(const json_t *pair)
            kmr_ctl_pair_status_is(pair, "failed");
 }
 
-/* The copies of hours must outlast a question that nobody sees at once. */
+/*
+ * Renews the requests, or cancels them before a signal ends the command. This
+ * goes on during a question, so that a late answer costs no copy of hours.
+ */
 static void keep_moving(void *data)
 {
     const struct kmr_ctl_operation *op = data;
+    const char *node = op->args->operands[0];
+    bool interrupted = kmr_ctl_operation_is_interrupted();
     struct drain *drain = op->state;
 
-    request_moves(drain, drain->checked, op->args->operands[0], false);
+    request_moves(drain, drain->checked, node, interrupted);
+    if (interrupted) {
+        printf("Interrupted: %s stays in service\n", node);
+        kmr_ctl_operation_hold_signals(false);
+    }
 }
 
 /* Returns true once the VM has had an obstacle for a while. */
@@ -388,6 +397,7 @@ static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
             certain &= !kmr_ctl_json_bool(pair, "stale") && !is_unsettled(pair);
         }
         request_moves(drain, status, node, false);
+        keep_moving(op);
         if (certain && json_object_size(drain->moving) == 0) {
             return 0;
         }
@@ -484,11 +494,19 @@ static int collect(const char *node, json_t **overview, char **ret_error)
                                    node);
 }
 
-/* A drain that is stuck must not keep another node from returning. */
+/*
+ * A drain that is stuck must not keep a node from returning. But one that still
+ * moves VMs would go on, so a node that is not in standby mode needs the lock.
+ */
 static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
+    const char *node = op->args->operands[0];
+
     (void)ret_error;
-    if (kmr_ctl_command_flag(op->args, "--cancel")) {
+    if (kmr_ctl_command_flag(op->args, "--cancel") &&
+        !(kmr_text_is_name(node) &&
+          kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
+                        "node[@name='%s'][@standby='false']", node))) {
         op->locking = KMR_CTL_LOCK_NONE;
     }
     return 0;
@@ -556,12 +574,14 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
                             3 * PACEMAKER_TIMEOUT_S * 1000, NULL, NULL);
         return err;
     }
-    /* The moves may have taken hours, so the checks are repeated. */
+    /* The moves may take hours, so the checks are repeated. */
+    kmr_ctl_operation_hold_signals(true);
     if (!(err = move_vms(op, ret_error)) &&
         !(err = check_node(node, &overview, ret_error)) &&
-        !(err = move_vms(op, ret_error)) &&
-        !(err = set_standby_mode(node, true, ret_error))) {
-        err = wait_until_empty(drain, node, ret_error);
+        !(err = move_vms(op, ret_error))) {
+        kmr_ctl_operation_hold_signals(false);
+        err = set_standby_mode(node, true, ret_error);
+        err = err ? err : wait_until_empty(drain, node, ret_error);
     }
     request_moves(drain, drain->checked, node, true);
     return err;

@@ -10,6 +10,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
@@ -71,6 +72,9 @@ static int pursue(struct kmr_ctl_vm *vm, const char *role,
         g_autofree char *progress = NULL;
         const json_t *plan;
 
+        if (kmr_ctl_operation_is_interrupted()) {
+            return kmr_ctl_error_set(ret_error, -EINTR, "interrupted");
+        }
         if (now_ms >= renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
             renewed_ms = now_ms;
             kmr_ctl_move_request(vm->name, request, NULL);
@@ -117,11 +121,15 @@ int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, const char *role,
     g_strlcpy(request.from, kmr_ctl_json_str(qemu, "node"), KMR_NODE_MAX);
     g_strlcpy(request.id, kmr_ctl_json_str(qemu, "instance"), KMR_UUID_MAX);
     g_strlcpy(request.to, to, KMR_NODE_MAX);
+    /* After Ctrl-C, the request would stay valid until it expires. */
+    kmr_ctl_operation_hold_signals(true);
     err = pursue(vm, role, &request, ret_error);
     if (!err) {
+        kmr_ctl_operation_hold_signals(false);
         err = kmr_ctl_protection_wait_replaced(vm, generation, ret_error);
     }
     request.cancel = true;
     kmr_ctl_move_request(vm->name, &request, NULL);
+    kmr_ctl_operation_hold_signals(false);
     return err;
 }

@@ -42,6 +42,14 @@ static void set_last_words(const struct kmr_ctl_unfinished *record)
     signal(SIGINT, record ? on_interrupt : SIG_DFL);
 }
 
+bool kmr_ctl_operation_is_interrupted(void)
+{
+    sigset_t pending;
+
+    sigpending(&pending);
+    return sigismember(&pending, SIGINT) || sigismember(&pending, SIGTERM);
+}
+
 void kmr_ctl_operation_hold_signals(bool hold)
 {
     sigset_t signals;

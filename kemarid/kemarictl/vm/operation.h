@@ -85,4 +85,7 @@ int kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op,
  */
 void kmr_ctl_operation_hold_signals(bool hold);
 
+/* Returns true if one of those signals is being deferred. */
+bool kmr_ctl_operation_is_interrupted(void);
+
 #endif

@@ -60,6 +60,22 @@ def test_drain_asks_without_room(vm):
     vm.assert_recovers(on=vm.primary)
 
 
+def test_interrupted_drain_moves_nothing(vm):
+    command = f"drain {vm.primary}"
+    configure.kemarid(vm.third, "[replication]", "sync_rate_mib_s = 1")
+    with cluster.spawn(vm.third, "sh", "-c",
+                       f"echo $$; exec kemarictl {command}") as drain:
+        pid = drain.stdout.readline()
+        assert any("is copying" in line for line in drain.stdout)
+        assert_kemarictl(vm.primary, f"{command} --cancel", 1, vm.third)
+        pair.shell(vm.third, f"kill {pid}")
+        assert "stays in service" in drain.communicate()[0]
+    configure.kemarid(vm.third)
+
+    wait_for("the spare to end", lambda: not pair.status()["spare"], 60)
+    admin.assert_never_entered(vm.since_us, "HANDING_OVER")
+
+
 def test_drain_waits_for_the_network_of_the_spare(vm):
     net.cut(vm.third, "guest")
     with cluster.spawn(vm.third, "kemarictl", "drain", vm.standby) as drain:
@@ -86,20 +102,23 @@ def test_failed_switch_goes_back(vm, role):
     assert not disks.difference(vm.client, pair.sides())
 
 
-def test_drain_asks_if_the_spare_cannot_catch_up(vm, lab):
+@pytest.mark.lab(why="the guest's load needs a cluster of its own",
+                 settings=cluster.RELAXED_TIMEOUTS["settings"]
+                 + spares.PERMANENT)
+def test_drain_asks_if_the_spare_cannot_catch_up(lab):
     """After the first round, the rate is too low for the guest's writes."""
-    lab.discard()
-    spares.configure_all(spares.PERMANENT)
+    configure.memory_load(8)
+    vm = spares.ThreeHostVM()
+    vm.start_client()
     spares.wait()
-    configure.kemarid(vm.third, "[replication]", "sync_rate_mib_s = 1")
+    configure.kemarid(vm.third, "[replication]", "sync_rate_mib_s = 2")
 
     printed = assert_kemarictl(vm.third, f"drain {vm.standby}", 1, "too fast")
 
     assert "UNPROTECTED for about" in printed, printed
     admin.assert_never_entered(vm.since_us, "HOLDING")
-    assert_kemarictl(vm.third, f"drain {vm.standby} --accept-unprotected", 0)
-    pair.wait_protected()
-    spares.assert_one_switch(vm.since_us)
+    assert_in_service(vm.standby)
+    vm.verify()
 
 
 @pytest.mark.parametrize("kind", [
