@@ -192,6 +192,19 @@ def test_update_from_repository(vm, repository):
 
 
 @pytest.mark.reuse_lab
+def test_update_with_drains(vm):
+    tasks = Path(base.DATA, "drained.yml")
+    tasks.write_text("- shell: virsh list --name >/run/domains\n")
+    vm.project.use_packages([kemari_package()])
+
+    vm.play("update.yml", kemari_drain=True, kemari_drained_tasks=str(tasks))
+
+    assert on_all("cat /run/domains") == ["\n"] * 3
+    assert not pair.transitions(vm.since_us, reason="starting a standby")
+    assert "standby" not in pair.on("node1", "cibadmin", "-Q", "-o", "nodes")
+
+
+@pytest.mark.reuse_lab
 def test_update_needs_protected_vms(vm):
     vm.project.use_packages([kemari_package()])
     pair.assert_kemarictl(vm.primary, "unprotect vm0 --for=1h", 0)

@@ -8,6 +8,9 @@ kemari_repository: ""
 kemari_repository_key_checksum: ""
 kemari_qemu_release: "10.0"
 kemari_timeout_s: 300
+kemari_drain: false
+kemari_drain_unprotected: false
+kemari_drained_tasks: ""
 
 kemari_addresses: []
 kemari_token_ms: 3000

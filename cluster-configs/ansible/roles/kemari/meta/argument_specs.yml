@@ -40,6 +40,20 @@ argument_specs:
           which a VM synchronizes does not count.
         type: int
         default: 300
+      kemari_drain:
+        description: Whether the rolling update drains each node in turn.
+        type: bool
+        default: false
+      kemari_drain_unprotected:
+        description: >-
+          Whether a drain goes on if a VM can have no spare, as with two hosts.
+        type: bool
+        default: false
+      kemari_drained_tasks:
+        description: >-
+          A file with tasks for each drained node, such as a reboot.
+        type: str
+        default: ""
 
   main:
     short_description: Install Kemari, create the cluster, and protect VMs
