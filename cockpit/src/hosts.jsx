@@ -3,7 +3,13 @@
 
 import "./hosts.css";
 
-import { Button, CardBody, CardFooter, Label } from "@patternfly/react-core";
+import {
+    Button,
+    CardBody,
+    CardFooter,
+    Checkbox,
+    Label,
+} from "@patternfly/react-core";
 import { ServerIcon } from "@patternfly/react-icons";
 import { useState } from "react";
 
@@ -37,6 +43,34 @@ const EFFECTS = {
     "loses-standby": "Would lose the standby",
 };
 
+function Drain({ name }) {
+    const [options, setOptions] = useState([]);
+
+    return (
+        <Confirm
+            title={`Drain ${name}`}
+            verb="Drain"
+            args={["drain", name, ...options]}
+            dryRun
+        >
+            <p>
+                All resources leave the host, so that you can update or reboot
+                it. The guests keep running. Each VM stays protected while it is
+                copied to a spare on another host.
+            </p>
+            <Checkbox
+                id="accept-unprotected"
+                label="Also move the VMs that can have no spare"
+                description="They are not protected until they have a new standby."
+                isChecked={options.length > 0}
+                onChange={(_, on) =>
+                    setOptions(on ? ["--accept-unprotected"] : [])
+                }
+            />
+        </Confirm>
+    );
+}
+
 function DrainButton({ host: { name, state } }) {
     if (state === "standby") {
         return (
@@ -65,21 +99,7 @@ function DrainButton({ host: { name, state } }) {
             <DialogButton
                 size="sm"
                 aria-label={`Drain ${name}`}
-                dialog={
-                    <Confirm
-                        title={`Drain ${name}`}
-                        verb="Drain"
-                        args={["drain", name]}
-                        dryRun
-                    >
-                        <p>
-                            Pacemaker moves all resources off the host, so that
-                            you can update or reboot it. The guests keep
-                            running. Each VM that uses the host is not protected
-                            until it has a new standby.
-                        </p>
-                    </Confirm>
-                }
+                dialog={<Drain name={name} />}
             >
                 Drain
             </DialogButton>

@@ -29,12 +29,24 @@ function disksOf({ replicated_disks: replicated, reserved }) {
     ].join("\n");
 }
 
+function spareOf({ spare, spare_plan: plan }) {
+    if (!spare) {
+        return plan?.permanent && (plan.reason || "None");
+    }
+    const state = {
+        copying: `copying ${spare.progress}%`,
+        following: `${milliseconds(spare.lag_ms * 1000)} behind`,
+    };
+    return `${instance(spare)}: ${state[spare.state] ?? spare.state}`;
+}
+
 function factsOf(pair) {
     return Object.entries({
         Note: pair.note,
         "State since": pair.since && dayAndClock(pair.since),
         Primary: instance(pair.primary),
         Standby: instance(pair.standby),
+        Spare: spareOf(pair),
         Network: pair.network?.reason || pair.network?.state,
         Disks: disksOf(pair),
         "Last verification": pair.verify && when(pair.verify.verified),

@@ -37,7 +37,9 @@ function Lanes({ pair, hosts }) {
     const crosses = (column) => left >= 0 && left < column && column <= right;
 
     return hosts.map((host, column) => {
-        const role = { [to]: "standby", [from]: "primary" }[column];
+        const role =
+            { [to]: "standby", [from]: "primary" }[column] ??
+            (host === pair.spare?.node && "spare");
         const link = (edge) =>
             `${crosses(edge) ? "link" : ""} ${role === "standby" ? "head" : ""}`;
         return (

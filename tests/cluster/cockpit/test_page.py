@@ -9,7 +9,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.lab import (base, cockpit, disks, faults, health, ledger, net,
-                         pair, site)
+                         pair, site, spares)
 from kmrtest.wait import assert_stays, now_us, wait_for
 
 pytestmark = [
@@ -192,6 +192,14 @@ def test_drain(page, vms):
     page.wait(f"[data-host={node}]", "Drained")
     page.click(f"[aria-label='Resume {node}']")
     assert "back in service" in confirm(page)
+
+
+def test_spare(page):
+    spares.configure_all(f"[replication {VM}]", "spare = yes")
+    node = spares.wait(vm=VM)["spare"]["node"]
+    page.wait(f"[data-lane={node}] .mark.spare", "Spare")
+    page.wait("body", " s behind")
+    spares.configure_all()
 
 
 def test_adoption_outlives_its_session(page, server):
