@@ -266,7 +266,7 @@ static void report_spare(struct kmr_vm *vm, enum kmr_feed_state old_state,
                (follows || spare->feed.state == KMR_FEED_COPYING)) {
         g_autofree char *text =
             g_strdup_printf("the spare on %s %s", spare->choice.node,
-                            follows ? "has caught up" : "is copying");
+                            follows ? "has its first full copy" : "is copying");
 
         qb_log(LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
         kmr_broadcast_event(vm->daemon, vm->pair.vm, "spare",

@@ -119,6 +119,11 @@ static const char *state_text(const struct kmr_pair *pair,
     const struct kmr_replica *replica = entry->replica;
     enum kmr_relation relation = relation_of(pair, replica);
 
+    if (replica->meta.open && !replica->meta.tainted &&
+        replica->meta.source != 0 &&
+        !kmr_record_is_current(record, entry->node)) {
+        return "is in use by a spare or a resync, and is inconsistent";
+    }
     if (replica->meta.open) {
         return replica->meta.tainted
                    ? "is in use, and another process wrote to it"

@@ -29,8 +29,9 @@ def before(vm):
 
 def test_tools_show_the_spare(vm, before):
     assert_kemarictl(vm.standby, "status", 0, f"spare on {vm.third}")
-    assert_kemarictl(vm.standby, "status vm0", 0, " ms behind")
-    assert_kemarictl(vm.standby, "events", 0, f"{vm.third} has caught up")
+    details = assert_kemarictl(vm.standby, "status vm0", 0, " ms behind")
+    assert f"replica on {vm.third} is in use by a spare" in details
+    assert_kemarictl(vm.standby, "events", 0, f"{vm.third} has its first full")
     metrics = assert_kemarictl(vm.third, "metrics", 0,
                                'spare_missing{vm="vm0"} 0')
     assert f'spare_lag_seconds{{vm="vm0",node="{vm.third}"}}' in metrics

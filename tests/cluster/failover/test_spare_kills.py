@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 STAGES = {
     "starting": ("standby", "third", "STANDBY_STARTING -> SPARE"),
     "copying": ("standby", "primary", "is copying"),
-    "following": ("primary", "primary", "has caught up"),
+    "following": ("primary", "primary", "has its first full"),
     "switching": ("standby", "third", "SPARE -> STANDBY_PREPARING"),
     "joining": ("standby", "primary", "-> SYNCING"),
     "handing_over": ("primary", "primary", "-> HANDED_OVER"),
