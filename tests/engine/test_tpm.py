@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A TPM with a real swtpm. Each QEMU gets a new one with an empty state."""
 
+import contextlib
 import hashlib
 import shutil
 import signal
@@ -18,6 +19,7 @@ pytestmark = pytest.mark.parallel
 
 ADDRESS, SECRET = 16 << 20, 0x5ec2e7
 SLOT_BYTES = tpm.IMAGE_BYTES // 2
+SHORT_TIMEOUT = "-global", "tpm-store.x-timeout=3"
 both_models = pytest.mark.parametrize("board", BOARDS, ids=tpm.MODELS.get)
 
 
@@ -168,6 +170,39 @@ def test_takeover_hides_a_failure_of_swtpm(primary, standby, fault):
     standby.take_over(primary)
     assert tpm.response_code(standby.tpm.receive()) == 0
     assert standby.tpm.counter() == 2
+
+
+def test_takeover_hides_a_hung_swtpm(qemu, start):
+    primary, standby = start(*SHORT_TIMEOUT), start(*INCOMING, *SHORT_TIMEOUT)
+    primary.tpm.create_counter()
+    synchronize(qemu, primary.qemu, standby.qemu)
+    primary.command("confirm")
+    primary.swtpm.process.send_signal(signal.SIGSTOP)
+    primary.tpm.send(tpm.INCREMENT)
+    primary.wait_run_state("internal-error")
+    standby.take_over(primary)
+    assert tpm.response_code(standby.tpm.receive()) == 0
+    assert standby.tpm.counter() == 2
+
+
+@pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "busy"])
+def test_reset_gives_up_on_a_hung_swtpm(start, is_busy):
+    host = start(*SHORT_TIMEOUT)
+    host.swtpm.process.send_signal(signal.SIGSTOP)
+    if is_busy:
+        host.tpm.send(tpm.EXTEND)
+    with contextlib.suppress(QemuError):
+        host.qemu.command("system_reset")
+    assert host.qemu.process.wait(TIMEOUT_S) == 1
+    assert "swtpm has not answered" in host.qemu.stderr_text()
+
+
+def test_trial_load_finds_a_hung_swtpm(qemu, start):
+    primary, standby = start(*SHORT_TIMEOUT), start(*INCOMING, *SHORT_TIMEOUT)
+    synchronize(qemu, primary.qemu, standby.qemu, trial_ms=trial.TRIAL_MS)
+    primary.command("confirm")
+    standby.swtpm.process.send_signal(signal.SIGSTOP)
+    primary.qemu.wait_state("holding")
 
 
 def test_long_hold_pauses_the_guest(primary, standby):

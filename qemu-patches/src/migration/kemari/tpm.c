@@ -19,7 +19,9 @@
  */
 
 #include "qemu/osdep.h"
+#include <sys/ioctl.h>
 #include "block/thread-pool.h"
+#include "chardev/char-socket.h"
 #include "hw/block/block.h"
 #include "hw/qdev-properties.h"
 #include "migration/misc.h"
@@ -53,6 +55,7 @@ typedef struct TPMTransaction {
 struct TPMStore {
     DeviceState parent_obj;
     BlockConf conf;
+    uint32_t timeout_s;
 
     TPMBackend *backend;        /* NULL until the first reset */
     TPMTransaction *transaction;
@@ -61,6 +64,10 @@ struct TPMStore {
     bool slot_known;
     bool syncing;               /* sync_image_co() is running. */
     NotifierWithReturn precopy;
+
+    /* watchdog_thread() reads these without the BQL. */
+    QIOChannelSocket *control;
+    unsigned call_sequence;     /* atomic; odd during a call of swtpm */
 };
 
 /* A machine has at most one TPM. */
@@ -210,10 +217,61 @@ static bool is_in_failure_mode(TPMBackend *tb, uint8_t locality)
     return tpm_cmd_get_errcode(response) == TPM2_RC_FAILURE;
 }
 
-static int execute(void *opaque)
+static bool has_unread_request(void)
+{
+    int bytes;
+
+    return ioctl(store->control->fd, TIOCOUTQ, &bytes) == 0 && bytes > 0;
+}
+
+/*
+ * Disconnects a hung swtpm, which then looks like one that has exited.  A timer
+ * would not fire, because the backend waits for swtpm under the BQL.  Counting
+ * ticks excludes the time in which the whole host has stalled.
+ */
+static void *watchdog_thread(void *data_channel)
+{
+    unsigned last = 0, ticks = 0;
+
+    while (ticks < store->timeout_s) {
+        unsigned now;
+
+        g_usleep(G_USEC_PER_SEC);
+        now = qatomic_read(&store->call_sequence);
+        if (now == last && (now % 2 || has_unread_request())) {
+            ticks++;
+        } else {
+            ticks = 0;
+        }
+        last = now;
+    }
+    error_report("kemari: swtpm has not answered for %u s", ticks);
+    qio_channel_shutdown(QIO_CHANNEL(store->control), QIO_CHANNEL_SHUTDOWN_BOTH,
+                         NULL);
+    qio_channel_shutdown(data_channel, QIO_CHANNEL_SHUTDOWN_BOTH, NULL);
+    return NULL;
+}
+
+/* The thread keeps its references until QEMU exits. */
+static void start_watchdog(TPMBackend *tb)
+{
+    g_autoptr(TpmTypeOptions) options =
+        TPM_BACKEND_GET_CLASS(tb)->get_tpm_options(tb);
+    Chardev *chr = qemu_chr_find(options->u.emulator.data->chardev);
+    QemuThread thread;
+
+    store->control = SOCKET_CHARDEV(chr)->sioc;
+    if (store->control) {
+        object_ref(store->control);
+        qemu_thread_create(&thread, "tpm-watchdog", watchdog_thread,
+                           object_ref(tpm_emulator_channel(tb)),
+                           QEMU_THREAD_DETACHED);
+    }
+}
+
+static int run_command(TPMTransaction *t)
 {
     TPMBackend *tb = store->backend;
-    TPMTransaction *t = opaque;
     Error *err = NULL;
 
     TPM_BACKEND_GET_CLASS(tb)->handle_request(tb, &t->cmd, &err);
@@ -224,6 +282,16 @@ static int execute(void *opaque)
     t->failure_mode = tpm_cmd_get_errcode(t->buffer) == TPM2_RC_FAILURE &&
                       is_in_failure_mode(tb, t->cmd.locty);
     return tpm_emulator_fetch_blobs(tb, &t->blobs);
+}
+
+static int execute(void *opaque)
+{
+    int ret;
+
+    qatomic_inc(&store->call_sequence);
+    ret = run_command(opaque);
+    qatomic_inc(&store->call_sequence);
+    return ret;
 }
 
 /*
@@ -335,13 +403,14 @@ static bool load_image(void)
     return tpm_emulator_restore_blobs(store->backend) == 0;
 }
 
-int tpm_store_startup_tpm(TPMBackend *tb, size_t buffersize)
+static int start_tpm(TPMBackend *tb, size_t buffersize)
 {
     bool incoming = runstate_check(RUN_STATE_INMIGRATE);
 
     store->guest_saw_failure = false;
     if (!store->backend) {
         store->backend = tb;
+        start_watchdog(tb);
         qio_channel_add_watch(tpm_emulator_channel(tb), G_IO_HUP, swtpm_exited,
                               NULL, NULL);
         if (!incoming && !load_image()) {
@@ -355,6 +424,16 @@ int tpm_store_startup_tpm(TPMBackend *tb, size_t buffersize)
         return 0;
     }
     return tpm_emulator_fetch_blobs(tb, tpm_emulator_saved_blobs(tb));
+}
+
+int tpm_store_startup_tpm(TPMBackend *tb, size_t buffersize)
+{
+    int ret;
+
+    qatomic_inc(&store->call_sequence);
+    ret = start_tpm(tb, buffersize);
+    qatomic_inc(&store->call_sequence);
+    return ret;
 }
 
 /* After a takeover, the image may have the result of an unpublished command. */
@@ -398,6 +477,8 @@ static void tpm_store_realize(DeviceState *dev, Error **errp)
 static const Property tpm_store_properties[] = {
     DEFINE_BLOCK_PROPERTIES(TPMStore, conf),
     DEFINE_BLOCK_ERROR_PROPERTIES(TPMStore, conf),
+    /* A busy host can need many seconds to generate an RSA key. */
+    DEFINE_PROP_UINT32("x-timeout", TPMStore, timeout_s, 60),
 };
 
 static void tpm_store_class_init(ObjectClass *klass, KemariClassData *data)
