@@ -285,6 +285,12 @@ def test_damaged_image(primary, start, workdir):
         boot_with_damage(0, 1)
 
 
+def test_torn_first_write_leaves_an_empty_image(start, workdir):
+    path = workdir / "torn"
+    path.write_bytes(tpm.TORN_IMAGE)
+    start(image=path).tpm.create_counter()
+
+
 def test_damaged_state_directory_is_ignored(qemu, primary, start):
     """swtpm does not flush its file, so a power failure may truncate it."""
     standby = start(*INCOMING, stale_file=b"")

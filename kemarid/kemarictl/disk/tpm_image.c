@@ -82,7 +82,9 @@ int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
         state = kmr_ctl_swtpm_from_blob(newest->blob,
                                         GUINT32_FROM_BE(newest->length));
     }
-    if (!state && !is_zero((const char *)slots, KMR_DOMXML_TPM_BYTES)) {
+    /* A torn first write leaves data only in the second slot. */
+    if (!state && (sequence_of(newest) != 0 ||
+                   !is_zero((const char *)slots, sizeof(slots[0])))) {
         return kmr_ctl_error_set(
             ret_error, -EUCLEAN,
             "disk " KMR_DOMXML_TPM_TARGET

@@ -315,6 +315,13 @@ def test_killed_swtpm_causes_a_takeover(machine, guest):
     machine.step("node1")
 
 
+def test_torn_first_write_keeps_the_tpm(machine):
+    machine.start_in_libvirt()
+    machine.leave_libvirt()
+    live_path("node1", machine.image).write_bytes(tpm.TORN_IMAGE)
+    machine.deploy()
+
+
 def test_no_standby_without_tls(lab, machine, guest):
     lab.discard()
     for node in ledger.NODES:

@@ -18,6 +18,7 @@ from kmrtest.engine import network
 from kmrtest.engine.qtest import TIMEOUT_S, poll
 
 IMAGE_BYTES = 1 << 20
+TORN_IMAGE = (bytes(IMAGE_BYTES // 2) + b"QEMUTPM1").ljust(IMAGE_BYTES, b"\0")
 MODELS = {"pc": "tpm-tis", "q35": "tpm-crb"}
 GUEST_PORT = 2321  # See qualify/workload/workload_device.c.
 BASE = 0xfed40000

@@ -67,7 +67,7 @@ int coroutine_mixed_fn kemari_tpm_image_read(BlockBackend *blk,
             *slot = g_memdup2(found, slot_size(found));
         }
     }
-    return *slot || buffer_is_zero(image, KEMARI_TPM_IMAGE_SIZE) ? 0 : -EILSEQ;
+    return *slot || buffer_is_zero(image, KEMARI_TPM_SLOT_SIZE) ? 0 : -EILSEQ;
 }
 
 int coroutine_fn kemari_tpm_image_write(BlockBackend *blk, KemariTpmSlot **slot,
@@ -103,6 +103,7 @@ int coroutine_fn kemari_tpm_image_write(BlockBackend *blk, KemariTpmSlot **slot,
 bool kemari_tpm_slot_matches(const KemariTpmSlot *slot,
                              const TPMBlobBuffers *blobs)
 {
-    return slot && be32_to_cpu(slot->length) == blobs->permanent.size &&
+    return slot_sequence(slot) > 1 &&
+           be32_to_cpu(slot->length) == blobs->permanent.size &&
            !memcmp(slot->blob, blobs->permanent.buffer, blobs->permanent.size);
 }

@@ -3,7 +3,10 @@
  *
  * The image has two slots of 512 KiB, which are written alternately.  The valid
  * slot with the higher sequence number counts, so a torn write loses only
- * itself.  An image of zeroes has no state yet.
+ * itself.
+ *
+ * The first state is written to the second slot, and then also to the first.
+ * So if no slot is valid and the first has only zeroes, no state was lost.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -31,7 +34,7 @@ typedef struct QEMU_PACKED KemariTpmSlot {
  * kemari_tpm_image_read:
  *
  * Replace *@slot with a copy of the current slot, or with NULL if there is
- * none.  Returns 0, -EILSEQ if a nonempty image has no valid slot, or the
+ * none.  Returns 0, -EILSEQ if the image has lost its state, or the
  * -errno of the read.
  */
 int coroutine_mixed_fn kemari_tpm_image_read(BlockBackend *blk,
@@ -51,6 +54,7 @@ int coroutine_fn kemari_tpm_image_write(BlockBackend *blk, KemariTpmSlot **slot,
  * kemari_tpm_slot_matches:
  *
  * Returns true if @slot, which may be NULL, has the permanent state in @blobs.
+ * The very first slot never matches, because it needs a copy.
  */
 bool kemari_tpm_slot_matches(const KemariTpmSlot *slot,
                              const TPMBlobBuffers *blobs);
