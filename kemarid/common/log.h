@@ -2,7 +2,7 @@
 #ifndef KMR_COMMON_LOG_H
 #define KMR_COMMON_LOG_H
 
-/* Configures the targets of libqb's qb_log(). */
+/* Configures the targets of libqb's qb_log(), which then never blocks. */
 
 #include <stdbool.h>
 
@@ -22,6 +22,12 @@ int kmr_log_start(int level, bool to_stderr, const char *file);
 
 /* Reopens the log file after a log rotation. */
 void kmr_log_reopen(void);
+
+/*
+ * Waits up to a second for the queued messages, as exit() does. A signal
+ * handler may call this.
+ */
+void kmr_log_flush(void);
 
 /* Closes all log targets. */
 void kmr_log_fini(void);

@@ -109,6 +109,7 @@ static struct kmr_recorder *crash_recorder;
 static void on_crash(int signal_number)
 {
     kmr_recorder_write(crash_recorder, KMR_RECORDING ".crash");
+    kmr_log_flush();
     raise(signal_number);
 }
 

@@ -8,13 +8,15 @@ import re
 import resource
 import shutil
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from kmrtest import build
-from kmrtest.component import (PID_FILE, STATE_DIRECTORY, TIMEOUT, children,
-                               kemarictl, program, run, write_pid_file)
+from kmrtest.component import (HANG, PID_FILE, STATE_DIRECTORY, TIMEOUT,
+                               children, kemarictl, program, run,
+                               write_pid_file)
 from kmrtest.wait import assert_stays, wait_for
 
 pytestmark = [pytest.mark.quick, pytest.mark.parallel]
@@ -45,14 +47,10 @@ def kemarid(start_kemarid, final_check):
 
 
 @contextlib.contextmanager
-def hung_file_system():
-    """Mounts a FUSE file system whose server never answers."""
-    path = Path("/run/hung")
-    path.mkdir()
-    with open("/dev/fuse", "r+b", buffering=0) as device:
-        options = f"fd={device.fileno()},rootmode=40000,user_id=0,group_id=0"
-        run("mount", "-i", "-t", "fuse", "-o", options, "hung", path,
-            pass_fds=[device.fileno()])
+def hung_file_system(path=Path("/run/hung")):
+    with subprocess.Popen(["sh", "-ec", HANG, path], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE) as mount:
+        assert mount.stdout.readline()
         yield path
 
 
@@ -162,6 +160,19 @@ def test_reload_gives_up_on_hung_file(kemarid):
         CONFIG.symlink_to(hung / "kemari.conf")
         kemarid.send_signal(signal.SIGHUP)
         kemarid.wait_output("old configuration: .*does not respond")
+
+
+def test_hung_log_file_blocks_nothing(start_kemarid):
+    log = Path("/run/log/kemarid")
+    log.parent.mkdir()
+    CONFIG.write_text(CONFIG.read_text() + f"[log]\nfile = {log}\n")
+    daemon = start_kemarid()
+    daemon.wait_output("started on")
+    with hung_file_system(log.parent):
+        daemon.send_signal(signal.SIGHUP)
+        daemon.wait_output("reloaded")
+    assert daemon.stop() == 0
+    assert "reloaded" in log.read_text()
 
 
 def test_state_is_read_before_anything_is_written(orphan, start_kemarid):

@@ -20,6 +20,12 @@ TIMEOUT = 60
 CLONE_FS, CLONE_NEWNS = 0x200, 0x20000
 PID_FILE = Path("/run/kemari/vm0.pid")
 STATE_DIRECTORY = Path("/var/lib/kemari")
+# This script covers the directory $0 with a FUSE file system that never
+# answers, from its first line of output until the end of its input.
+HANG = """
+mkdir -p $0; exec 3<>/dev/fuse
+mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 hung $0
+echo hung; cat; umount -icl $0"""
 
 
 def program(name):
