@@ -79,6 +79,7 @@ kemarid_libkmrcore_a_CFLAGS = $(AM_CFLAGS)
 
 sbin_PROGRAMS += kemarid/kemarid
 kemarid_kemarid_SOURCES = \
+	kemarid/daemon/audit_log.c kemarid/daemon/audit_log.h \
 	kemarid/daemon/base_digest.c kemarid/daemon/base_digest.h \
 	kemarid/daemon/bitmap_file.c kemarid/daemon/bitmap_file.h \
 	kemarid/daemon/broadcast.c kemarid/daemon/broadcast.h \

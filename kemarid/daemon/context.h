@@ -93,8 +93,11 @@ struct kmr_daemon {
     unsigned vm_count;
     /* Peers that have yet to forget this VM must not bring it back. */
     char forgotten[KMR_VM_MAX];
+    /* These VMs had a file at the startup, or were evicted since. */
+    GHashTable *stored_vms;
 
     /* Each of the following members is managed by the module named. */
+    unsigned audit_threads;                     /* audit_log.c */
     GQueue task_calls, task_executions;         /* cluster_task.c */
     struct kmr_timer dbus_policy_timer;         /* dbus_policy.c */
     bool dbus_policy_failed;                    /* dbus_policy.c */

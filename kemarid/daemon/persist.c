@@ -400,31 +400,6 @@ static bool adopt_from_pid_file(struct kmr_vm *vm, const char *saved_instance)
     return vm->lifecycle.unsaved || kmr_phase_has_qemu(vm->pair.phase);
 }
 
-int kmr_persist_log_override(const struct kmr_vm *vm, const char *command,
-                             struct kmr_override *ret_override)
-{
-    const struct kmr_record *record = &vm->pair.consensus.record;
-    FILE *file = fopen(KMR_STATE_DIR "/forced.log", "ae");
-    int err;
-
-    if (!file) {
-        return -errno;
-    }
-    fprintf(file,
-            "%" PRIu64 " us: %s: generation %" PRIu64 " (%s, owner %s %s, "
-            "standby %s %s) overruled on %s by %s\n",
-            kmr_wall_us(), vm->pair.vm, record->generation,
-            kmr_mode_text(record->mode), record->owner.node, record->owner.id,
-            record->standby.node, record->standby.id, vm->pair.node, command);
-    err = fflush(file) == 0 && fsync(fileno(file)) == 0 ? 0 : -errno;
-    fclose(file);
-    if (!err) {
-        ret_override->wall_s = (uint32_t)(kmr_wall_us() / G_USEC_PER_SEC);
-        ret_override->nodeid = vm->daemon->group.nodeid;
-    }
-    return err;
-}
-
 /* Renames an unusable state file, and marks this node's votes as lost. */
 static void quarantine(struct kmr_vm *vm, const char *file, const char *reason)
 {
@@ -521,7 +496,7 @@ void kmr_persist_load(struct kmr_vm *vm)
     g_autofree char *file = g_strconcat(vm->pair.vm, ".state", NULL);
     g_autofree char *path = g_build_filename(KMR_STATE_DIR, file, NULL);
 
-    if (access(path, F_OK) != 0 && errno == ENOENT) {
+    if (vm->is_new || (access(path, F_OK) != 0 && errno == ENOENT)) {
         /* The VM is new, or its state file was lost. */
         adopt_from_pid_file(vm, "");
     } else {
@@ -537,10 +512,18 @@ int kmr_persist_load_all(struct kmr_daemon *daemon)
     if (!directory) {
         return -errno;
     }
+    daemon->stored_vms =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
     while ((entry = readdir(directory))) {
+        const char *suffix = strrchr(entry->d_name, '.');
         size_t len = strlen(entry->d_name);
         size_t end = strlen(".state");
 
+        if (suffix) {
+            g_hash_table_add(daemon->stored_vms,
+                             g_strndup(entry->d_name,
+                                       (size_t)(suffix - entry->d_name)));
+        }
         if (entry->d_name[0] != '.' && len > end && len - end < KMR_VM_MAX &&
             strcmp(entry->d_name + len - end, ".state") == 0) {
             load_file(daemon, entry->d_name);

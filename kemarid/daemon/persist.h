@@ -77,12 +77,4 @@ void kmr_persist_on_transition(struct kmr_vm *vm, enum kmr_phase phase);
  */
 uint64_t kmr_persist_since_us(const struct kmr_vm *vm);
 
-/*
- * Appends the ownership record that an operator is about to override to the
- * audit log forced.log, with the name of the `command`, and flushes it. Returns
- * 0 or -errno.
- */
-int kmr_persist_log_override(const struct kmr_vm *vm, const char *command,
-                             struct kmr_override *ret_override);
-
 #endif

@@ -8,9 +8,9 @@
 #include <jansson.h>
 
 #include "core/force_quorum.h"
+#include "daemon/audit_log.h"
 #include "daemon/broadcast.h"
 #include "daemon/json_text.h"
-#include "daemon/persist.h"
 
 /* Returns a text to g_free(). */
 static char *list_risks(const struct kmr_pair *pair)
@@ -43,46 +43,58 @@ static char *list_risks(const struct kmr_pair *pair)
     return g_string_free(text, false);
 }
 
-static void refuse(struct kmr_ipc_client *client, const char *reason,
-                   const char *detail)
+/* Returns true if the override may go on, and otherwise refuses `client`. */
+static bool may_force(const struct kmr_vm *vm, struct kmr_ipc_client *client,
+                      const char *accepted)
 {
-    g_autofree char *text = g_strconcat("refused: ", reason, detail, NULL);
+    g_autofree char *risks = list_risks(&vm->pair), *text = NULL;
+    char reason[KMR_REASON_MAX];
+    const char *refusal;
 
+    if (!kmr_group_is_complete(&vm->daemon->group)) {
+        refusal = "each node that is on needs Corosync and a kemarid that "
+                  "responds; see: kemarictl overview";
+    } else if (!kmr_force_quorum_is_allowed(&vm->pair, reason)) {
+        refusal = reason;
+    } else if (accepted && strcmp(accepted, risks) != 0) {
+        refusal = "the cluster has just changed; try again";
+    } else {
+        return true;
+    }
+    text = g_strconcat("refused: ", refusal, NULL);
     kmr_ipc_reply(client, 1, "", text);
+    return false;
+}
+
+static void on_logged(struct kmr_vm *vm, struct kmr_ipc_client *client,
+                      const char *accepted)
+{
+    struct kmr_event event = { .type = KMR_EVENT_FORCE_QUORUM,
+                               .force_quorum = kmr_audit_log_override(vm) };
+    g_autofree char *text = g_strconcat("an operator has forced the quorum on ",
+                                        vm->pair.node, NULL);
+
+    if (may_force(vm, client, accepted)) {
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "quorum", "forced", text);
+        kmr_vm_step(vm, &event);
+        kmr_ipc_reply(client, 0, "", "");
+    }
 }
 
 void kmr_quorum_request_force(struct kmr_vm *vm, struct kmr_ipc_client *client,
                               const char *accepted)
 {
-    struct kmr_event event = { .type = KMR_EVENT_FORCE_QUORUM };
-    g_autofree char *risks = list_risks(&vm->pair), *text = NULL;
-    char reason[KMR_REASON_MAX];
-    int err;
-
-    if (!kmr_group_is_complete(&vm->daemon->group)) {
-        refuse(client,
-               "each node that is on needs Corosync and a kemarid that "
-               "responds; see: kemarictl overview",
-               "");
-    } else if (!kmr_force_quorum_is_allowed(&vm->pair, reason)) {
-        refuse(client, reason, "");
-    } else if (!accepted) {
+    if (!may_force(vm, client, accepted)) {
+        return;
+    }
+    if (accepted) {
+        kmr_audit_log_append(vm, client, "force-quorum", on_logged, accepted);
+    } else {
+        g_autofree char *risks = list_risks(&vm->pair);
         json_auto_t *preview =
             json_pack("{s:o}", "risks", kmr_json_text(risks));
+        g_autofree char *text = json_dumps(preview, JSON_COMPACT);
 
-        text = json_dumps(preview, JSON_COMPACT);
         kmr_ipc_reply(client, 0, text, "");
-    } else if (strcmp(accepted, risks) != 0) {
-        refuse(client, "the cluster has just changed; try again", "");
-    } else if ((err = kmr_persist_log_override(vm, "force-quorum",
-                                               &event.force_quorum))) {
-        refuse(client,
-               "cannot write the audit log forced.log: ", strerror(-err));
-    } else {
-        text = g_strconcat("an operator has forced the quorum on ",
-                           vm->pair.node, NULL);
-        kmr_broadcast_event(vm->daemon, vm->pair.vm, "quorum", "forced", text);
-        kmr_vm_step(vm, &event);
-        kmr_ipc_reply(client, 0, "", "");
     }
 }

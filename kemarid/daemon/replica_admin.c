@@ -22,12 +22,14 @@
 
 #include "core/claim.h"
 #include "core/replica.h"
+#include "daemon/audit_log.h"
 #include "daemon/broadcast.h"
 #include "daemon/json_text.h"
 #include "daemon/local_replica.h"
-#include "daemon/persist.h"
 #include "daemon/replica_watch.h"
 
+#define CHOOSE "choose-replica"
+#define FORCE_BOOT "force-boot"
 #define FAILED 1
 #define NOT_ACCEPTED 2 /* exit status without --accept-data-loss */
 
@@ -436,18 +438,9 @@ static void override(struct kmr_vm *vm, void *client, bool keep_others)
 {
     struct kmr_event event = { .type = KMR_EVENT_FORCE_BOOT,
                                .force_boot.keep_others = keep_others };
-    int err;
 
-    if (!may_force_boot(vm, client)) {
-        return;
-    }
-    if ((err = kmr_persist_log_override(vm,
-                                        keep_others ? "choose-replica"
-                                                    : "force-boot",
-                                        &event.force_boot.override))) {
-        reply(client, FAILED, "cannot write the audit log forced.log: %s",
-              strerror(-err));
-    } else {
+    if (may_force_boot(vm, client)) {
+        event.force_boot.override = kmr_audit_log_override(vm);
         step_then(vm, event, on_force_boot_done, client);
     }
 }
@@ -457,20 +450,43 @@ static void choose(struct kmr_vm *vm, void *client)
     override(vm, client, true);
 }
 
-void kmr_replica_admin_choose(struct kmr_vm *vm, struct kmr_ipc_client *client)
-{
-    step_then(vm, inspect, choose, client);
-}
-
 static void force_boot(struct kmr_vm *vm, void *client)
 {
     override(vm, client, false);
 }
 
+/* The images may have changed while the log was written. */
+static void on_logged(struct kmr_vm *vm, struct kmr_ipc_client *client,
+                      const char *command)
+{
+    step_then(vm, inspect,
+              strcmp(command, FORCE_BOOT) == 0 ? force_boot : choose, client);
+}
+
+static void log_choice(struct kmr_vm *vm, void *client)
+{
+    if (may_force_boot(vm, client)) {
+        kmr_audit_log_append(vm, client, CHOOSE, on_logged, CHOOSE);
+    }
+}
+
+void kmr_replica_admin_choose(struct kmr_vm *vm, struct kmr_ipc_client *client)
+{
+    step_then(vm, inspect, log_choice, client);
+}
+
+static void log_force_boot(struct kmr_vm *vm, void *client)
+{
+    if (may_force_boot(vm, client)) {
+        kmr_audit_log_append(vm, client, FORCE_BOOT, on_logged, FORCE_BOOT);
+    }
+}
+
 void kmr_replica_admin_force_boot(struct kmr_vm *vm,
                                   struct kmr_ipc_client *client, bool accepted)
 {
-    step_then(vm, inspect, accepted ? force_boot : preview_force_boot, client);
+    step_then(vm, inspect, accepted ? log_force_boot : preview_force_boot,
+              client);
 }
 
 /*

@@ -45,6 +45,9 @@ static json_t *stored(const struct kmr_vm *vm)
     g_autofree char *text = NULL;
     ssize_t len;
 
+    if (!vm->mismatch->stored && vm->is_new) {
+        vm->mismatch->stored = json_object();
+    }
     if (vm->mismatch->stored) {
         return vm->mismatch->stored;
     }

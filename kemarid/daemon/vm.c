@@ -9,7 +9,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <glib.h>
 #include <qb/qblog.h>
@@ -18,6 +17,7 @@
 #include "common/throwaway.h"
 #include "core/group.h"
 #include "core/text.h"
+#include "state/statefile.h"
 
 static int by_activity(const void *a, const void *b)
 {
@@ -49,6 +49,7 @@ static struct kmr_vm *allocate_slot(struct kmr_daemon *daemon)
                    "pair %s: stopped VM evicted from kemarid's full VM table "
                    "to make room for another",
                    vm->pair.vm);
+            g_hash_table_add(daemon->stored_vms, g_strdup(vm->pair.vm));
             memset(vm, 0, sizeof(*vm));
             return vm;
         }
@@ -75,6 +76,8 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
         return NULL;
     }
     vm->daemon = daemon;
+    vm->is_new =
+        daemon->loaded && !g_hash_table_contains(daemon->stored_vms, name);
     vm->active_ms = kmr_now_ms();
     kmr_pair_init(&vm->pair, name, daemon->config.node_name, daemon->boot);
     kmr_vm_configure(vm);
@@ -93,7 +96,7 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
 
 int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
 {
-    g_autofree char *path = g_strdup_printf(KMR_STATE_DIR "/%s.state", name);
+    g_autofree char *file = g_strconcat(name, ".state", NULL);
     struct kmr_vm *vm = kmr_vm_lookup(daemon, name, false);
 
     if (!kmr_throwaway_is(name)) {
@@ -109,7 +112,8 @@ int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
         }
     }
     kmr_text_set(daemon->forgotten, sizeof(daemon->forgotten), name);
-    return unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
+    kmr_statefile_write(daemon->state_writer, file, NULL);
+    return 0;
 }
 
 /*

@@ -35,6 +35,7 @@ struct kmr_vm {
     struct kmr_vm_config config;  /* see kmr_vm_configure() */
     uint32_t guest_mib;           /* the guest's memory, or 0 if unknown */
     uint32_t huge_mib;            /* the part of it in huge pages */
+    bool is_new; /* It had no files, so a hung disk is not asked for them. */
 
     /* Each of these strings is empty while its value is unknown. */
     char xml_path[256];              /* the resource's `config` parameter */
@@ -92,8 +93,8 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
 
 /*
  * Drops a throwaway VM and its state file. Losing its votes does not break R3,
- * because its name is never used again. Returns 0, -EPERM for any other VM,
- * -EBUSY unless it is at rest on all nodes, or another -errno.
+ * because its name is never used again. Returns 0, -EPERM for any other VM, or
+ * -EBUSY unless it is at rest on all nodes.
  */
 int kmr_vm_forget(struct kmr_daemon *daemon, const char *name);
 

@@ -175,6 +175,14 @@ def test_hung_log_file_blocks_nothing(start_kemarid):
     assert "reloaded" in log.read_text()
 
 
+def test_new_vm_needs_no_answer_from_the_state_directory(kemarid):
+    xml = shutil.copy(build.TOP / "cluster-configs/vm0.xml", "/run")
+    with hung_file_system(STATE_DIRECTORY):
+        kemarictl("resource", "start", "vm0", f"--config={xml}",
+                  "--timeout-ms=2000", "promotable=1", status=None)
+        assert "vm0" in kemarictl("status", "--output-as=json")
+
+
 def test_state_is_read_before_anything_is_written(orphan, start_kemarid):
     """An earlier write would declare a running QEMU dead."""
     def is_reading():
