@@ -11,6 +11,7 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/ipc.c kemarid/common/ipc.h \
 	kemarid/common/ipc_async.c kemarid/common/ipc_async.h \
 	kemarid/common/ipc_wire.h \
+	kemarid/common/job.c kemarid/common/job.h \
 	kemarid/common/log.c kemarid/common/log.h \
 	kemarid/common/loop.c kemarid/common/loop.h \
 	kemarid/common/proc.c kemarid/common/proc.h \

@@ -36,7 +36,7 @@
     X(POSTCOPY_PAUSED, "postcopy-paused")                                   \
     /* QEMU has stopped the guest, as for an I/O error or a panic. */       \
     X(GUEST_FAULT, "guest-fault")                                           \
-    /* The file server of an image does not answer the guest's node. */     \
+    /* The storage of an image does not answer the guest's node. */         \
     X(STORAGE, "storage")                                                   \
     /* It does not answer the standby's node. */                            \
     X(STANDBY_STORAGE, "standby-storage")

@@ -8,7 +8,7 @@
 #include <glib.h>
 #include <qb/qblog.h>
 
-#include "common/file.h"
+#include "common/job.h"
 #include "common/loop.h"
 #include "core/disks.h"
 #include "daemon/base_digest.h"
@@ -32,7 +32,8 @@ struct image {
     struct kmr_imagewatch *writers;
     uint64_t seen;    /* a base's stamp at the last check */
     unsigned changes; /* of that stamp, since the content was last right */
-    struct kmr_filepoll *remote; /* NULL unless it is on a file server */
+    bool remote;      /* It is on a file server. */
+    struct kmr_filepoll *poll;
 };
 
 struct kmr_replica_watch {
@@ -67,10 +68,9 @@ bool kmr_replica_watch_has_disks(const struct kmr_vm *vm,
     for (size_t i = 0; i < vm->replica_watch->count; i++) {
         const struct image *image = &vm->replica_watch->images[i];
 
-        if (!image->base && image->remote &&
-            kmr_filepoll_is_unreachable(image->remote)) {
+        if (!image->base && kmr_filepoll_is_unreachable(image->poll)) {
             snprintf(ret_reason, KMR_REASON_MAX,
-                     "the file server of %.150s does not answer", image->path);
+                     "the file system of %.150s does not answer", image->path);
             return false;
         }
     }
@@ -111,10 +111,22 @@ static void report_damage(struct kmr_vm *vm, enum kmr_damage damage,
     kmr_vm_step(vm, &event);
 }
 
-static struct kmr_imagestat stat_image(const struct image *image)
+static void start_polls(const struct kmr_replica_watch *watch)
 {
-    return image->remote ? kmr_filepoll_next(image->remote)
-                         : kmr_imagewatch_stat(image->path);
+    for (size_t i = 0; i < watch->count; i++) {
+        kmr_filepoll_next(watch->images[i].poll);
+    }
+}
+
+/* Gets the present status of each local image, unless its file system hangs. */
+static void poll_now(const struct kmr_replica_watch *watch)
+{
+    start_polls(watch);
+    for (size_t i = 0; i < watch->count; i++) {
+        if (!watch->images[i].remote) {
+            kmr_filepoll_wait(watch->images[i].poll);
+        }
+    }
 }
 
 /*
@@ -124,7 +136,7 @@ static struct kmr_imagestat stat_image(const struct image *image)
  */
 static void watch_writers(struct kmr_vm *vm, struct image *image)
 {
-    struct kmr_imagestat status = stat_image(image);
+    struct kmr_imagestat status = kmr_filepoll_status(image->poll);
     int err;
 
     if (image->tried || image->remote ||
@@ -132,8 +144,11 @@ static void watch_writers(struct kmr_vm *vm, struct image *image)
         status.id == 0 || !(vm->replica_watch->instance || status.device)) {
         return;
     }
+    /* After an examination, the kernel finds the path in its cache. */
+    if (!kmr_filepoll_wait(image->poll)) {
+        return;
+    }
     image->tried = true;
-    vm->replica_watch->has_device |= status.device;
     if (image->id == 0) {
         image->id = status.id; /* libvirt has created the nvram file. */
     }
@@ -238,7 +253,7 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
         struct kmr_imagestat status;
 
         watch_writers(vm, image);
-        status = stat_image(image);
+        status = kmr_filepoll_status(image->poll);
         bytes += status.bytes;
         if (image->base && status.id != 0 && !status.device &&
             base_is_right(vm, image, status) && vm->replica_watch->instance &&
@@ -271,6 +286,7 @@ static void check_paths(struct kmr_vm *vm, bool unstarted)
 
 void kmr_replica_watch_check(struct kmr_vm *vm)
 {
+    poll_now(vm->replica_watch);
     check_writers(vm);
     check_paths(vm, false);
 }
@@ -283,11 +299,11 @@ static void check_space(struct kmr_vm *vm)
     vm->used_percent = 0;
     for (size_t i = 0; i < vm->replica_watch->count; i++) {
         const struct image *image = &vm->replica_watch->images[i];
-        uint64_t free_bytes = UINT64_MAX;
+        uint64_t free_bytes;
 
-        if (!image->base && !image->remote &&
-            g_file_test(image->path, G_FILE_TEST_IS_REGULAR)) {
-            unsigned percent = kmr_file_used_percent(image->path, &free_bytes);
+        if (!image->base && !image->remote) {
+            unsigned percent =
+                kmr_filepoll_used_percent(image->poll, &free_bytes);
 
             vm->used_percent = MAX(vm->used_percent, percent);
             no_space |= free_bytes < FREE_MIN_BYTES;
@@ -299,24 +315,40 @@ static void check_space(struct kmr_vm *vm)
     }
 }
 
+static void on_watch(void *data);
+
+static void on_polled(void *data)
+{
+    struct kmr_vm *vm = data;
+
+    kmr_timer_start(&vm->replica_watch->timer,
+                    WATCH_INTERVAL_MS - KMR_JOB_WAIT_MS, on_watch, vm);
+    check_writers(vm);
+    check_paths(vm, false);
+    check_space(vm);
+}
+
 static void on_watch(void *data)
 {
     struct kmr_vm *vm = data;
 
-    kmr_timer_start(&vm->replica_watch->timer, WATCH_INTERVAL_MS, on_watch, vm);
-    check_space(vm);
-    kmr_replica_watch_check(vm);
+    start_polls(vm->replica_watch);
+    kmr_timer_start(&vm->replica_watch->timer, KMR_JOB_WAIT_MS, on_polled, vm);
 }
 
 static void unwatch_images(struct kmr_vm *vm)
 {
     struct kmr_replica_watch *watch = vm->replica_watch;
 
+    start_polls(watch);
     for (size_t i = 0; i < watch->count; i++) {
-        kmr_imagewatch_free(watch->images[i].writers);
-        kmr_filepoll_free(watch->images[i].remote);
-        g_free(watch->images[i].name);
-        g_free(watch->images[i].path);
+        struct image *image = &watch->images[i];
+
+        kmr_imagewatch_free(image->writers,
+                            image->writers && kmr_filepoll_wait(image->poll));
+        kmr_filepoll_free(image->poll);
+        g_free(image->name);
+        g_free(image->path);
     }
     g_free(g_steal_pointer(&watch->images));
     watch->count = 0;
@@ -352,6 +384,8 @@ static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
     watch->images = g_new(struct image, json_object_size(list));
     json_object_foreach(list, name, item) {
         struct image *image = &watch->images[watch->count++];
+        struct kmr_imagestat known = { .device = json_is_true(
+                                           json_object_get(item, "device")) };
 
         *image = (struct image){
             .name = g_strdup(name),
@@ -359,14 +393,16 @@ static void watch_images(struct kmr_vm *vm, json_t *list, uint64_t instance)
             .id = kmr_json_u64(item, "id"),
             .stamp = kmr_json_u64(item, "stamp"),
             .base = strcmp(kmr_json_string(item, "kind"), "base") == 0,
+            .remote = json_is_true(json_object_get(item, "remote")),
         };
-        if (json_is_true(json_object_get(item, "remote"))) {
-            struct kmr_imagestat known = { .id = image->id,
-                                           .stamp = image->stamp };
-
-            image->remote = kmr_filepoll_new(image->path, known);
-        }
-        watch_writers(vm, image);
+        known.id = image->id;
+        known.stamp = image->stamp;
+        image->poll = kmr_filepoll_new(image->path, known);
+        watch->has_device |= known.device && !image->base;
+    }
+    poll_now(watch);
+    for (size_t i = 0; i < watch->count; i++) {
+        watch_writers(vm, &watch->images[i]);
         kmr_timer_start(&watch->timer, WATCH_INTERVAL_MS, on_watch, vm);
     }
 }
@@ -393,6 +429,7 @@ void kmr_replica_watch_update(struct kmr_vm *vm, json_t *images,
 
 void kmr_replica_watch_check_unstarted(struct kmr_vm *vm)
 {
+    poll_now(vm->replica_watch);
     check_paths(vm, true);
 }
 

@@ -49,12 +49,11 @@ static const char *poll_files(GHashTable *polls, char **files)
 
 static void report(struct kmr_vm *vm, const char *path)
 {
-    char text[KMR_REASON_MAX] = "the file server answers again";
+    char text[KMR_REASON_MAX] = "the storage answers again";
 
     if (path) {
         snprintf(text, sizeof(text),
-                 "%.63s cannot reach %.120s; check the file server and the "
-                 "mount",
+                 "%.63s cannot reach %.120s; check the storage and its path",
                  vm->pair.node, path);
     }
     if (strcmp(vm->storage->fault, path ? text : "") != 0) {

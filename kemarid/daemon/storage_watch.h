@@ -3,7 +3,7 @@
 #define KMR_DAEMON_STORAGE_WATCH_H
 
 /*
- * Notices that the file server of an image hangs. QEMU reports no error then:
+ * Notices that the file system of an image hangs. QEMU reports no error then:
  * a guest's requests just wait, and a standby makes none.
  */
 

@@ -1,87 +1,113 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Examines a file without waiting for its server; see filepoll.h. */
+/* Examines a file without waiting for its storage; see filepoll.h. */
 #include "storage/filepoll.h"
 
 #include <errno.h>
-#include <stdatomic.h>
 #include <sys/statfs.h>
 
 #include <glib.h>
 
-#include "common/clock.h"
-#include "common/loop.h"
-#include "storage/sharedfs.h"
+#include "common/file.h"
+#include "common/job.h"
 
 struct result {
     struct kmr_imagestat status;
-    bool local, failed;
+    unsigned used_percent;
+    uint64_t free_bytes;
+    bool failed;
 };
 
-/* The thread has a reference of its own, because it may never end. */
-struct kmr_filepoll {
-    atomic_bool busy; /* The thread runs, and owns `next`. */
-    uint64_t began_ms;
-    struct result last, next;
+struct examination {
+    struct result result;
     char path[];
 };
+
+struct kmr_filepoll {
+    struct kmr_job *job;
+    struct result last;
+};
+
+static void examine(void *data)
+{
+    struct examination *file = data;
+    struct result *result = &file->result;
+    struct statfs fs;
+
+    /* No client answers this call from its cache. */
+    result->failed = statfs(file->path, &fs) != 0 &&
+                     (errno == EIO || errno == ESTALE || errno == ETIMEDOUT ||
+                      errno == ENOTCONN);
+    if (!result->failed) {
+        result->status = kmr_imagewatch_stat(file->path);
+        result->free_bytes = UINT64_MAX;
+        result->used_percent =
+            result->status.device
+                ? 0
+                : kmr_file_used_percent(file->path, &result->free_bytes);
+    }
+}
 
 struct kmr_filepoll *kmr_filepoll_new(const char *path,
                                       struct kmr_imagestat known)
 {
-    struct kmr_filepoll *poll =
-        g_atomic_rc_box_alloc0(sizeof(*poll) + strlen(path) + 1);
+    static const struct kmr_job_ops ops = { .run = examine };
+    struct kmr_filepoll *poll = g_new0(struct kmr_filepoll, 1);
+    struct examination *file;
 
-    strcpy(poll->path, path);
-    poll->next.status = known;
+    poll->last = (struct result){ .status = known, .free_bytes = UINT64_MAX };
+    poll->job = kmr_job_new(&ops, sizeof(*file) + strlen(path) + 1, NULL);
+    file = kmr_job_data(poll->job);
+    file->result = poll->last;
+    strcpy(file->path, path);
     return poll;
 }
 
 void kmr_filepoll_free(struct kmr_filepoll *poll)
 {
     if (poll) {
-        g_atomic_rc_box_release(poll);
+        kmr_job_free(poll->job);
+        g_free(poll);
     }
 }
 
-static void *examine(void *data)
+/* Takes the result, and returns true, unless an examination runs. */
+static bool collect(struct kmr_filepoll *poll)
 {
-    struct kmr_filepoll *poll = data;
-    struct kmr_sharedfs type;
-    struct statfs fs;
+    const struct examination *file = kmr_job_data(poll->job);
 
-    /* No client answers this call from its cache. */
-    poll->next.failed = statfs(poll->path, &fs) != 0 &&
-                        (errno == EIO || errno == ESTALE ||
-                         errno == ETIMEDOUT || errno == ENOTCONN);
-    if (!poll->next.failed) {
-        poll->next.status = kmr_imagewatch_stat(poll->path);
-        poll->next.local = kmr_sharedfs_find(poll->path, NULL, &type) == 0 &&
-                           type.shared == KMR_SHARED_NO;
+    if (file) {
+        poll->last = file->result;
     }
-    poll->busy = false;
-    kmr_filepoll_free(poll);
-    return NULL;
+    return file != NULL;
 }
 
-struct kmr_imagestat kmr_filepoll_next(struct kmr_filepoll *poll)
+void kmr_filepoll_next(struct kmr_filepoll *poll)
 {
-    if (poll->busy) {
-        return poll->last.status;
+    if (collect(poll)) {
+        kmr_job_start(poll->job);
     }
-    poll->last = poll->next;
-    if (!poll->last.local) {
-        poll->began_ms = kmr_now_ms();
-        poll->busy = true;
-        if (kmr_loop_thread(examine, g_atomic_rc_box_acquire(poll)) != 0) {
-            poll->busy = false;
-            kmr_filepoll_free(poll);
-        }
-    }
+}
+
+bool kmr_filepoll_wait(struct kmr_filepoll *poll)
+{
+    return kmr_job_wait(poll->job);
+}
+
+struct kmr_imagestat kmr_filepoll_status(struct kmr_filepoll *poll)
+{
+    collect(poll);
     return poll->last.status;
+}
+
+unsigned kmr_filepoll_used_percent(const struct kmr_filepoll *poll,
+                                   uint64_t *ret_free_bytes)
+{
+    *ret_free_bytes = poll->last.free_bytes;
+    return poll->last.used_percent;
 }
 
 bool kmr_filepoll_is_unreachable(const struct kmr_filepoll *poll)
 {
-    return poll->last.failed || (poll->busy && kmr_now_ms() - poll->began_ms >=
-                                                   KMR_FILEPOLL_TIMEOUT_MS);
+    return poll->last.failed ||
+           kmr_job_running_ms(poll->job) >= KMR_FILEPOLL_TIMEOUT_MS;
 }

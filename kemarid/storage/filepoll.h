@@ -3,7 +3,7 @@
 #define KMR_STORAGE_FILEPOLL_H
 
 /*
- * Examines a file in a thread. On a hung file server, even the lookup of a path
+ * Examines a file in a thread. On a hung file system, even the lookup of a path
  * blocks, so the main loop must not touch such a file.
  */
 
@@ -21,11 +21,21 @@ struct kmr_filepoll *kmr_filepoll_new(const char *path,
 /* Does not wait for the thread. NULL is allowed. */
 void kmr_filepoll_free(struct kmr_filepoll *poll);
 
+/* Starts an examination, unless one runs. */
+void kmr_filepoll_next(struct kmr_filepoll *poll);
+
+/* Waits briefly for it (common/job.h), and returns true if it has ended. */
+bool kmr_filepoll_wait(struct kmr_filepoll *poll);
+
+/* Returns the latest status at once. */
+struct kmr_imagestat kmr_filepoll_status(struct kmr_filepoll *poll);
+
 /*
- * Returns the latest status at once, and starts an examination if none runs. A
- * file that has turned out to be local is not examined again.
+ * Like kmr_file_used_percent(), at the time of that status. A device or a
+ * missing file has unlimited space.
  */
-struct kmr_imagestat kmr_filepoll_next(struct kmr_filepoll *poll);
+unsigned kmr_filepoll_used_percent(const struct kmr_filepoll *poll,
+                                   uint64_t *ret_free_bytes);
 
 /* Returns true if the file system hangs, or has lost its server or export. */
 bool kmr_filepoll_is_unreachable(const struct kmr_filepoll *poll);

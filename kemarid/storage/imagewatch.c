@@ -235,16 +235,11 @@ bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner)
     return written;
 }
 
-void kmr_imagewatch_free(struct kmr_imagewatch *watch)
+static void remove_fanotify_mark(const struct kmr_imagewatch *watch)
 {
+    uint64_t key = path_key(watch->naming, watch->path);
     bool still_watched = false;
-    uint64_t key;
 
-    if (!watch) {
-        return;
-    }
-    watches = g_list_remove(watches, watch);
-    key = path_key(watch->naming, watch->path);
     for (GList *item = watches; item; item = item->next) {
         still_watched |=
             ((const struct kmr_imagewatch *)item->data)->key == key;
@@ -255,6 +250,17 @@ void kmr_imagewatch_free(struct kmr_imagewatch *watch)
     if (!still_watched) {
         fanotify_mark(groups[watch->naming], FAN_MARK_REMOVE, FAN_MODIFY,
                       AT_FDCWD, watch->path);
+    }
+}
+
+void kmr_imagewatch_free(struct kmr_imagewatch *watch, bool unmark)
+{
+    if (!watch) {
+        return;
+    }
+    watches = g_list_remove(watches, watch);
+    if (unmark) {
+        remove_fanotify_mark(watch);
     }
     drain(watch->naming); /* An unread event keeps its file system busy. */
     g_free(watch->path);

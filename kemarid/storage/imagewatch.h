@@ -48,7 +48,10 @@ int kmr_imagewatch_new_for_data(const char *path,
  */
 bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner);
 
-/* Stops and frees the watch. NULL is allowed. */
-void kmr_imagewatch_free(struct kmr_imagewatch *watch);
+/*
+ * Stops and frees the watch. NULL is allowed. If the file system hangs, clear
+ * `unmark`: the kernel then keeps sending events, which are ignored.
+ */
+void kmr_imagewatch_free(struct kmr_imagewatch *watch, bool unmark);
 
 #endif

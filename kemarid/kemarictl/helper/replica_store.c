@@ -186,6 +186,7 @@ static void list_watched(struct store *store, json_t *images)
             fs.shared == KMR_SHARED_YES) {
             json_object_set_new(image, "remote", json_true());
         }
+        json_object_set_new(image, "device", json_boolean(status.device));
         /* "id" identifies the inode or device. A recorded one is kept. */
         if (kmr_json_u64(image, "id") == 0) {
             kmr_json_set_u64(image, "id", status.id);

@@ -40,3 +40,12 @@ def test_hung_audit_log_refuses_the_override(guest):
         assert_kemarictl("node1", command, 1, "forced.log: the file system")
     assert_kemarictl("node1", command, 0)
     assert pair.shell("node1", "cat /run/hung/log").count("force-boot") == 1
+
+
+def test_hung_replica_is_named(guest):
+    guest.deploy()
+    with hung("node2", guest.directory):
+        wait_reason(guest, "standby-storage")
+        assert_kemarictl("node2", f"status {guest.name}", 1, "cannot reach")
+    wait_reason(guest, "other")
+    guest.write()
