@@ -117,6 +117,8 @@ struct kmr_daemon {
     struct kmr_peer_fence *peer_fences;         /* peer_fence.c */
     struct kmr_pending_request *pending;        /* pending_request.c */
     struct kmr_releases releases;               /* qemu_binary.c */
+    struct kmr_job *emulator_job;               /* qemu_binary.c */
+    struct kmr_emulator_scan *emulators;        /* qemu_binary.c */
     uint64_t ignored_count, ignored_log_ms;     /* peer_messages.c */
     char room[KMR_ROOM_MAX];                    /* room.c */
     uint64_t room_due_ms;                       /* room.c */

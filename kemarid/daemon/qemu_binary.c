@@ -13,6 +13,7 @@
 #include <glib.h>
 #include <jansson.h>
 
+#include "common/job.h"
 #include "common/qemu_package.h"
 #include "core/text.h"
 
@@ -29,13 +30,39 @@ struct kmr_qemu_binary {
     bool invited_previous;
 };
 
+/* A job finds all this out, because the emulator's file system may hang. */
+struct kmr_emulator_scan {
+    char setting[KMR_CONFIG_TEXT_MAX];
+    struct kmr_releases releases;
+    struct {
+        const char *current, *previous;
+    } paths[KMR_RELEASES_MAX];
+    unsigned count;
+    struct process {
+        pid_t pid;
+        uint16_t release;
+        bool replaced;
+    } processes[KMR_VMS_MAX];
+};
+
+static const char *package_path(const struct kmr_emulator_scan *scan,
+                                uint16_t release, bool previous)
+{
+    for (unsigned i = 0; scan && i < scan->releases.count; i++) {
+        if (scan->releases.list[i] == release) {
+            return previous ? scan->paths[i].previous : scan->paths[i].current;
+        }
+    }
+    return "";
+}
+
 /* Returns the emulator of `release`, or "" for the domain's <emulator>. */
 static const char *path_of(const struct kmr_daemon *daemon, uint16_t release,
                            bool previous)
 {
     return daemon->config.emulator[0]
                ? daemon->config.emulator
-               : kmr_qemu_package_path(release, previous);
+               : package_path(daemon->emulators, release, previous);
 }
 
 struct kmr_binary kmr_qemu_binary_running(const struct kmr_vm *vm)
@@ -50,38 +77,107 @@ struct kmr_binary kmr_qemu_binary_running(const struct kmr_vm *vm)
 }
 
 /* A package upgrade creates a new file, and the process keeps the old one. */
-static bool is_replaced(const struct kmr_vm *vm)
+static bool is_replaced(const struct kmr_emulator_scan *scan,
+                        const struct process *process)
 {
-    uint16_t release = kmr_qemu_binary_running(vm).release;
+    uint16_t release = kmr_release_at_least(&scan->releases, process->release);
+    const char *path =
+        scan->setting[0] ? scan->setting : package_path(scan, release, false);
     struct stat running, installed;
     char exe[32];
 
-    snprintf(exe, sizeof(exe), "/proc/%d/exe", (int)vm->proc.pid);
-    if (release == 0 || stat(exe, &running) != 0) {
+    snprintf(exe, sizeof(exe), "/proc/%d/exe", (int)process->pid);
+    if (process->release == 0 || stat(exe, &running) != 0) {
         return false;
     }
-    release = kmr_release_at_least(&vm->daemon->releases, release);
-    if (stat(path_of(vm->daemon, release, false), &installed) != 0) {
+    if (stat(path, &installed) != 0) {
         return running.st_nlink == 0;
     }
     return running.st_dev != installed.st_dev ||
            running.st_ino != installed.st_ino;
 }
 
-void kmr_qemu_binary_refresh(struct kmr_daemon *daemon)
+static void run_scan(void *data)
 {
-    const struct kmr_config *config = &daemon->config;
+    struct kmr_emulator_scan *scan = data;
 
+    kmr_qemu_package_list(&scan->releases);
+    for (unsigned i = 0; i < scan->releases.count; i++) {
+        uint16_t release = scan->releases.list[i];
+
+        scan->paths[i].current = kmr_qemu_package_path(release, false);
+        scan->paths[i].previous = kmr_qemu_package_path(release, true);
+    }
+    for (unsigned i = 0; i < scan->count; i++) {
+        scan->processes[i].replaced = is_replaced(scan, &scan->processes[i]);
+    }
+}
+
+/* Returns true if this changes the node's status. */
+static bool apply_scan(struct kmr_daemon *daemon,
+                       const struct kmr_emulator_scan *scan)
+{
+    struct kmr_emulator_scan *last = daemon->emulators;
+    bool changed = !last || memcmp(last->releases.list, scan->releases.list,
+                                   sizeof(scan->releases.list)) != 0;
+
+    for (unsigned i = 0; i < MIN(scan->count, daemon->vm_count); i++) {
+        pid_t pid = scan->processes[i].replaced ? scan->processes[i].pid : 0;
+
+        changed |= daemon->vms[i]->binary->replaced_pid != pid;
+        daemon->vms[i]->binary->replaced_pid = pid;
+    }
+    daemon->emulators = g_memdup2(scan, sizeof(*scan));
+    g_free(last);
+    return changed;
+}
+
+static void collect_scan(void *owner, G_GNUC_UNUSED void *unused)
+{
+    struct kmr_daemon *daemon = owner;
+    const struct kmr_config *config = &daemon->config;
+    const struct kmr_emulator_scan *scan = kmr_job_data(daemon->emulator_job);
+
+    if (scan && scan->releases.known && apply_scan(daemon, scan)) {
+        daemon->hooks->status_changed(daemon);
+    }
     /* A vote-only node starts no QEMU, whatever it has installed. */
     daemon->releases = (struct kmr_releases){ .known = config->vote_only };
-    if (!config->vote_only && !config->emulator[0]) {
-        kmr_qemu_package_list(&daemon->releases);
+    if (!config->vote_only && !config->emulator[0] && daemon->emulators) {
+        daemon->releases = daemon->emulators->releases;
     }
-    for (unsigned i = 0; i < daemon->vm_count; i++) {
-        struct kmr_vm *vm = daemon->vms[i];
+}
 
-        vm->binary->replaced_pid = is_replaced(vm) ? vm->proc.pid : 0;
+static void refresh(struct kmr_daemon *daemon, bool wait)
+{
+    static const struct kmr_job_ops ops = { .run = run_scan,
+                                            .done = collect_scan };
+    struct kmr_emulator_scan *scan;
+
+    if (!daemon->emulator_job) {
+        daemon->emulator_job = kmr_job_new(&ops, sizeof(*scan), daemon);
     }
+    scan = kmr_job_data(daemon->emulator_job);
+    collect_scan(daemon, NULL);
+    if (scan) {
+        *scan = (struct kmr_emulator_scan){ .count = daemon->vm_count };
+        strcpy(scan->setting, daemon->config.emulator);
+        for (unsigned i = 0; i < scan->count; i++) {
+            const struct kmr_vm *vm = daemon->vms[i];
+
+            scan->processes[i].pid = vm->proc.pid;
+            scan->processes[i].release = kmr_qemu_binary_running(vm).release;
+        }
+        kmr_job_start(daemon->emulator_job);
+    }
+    if (wait && kmr_job_wait(daemon->emulator_job)) {
+        collect_scan(daemon, NULL);
+    }
+}
+
+void kmr_qemu_binary_refresh(struct kmr_daemon *daemon)
+{
+    refresh(daemon, !daemon->emulators);
 }
 
 char *kmr_qemu_binary_list(const struct kmr_daemon *daemon)
@@ -153,7 +249,13 @@ int kmr_qemu_binary_choose(struct kmr_vm *vm, const char *primary_path,
     const char *path;
     uint16_t release;
 
-    kmr_qemu_binary_refresh(daemon);
+    refresh(daemon, true);
+    if (!daemon->emulators && !daemon->config.emulator[0]) {
+        snprintf(ret_error, KMR_REASON_MAX,
+                 "the emulator's file system does not respond on %.64s",
+                 vm->pair.node);
+        return -ETIMEDOUT;
+    }
     release = kmr_release_at_least(&daemon->releases, wanted);
     if (release == 0 && daemon->releases.count != 0) {
         snprintf(ret_error, KMR_REASON_MAX,

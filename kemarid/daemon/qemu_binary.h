@@ -23,7 +23,8 @@ void kmr_qemu_binary_detach(struct kmr_vm *vm);
 
 /*
  * Reads the installed releases into `daemon->releases`, and compares the binary
- * of each local QEMU with the installed one.
+ * of each local QEMU with the installed one. This happens in the background,
+ * and a change leads to a new status.
  */
 void kmr_qemu_binary_refresh(struct kmr_daemon *daemon);
 
@@ -56,7 +57,8 @@ void kmr_qemu_binary_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg);
  * Chooses the emulator for the QEMU that is starting. For a standby,
  * `primary_path` is the <emulator> of its primary. Returns 0 and a path that is
  * valid until the next reload, or NULL for the domain's <emulator>. Returns
- * -ENOENT and a message of up to KMR_REASON_MAX bytes if all are too old.
+ * -ENOENT and a message of up to KMR_REASON_MAX bytes if all are too old,
+ * or -ETIMEDOUT if they cannot be listed.
  */
 int kmr_qemu_binary_choose(struct kmr_vm *vm, const char *primary_path,
                            const char **ret_path, char *ret_error);

@@ -49,3 +49,15 @@ def test_hung_replica_is_named(guest):
         assert_kemarictl("node2", f"status {guest.name}", 1, "cannot reach")
     wait_reason(guest, "other")
     guest.write()
+
+
+def test_hung_emulator_directory_delays_no_takeover(guest):
+    guest.deploy()
+    configure.kemarid("node2", "[libvirt]", "emulator = /run/hung/qemu")
+    with hung("node2", "/run/hung"):
+        assert_stays("kemarid answers",
+                     lambda: pair.kemarictl("node2", "status"), 7)
+        guest.kill("node1")
+        guest.wait("to move",
+                   lambda: pair.roles(guest.name) == ("node2", "node1"))
+    configure.kemarid("node2")
