@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Polls the image files of a VM's local QEMU; see storage_watch.h. */
+/* Polls the disks of a VM's local QEMU; see storage_watch.h. */
 #include "daemon/storage_watch.h"
 
 #include <stdio.h>
@@ -11,13 +11,15 @@
 #include "daemon/broadcast.h"
 #include "hypervisor/live_domain.h"
 #include "storage/filepoll.h"
+#include "storage/pathprobe.h"
 
 #define INTERVAL_MS 2000u
 
 struct kmr_storage_watch {
     struct kmr_timer timer;
     struct kmr_live_domain live;
-    GHashTable *polls; /* path -> struct kmr_filepoll */
+    GHashTable *polls;  /* path -> struct kmr_filepoll */
+    GHashTable *probes; /* volume -> struct kmr_pathprobe */
     char fault[KMR_REASON_MAX];
 };
 
@@ -42,6 +44,31 @@ static const char *poll_files(GHashTable *polls, char **files)
         kmr_filepoll_next(poll);
         if (!unreachable && kmr_filepoll_is_unreachable(poll)) {
             unreachable = *path;
+        }
+    }
+    return unreachable;
+}
+
+/* Likewise for volumes. A primary needs no probes, since its guest does I/O. */
+static const char *probe_volumes(const struct kmr_vm *vm)
+{
+    GHashTable *probes = vm->storage->probes;
+    char **volumes = vm->storage->live.volumes;
+    const char *unreachable = NULL;
+
+    if (vm->pair.consensus.record.replicated ||
+        !(kmr_pair_hosts_standby(&vm->pair) ||
+          vm->pair.phase == KMR_PHASE_SPARE)) {
+        volumes = NULL;
+    }
+    g_hash_table_foreach_remove(probes, is_unused, volumes);
+    for (char **volume = volumes; volume && *volume; volume++) {
+        if (!g_hash_table_contains(probes, *volume)) {
+            g_hash_table_insert(probes, g_strdup(*volume),
+                                kmr_pathprobe_new(*volume));
+        }
+        if (!kmr_pathprobe_poll(g_hash_table_lookup(probes, *volume))) {
+            unreachable = *volume;
         }
     }
     return unreachable;
@@ -73,8 +100,13 @@ static void on_timer(void *data)
     kmr_timer_start(&watch->timer, INTERVAL_MS, on_timer, vm);
     /* The polls outlast a QEMU, or each new one would add hung threads. */
     if (kmr_phase_has_qemu(vm->pair.phase)) {
+        const char *file;
+
         kmr_live_domain_update(&watch->live, vm->pair.vm);
-        report(vm, poll_files(watch->polls, watch->live.files));
+        file = poll_files(watch->polls, watch->live.files);
+        report(vm, file ? file : probe_volumes(vm));
+    } else {
+        g_hash_table_remove_all(watch->probes);
     }
 }
 
@@ -88,11 +120,18 @@ static void free_poll(void *poll)
     kmr_filepoll_free(poll);
 }
 
+static void free_probe(void *probe)
+{
+    kmr_pathprobe_free(probe);
+}
+
 void kmr_storage_watch_attach(struct kmr_vm *vm)
 {
     vm->storage = g_new0(struct kmr_storage_watch, 1);
     vm->storage->polls =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, free_poll);
+    vm->storage->probes =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, free_probe);
     kmr_timer_start(&vm->storage->timer, INTERVAL_MS, on_timer, vm);
 }
 
@@ -100,6 +139,7 @@ void kmr_storage_watch_detach(struct kmr_vm *vm)
 {
     kmr_timer_stop(&vm->storage->timer);
     g_hash_table_destroy(vm->storage->polls);
+    g_hash_table_destroy(vm->storage->probes);
     kmr_live_domain_clear(&vm->storage->live);
     g_clear_pointer(&vm->storage, g_free);
 }

@@ -8,6 +8,9 @@
 #include "hypervisor/xmltree.h"
 
 #define STATUS_FILE "/run/libvirt/qemu/%s.xml"
+#define NBD_PORT 10809
+#define CEPH_V1_PORT 6789
+#define CEPH_V2_PORT 3300
 
 /*
  * The guest itself changes other parts, such as its balloon. <actual> is what
@@ -54,15 +57,48 @@ static bool read_nic(const xmlNode *interface, struct kmr_live_nic *nic)
                         sizeof(nic->tap));
 }
 
-static char **list_files(const xmlNode *domain)
+static void append_server(GString *uris, const char *protocol,
+                          const xmlNode *host, int default_port)
 {
-    static const char files[] = "devices/disk[@device='disk']//source/@file";
+    g_autofree char *name = kmr_xml_text(kmr_xml_find(host, "@name"));
+    g_autofree char *port = kmr_xml_text(kmr_xml_find(host, "@port"));
+    g_autofree char *uri =
+        g_uri_join(G_URI_FLAGS_NONE, protocol, NULL, name,
+                   port ? atoi(port) : default_port, "", NULL, NULL);
+
+    g_string_append_printf(uris, "%s%s", uris->len ? " " : "", uri);
+}
+
+/* Returns the path or the servers of a <source>, to g_free(), or NULL. */
+static char *locate(const xmlNode *source)
+{
+    g_autoptr(GString) uris = g_string_new(NULL);
+    const xmlNode *host;
+
+    for (int i = 1; (host = kmr_xml_findf(source, "host[@name][%d]", i)); i++) {
+        if (kmr_xml_prop_is(source, "protocol", "nbd")) {
+            append_server(uris, "nbd", host, NBD_PORT);
+        } else if (kmr_xml_prop_is(source, "protocol", "rbd")) {
+            append_server(uris, "rbd", host, CEPH_V2_PORT);
+            if (!kmr_xml_find(host, "@port")) {
+                append_server(uris, "rbd", host, CEPH_V1_PORT);
+            }
+        }
+    }
+    return uris->len ? g_strdup(uris->str)
+                     : kmr_xml_text(kmr_xml_find(source, "@file | @dev"));
+}
+
+static char **list_sources(const xmlNode *domain, const char *predicate)
+{
+    static const char sources[] = "devices/disk[@device='disk']//source";
     g_autoptr(GStrvBuilder) list = g_strv_builder_new();
     xmlNode *found;
 
-    for (int i = 1; (found = kmr_xml_findf(domain, "(%s)[%d]", files, i));
+    for (int i = 1;
+         (found = kmr_xml_findf(domain, "(%s[%s])[%d]", sources, predicate, i));
          i++) {
-        g_autofree char *path = kmr_xml_text(found);
+        g_autofree char *path = locate(found);
 
         if (path) {
             g_strv_builder_add(list, path);
@@ -74,6 +110,7 @@ static char **list_files(const xmlNode *domain)
 void kmr_live_domain_clear(struct kmr_live_domain *live)
 {
     g_strfreev(live->files);
+    g_strfreev(live->volumes);
     *live = (struct kmr_live_domain){ 0 };
 }
 
@@ -98,7 +135,8 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
         .settings = hash_settings(domain),
         .host_only = kmr_xml_find(domain, "devices/interface[@type='user' or "
                                           "actual/@type='network']"),
-        .files = list_files(domain),
+        .files = list_sources(domain, "@file"),
+        .volumes = list_sources(domain, "not(@file)"),
         .file = file,
     };
     for (const xmlNode *n = kmr_xml_find(domain, "devices/interface");

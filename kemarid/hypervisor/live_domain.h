@@ -28,6 +28,8 @@ struct kmr_live_domain {
     unsigned nic_count;
     struct kmr_live_nic nics[KMR_NICS_MAX];
     char **files; /* the images of its hard disks, with their bases; or NULL */
+    char *
+        *volumes; /* its other hard disks, as in storage/pathprobe.h; or NULL */
     struct stat file; /* private */
 };
 

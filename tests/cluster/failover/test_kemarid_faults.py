@@ -2,6 +2,8 @@
 """kemarid keeps working, and tells the truth, while things around it fail."""
 
 import contextlib
+import os
+import re
 import time
 
 import pytest
@@ -53,11 +55,47 @@ def test_hung_replica_is_named(guest):
 
 def test_hung_emulator_directory_delays_no_takeover(guest):
     guest.deploy()
-    configure.kemarid("node2", "[libvirt]", "emulator = /run/hung/qemu")
-    with hung("node2", "/run/hung"):
+    with hung("node2", os.path.dirname(os.environ["KEMARI_QEMU"])):
         assert_stays("kemarid answers",
                      lambda: pair.kemarictl("node2", "status"), 7)
         guest.kill("node1")
         guest.wait("to move",
                    lambda: pair.roles(guest.name) == ("node2", "node1"))
-    configure.kemarid("node2")
+
+
+def start_with_shared_disk(guest, kind, source):
+    """Returns the standby's node."""
+    guest.define()
+    for node in ledger.NODES:
+        path = disks.live_path(node, guest.xml)
+        path.write_text(re.sub(
+            "(?s)<disk.*</disk>", f"<disk type='{kind}'>{source}<readonly/>"
+            "<target dev='vda' bus='virtio'/></disk>", path.read_text()))
+    admin.pcs(f"resource create {guest.name} ocf:kemari:vm config={guest.xml} "
+              "promotable")
+    _, standby = guest.wait_protected()
+    assert_stays("no warning", lambda: not guest.status()["reason"], 11)
+    return standby
+
+
+def test_standby_loses_its_nbd_server(guest):
+    base.run(["cp", ledger.BOOT_SECTOR, f"{base.DATA}/disks/{guest.name}"])
+    standby = start_with_shared_disk(
+        guest, "network", f"<source protocol='nbd' name='{guest.name}'>"
+        f"<host name='{base.address('storage', 100)}'/></source>")
+    net.cut(standby, "storage")
+    wait_reason(guest, "standby-storage")
+    assert_kemarictl(standby, f"handover {guest.name}", 1, "cannot reach nbd:")
+    net.heal(standby, "storage")
+    wait_reason(guest, "other")
+
+
+def test_standby_cannot_read_its_device(guest):
+    path = f"{base.DATA}/{guest.name}"
+    base.run(["cp", ledger.BOOT_SECTOR, path])
+    os.truncate(path, 1 << 20)
+    with disks.loop_device(path) as device:
+        start_with_shared_disk(guest, "block", f"<source dev='{device}'/>")
+        os.truncate(path, 0)
+        wait_reason(guest, "standby-storage")
+        guest.stop()
