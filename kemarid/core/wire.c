@@ -180,6 +180,9 @@ static void walk_verify(struct walk *walk, struct kmr_verify_status *verify)
     walk_u64(walk, &verify->verified_s);
     walk_u64(walk, &verify->mismatch_bytes);
     walk_text(walk, verify->first, sizeof(verify->first));
+    if (walk->version >= 19) {
+        walk_bool(walk, &verify->due);
+    }
     end_part(walk, part);
 }
 

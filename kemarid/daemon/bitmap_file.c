@@ -18,6 +18,7 @@
 #include "daemon/broadcast.h"
 #include "daemon/local_replica.h"
 #include "daemon/qemu_monitor.h"
+#include "daemon/replica_mismatch.h"
 
 #define FD_NAME "kemari-bitmap"
 #define FD_COMMAND(name) \
@@ -107,7 +108,8 @@ void kmr_bitmap_file_on_event(struct kmr_vm *vm, const char *data)
         return;
     }
     if (strcmp(status, "used") == 0) {
-        vm->assumed_in_sync = vm->used_marks = true;
+        /* A crash leaves no stamp that would show a foreign write. */
+        kmr_mismatch_set_verify_due(vm, true);
         report(vm, LOG_NOTICE, "used", reason);
     } else if (strcmp(status, "unused") == 0) {
         report(vm, LOG_NOTICE, "unused", reason);

@@ -19,6 +19,7 @@
 #include "core/text.h"
 #include "daemon/host_health.h"
 #include "daemon/network_watch.h"
+#include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/qemu_process.h"
 #include "daemon/settings.h"
@@ -252,6 +253,7 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
             kmr_message_to_record_event(pair, msg->node, &event);
             kmr_vm_step(vm, &event);
             notify_progress(vm, pair);
+            kmr_online_verify_on_status(vm, pair);
             kmr_network_watch_on_peer_status(vm);
         }
     }

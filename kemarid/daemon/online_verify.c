@@ -34,7 +34,12 @@ struct kmr_online_verify {
     bool query_again; /* Its reply will be out of date. */
     bool answered;    /* The engine answered a request since the last query. */
     bool started;     /* A run has started that no query has seen yet. */
+    bool
+        start_wanted; /* The next reply starts a comparison, unless one runs. */
 };
+
+static void execute_request(struct kmr_vm *vm,
+                            struct kmr_verify_request request);
 
 /* Logs `text` as an event. Only the owner does so, to avoid duplicates. */
 static void report(struct kmr_vm *vm, uint8_t priority, const char *event,
@@ -91,7 +96,8 @@ static void handle_info(struct kmr_vm *vm, const json_t *info)
     /* A complete comparison makes up for one that the VM's boot skipped. */
     if (done && !now.run.repair) {
         kmr_mismatch_set_verified(vm);
-        vm->assumed_in_sync = vm->used_marks = false;
+        kmr_mismatch_set_verify_due(vm, false);
+        vm->assumed_in_sync = false;
     }
     if (ended && !done) {
         report(vm, LOG_NOTICE, "aborted", "the verification was aborted");
@@ -130,6 +136,14 @@ static void on_info(const struct kmr_qmp_client_reply *reply, void *user)
     if (!lost) {
         handle_info(vm, json_object_get(root, "return"));
     }
+    if (!lost && !vm->verifier->query_again && vm->verifier->start_wanted) {
+        vm->verifier->start_wanted = false;
+        if (vm->verify.state != KMR_VERIFY_RUNNING &&
+            kmr_mismatch_verify_is_due(vm)) {
+            execute_request(vm, (struct kmr_verify_request){ KMR_VERIFY_COMPARE,
+                                                             0 });
+        }
+    }
     if (vm->verifier->query_again) {
         kmr_online_verify_query(vm);
     } else if (lost || vm->verify.state == KMR_VERIFY_RUNNING) {
@@ -160,7 +174,7 @@ void kmr_online_verify_reset(struct kmr_vm *vm)
     kmr_timer_stop(&vm->verifier->timer);
     *vm->verifier = (struct kmr_online_verify){ 0 };
     vm->verify = (struct kmr_verify_run){ 0 };
-    vm->assumed_in_sync = vm->used_marks = false;
+    vm->assumed_in_sync = false;
 }
 
 /* ---- requests ---- */
@@ -216,7 +230,7 @@ static bool is_primary(const struct kmr_vm *vm)
 }
 
 /* A block device has no mtime, so it may have changed while nobody watched. */
-void kmr_online_verify_on_transition(struct kmr_vm *vm)
+static void check_devices(struct kmr_vm *vm)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
@@ -238,16 +252,35 @@ void kmr_online_verify_on_transition(struct kmr_vm *vm)
         return;
     }
     /*
-     * Start a comparison, at the default rate, if:
-     * - the resync relied on the bitmap files, since a crash leaves no stamp;
+     * A comparison is due if:
      * - the VM's boot skipped it, and either replica has a block device; or
      * - the standby's replica has a block device, and its node has rebooted.
      */
-    if (vm->used_marks ||
-        (vm->assumed_in_sync && pair->disks.replica.has_device) ||
+    if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
         ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
-        execute_request(vm,
-                        (struct kmr_verify_request){ KMR_VERIFY_COMPARE, 0 });
+        kmr_mismatch_set_verify_due(vm, true);
+        vm->assumed_in_sync = false;
+    }
+}
+
+void kmr_online_verify_on_transition(struct kmr_vm *vm)
+{
+    check_devices(vm);
+    vm->verifier->start_wanted = vm->pair.phase == KMR_PHASE_PROTECTED &&
+                                 is_primary(vm) &&
+                                 kmr_mismatch_verify_is_due(vm);
+    if (vm->verifier->start_wanted) {
+        kmr_online_verify_query(vm);
+    }
+}
+
+void kmr_online_verify_on_status(struct kmr_vm *vm,
+                                 const struct kmr_pair_status *status)
+{
+    if (vm->pair.consensus.record.replicated &&
+        kmr_pair_hosts_standby(&vm->pair) &&
+        kmr_text_equal(status->instance, vm->pair.peer)) {
+        kmr_mismatch_set_verify_due(vm, status->verify.due);
     }
 }
 
@@ -263,6 +296,8 @@ void kmr_online_verify_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
             msg->node, vm->pair.node);
 
         report(vm, LOG_WARNING, "repair", text);
+    } else if (msg->verify.action == KMR_VERIFY_CANCEL) {
+        kmr_mismatch_set_verify_due(vm, false);
     }
     execute_request(vm, msg->verify);
 }

@@ -33,10 +33,14 @@ void kmr_online_verify_on_message(struct kmr_vm *vm, const struct kmr_msg *msg);
 void kmr_online_verify_query(struct kmr_vm *vm);
 
 /*
- * Starts a verify when a pair becomes protected, if a replica on a block device
- * may have changed unnoticed.
+ * Starts a verify when a pair becomes protected, if a replica may have changed
+ * unnoticed. That is repeated until a comparison completes or is cancelled.
  */
 void kmr_online_verify_on_transition(struct kmr_vm *vm);
+
+/* Lets a standby learn from a node's `status` that it may inherit that duty. */
+void kmr_online_verify_on_status(struct kmr_vm *vm,
+                                 const struct kmr_pair_status *status);
 
 /* Clears the state after QEMU has exited. */
 void kmr_online_verify_reset(struct kmr_vm *vm);

@@ -7,6 +7,7 @@
  *   "replica"     the ID of the local replica in the other nodes' lists
  *   "mismatches"  the list, as the engine reports it
  *   "verified"    the end of the last verify, in seconds since the epoch
+ *   "due"         whether an automatic verify has yet to complete
  */
 #include "daemon/replica_mismatch.h"
 
@@ -143,6 +144,18 @@ void kmr_mismatch_set_verified(struct kmr_vm *vm)
     store(vm, "verified", json_integer((json_int_t)(kmr_wall_us() / 1000000)));
 }
 
+bool kmr_mismatch_verify_is_due(const struct kmr_vm *vm)
+{
+    return json_is_true(json_object_get(stored(vm), "due"));
+}
+
+void kmr_mismatch_set_verify_due(struct kmr_vm *vm, bool due)
+{
+    if (due != kmr_mismatch_verify_is_due(vm)) {
+        store(vm, "due", json_boolean(due));
+    }
+}
+
 /* Reports an error if QEMU has rejected (-EREMOTEIO) a non-empty list. */
 static void on_restored(const struct kmr_qmp_client_reply *reply, void *user)
 {
@@ -191,6 +204,7 @@ void kmr_mismatch_status(const struct kmr_vm *vm, struct kmr_verify_status *ret)
     if (!vm->pair.consensus.record.replicated) {
         return;
     }
+    ret->due = kmr_mismatch_verify_is_due(vm);
     ret->verified_s =
         (uint64_t)json_integer_value(json_object_get(stored(vm), "verified"));
     json_array_foreach(json_object_get(stored(vm), "mismatches"), i, entry) {

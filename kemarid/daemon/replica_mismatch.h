@@ -32,6 +32,10 @@ void kmr_mismatch_store(struct kmr_vm *vm, json_t *list);
 /* Saves the current time as the end of the last complete verify. */
 void kmr_mismatch_set_verified(struct kmr_vm *vm);
 
+/* These get and store whether an automatic verify has yet to complete. */
+bool kmr_mismatch_verify_is_due(const struct kmr_vm *vm);
+void kmr_mismatch_set_verify_due(struct kmr_vm *vm, bool due);
+
 /* This kmr_statefile_cb retries a failed write. `user` is the daemon. */
 void kmr_mismatch_on_written(const char *name, uint64_t ticket, int err,
                              void *user);

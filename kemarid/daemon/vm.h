@@ -44,7 +44,6 @@ struct kmr_vm {
 
     struct kmr_verify_run verify; /* the current or last online verify */
     bool assumed_in_sync; /* The boot skipped the comparison of the replicas. */
-    bool used_marks;      /* It did so after a crash, by the bitmap files. */
     uint64_t peer_boot;   /* boot ID of the last peer node, or 0 */
     uint8_t sync_channels; /* from the last INVITE or READY; 0 means 1 */
     /* the hash of live_domain.h at the last invitation, or 0 */

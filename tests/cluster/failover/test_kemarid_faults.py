@@ -99,3 +99,31 @@ def test_standby_cannot_read_its_device(guest):
         os.truncate(path, 0)
         wait_reason(guest, "standby-storage")
         guest.stop()
+
+
+def test_automatic_verification_outlasts_restarts_and_failover(guest):
+    def is_verifying():
+        return (guest.status().get("verify") or {}).get("state") == "running"
+
+    guest.deploy()
+    guest.stop()
+    guest.qemu_io("node1", "write -P 1 20M 40M")
+    guest.kemarictl("node1", "force-boot", "--accept-data-loss")
+    for node in "node1", "node2":
+        configure.kemarid(node, "[replication]", "verify_rate_mib_s = 1")
+    guest.start()
+    guest.write()
+    pids = {node: pair.qemu_pid(node, guest.name)
+            for node in ("node1", "node2")}
+    for name in "STOP", "KILL":
+        for node, pid in pids.items():
+            pair.output(node, f"kill -{name} {pid}")
+    guest.wait("to verify after the crash", is_verifying)
+    primary, standby = guest.wait_protected()
+    for node in standby, primary:
+        configure.kemarid(node, action="restart")
+    guest.wait("to go on", is_verifying)
+    since_us = now_us()
+    guest.kill(primary)
+    wait_for("the end of the verification", lambda: pair.transitions(
+        since_us, "verified", vm=guest.name), 60, 0.5)
