@@ -150,6 +150,17 @@ void kmr_health_request_move(struct kmr_health *health, const char *vm,
     kmr_text_set(entry->reason, sizeof(entry->reason), reason);
 }
 
+void kmr_health_memory_failed(struct kmr_health *health, const char *vm,
+                              enum kmr_verdict verdict, const char *reason)
+{
+    struct kmr_health_vm *entry = kmr_health_vm(health, vm);
+
+    if (entry && verdict != KMR_VERDICT_NOTE) {
+        entry->memory_failed = true;
+        kmr_health_request_move(health, vm, verdict, reason);
+    }
+}
+
 bool kmr_health_report(struct kmr_health *health,
                        const struct kmr_health_report *report)
 {
@@ -418,6 +429,14 @@ static void evaluate_vm(struct kmr_health *health, struct kmr_health_vm *entry,
 {
     enum kmr_stay stay;
 
+    /* What a lost page requires depends on the role of its QEMU. */
+    if (pair->adopting && (entry->memory_failed || entry->takeover)) {
+        return;
+    }
+    if (entry->memory_failed && pair->follows) {
+        add_decision(out, KMR_HEALTH_ACTION_DROP, entry->vm, entry->reason);
+    }
+    entry->memory_failed = false;
     /* Skip a guest that is not here, is moving, or needs the other action. */
     if (!pair->owns || pair->busy || entry->command != KMR_VERDICT_NOTE ||
         entry->takeover != takeovers) {
@@ -471,7 +490,7 @@ bool kmr_health_evaluate(struct kmr_health *health,
             if (round == 0) {
                 track_move(entry, &pairs[i], now_ms);
                 check_move_result(entry, &pairs[i], now_ms, out);
-                if (!pairs[i].owns) {
+                if (!pairs[i].owns && !pairs[i].adopting) {
                     entry->move = entry->takeover = false;
                     entry->stay = KMR_STAY_NONE;
                     entry->retry_ms = 0;

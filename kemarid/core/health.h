@@ -85,6 +85,7 @@ struct kmr_health_vm {
     char vm[KMR_VM_MAX]; /* "" in a free slot */
     /* Reports can ask for these, whatever the node's color is. */
     bool move, takeover;
+    bool memory_failed; /* The local QEMU has lost a page. */
     char reason[KMR_REASON_MAX];
     /* The move in progress is MOVE_PAIR (a handover), TAKEOVER or NOTE
      * (none). */
@@ -137,6 +138,8 @@ struct kmr_health_pair {
     const char *standby; /* the standby's node, or "" */
     enum kmr_color standby_color;
     bool owns;          /* The guest runs on this node. */
+    bool adopting;      /* The role of the local QEMU is not known yet. */
+    bool follows;       /* The local QEMU is a standby or a spare. */
     bool nonpromotable; /* The resource never has a standby. */
     bool ready;         /* The guest is protected. */
     bool busy;          /* A handover is in progress. */
@@ -146,6 +149,7 @@ struct kmr_health_pair {
 #define KMR_HEALTH_ACTIONS(X)                                      \
     X(HANDOVER, "handover") /* Announce and start a handover. */   \
     X(TAKEOVER, "takeover") /* Announce and request a takeover. */ \
+    X(DROP, "drop")         /* Kill the local standby or spare. */ \
     X(STAY, "stays")        /* Report why the guest stays. */      \
     X(MOVED, "moved")       /* Report the new node, in `reason`. */
 
@@ -199,6 +203,10 @@ enum kmr_verdict kmr_health_memory_verdict(bool guest, const char *action);
 /* Asks for `vm` to leave this node, if `verdict` is MOVE_PAIR or TAKEOVER. */
 void kmr_health_request_move(struct kmr_health *health, const char *vm,
                              enum kmr_verdict verdict, const char *reason);
+
+/* Likewise for a memory failure in the local QEMU. A standby is dropped. */
+void kmr_health_memory_failed(struct kmr_health *health, const char *vm,
+                              enum kmr_verdict verdict, const char *reason);
 
 /* Records that the node `from` has announced a move of `vm`. */
 void kmr_health_moving(struct kmr_health *health, const char *vm,

@@ -43,11 +43,12 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
     effect->generation = pair->consensus.record.generation;
     kmr_text_set(effect->reason, sizeof(effect->reason), reason);
     kmr_step_set_reason(pair, KMR_REASON_OTHER, reason);
+    /* A standby can act on a request only after its adoption. */
+    pair->takeover_requested &= pair->phase == KMR_PHASE_ADOPTING;
     pair->phase = to;
     pair->since_ms = step->event->now_ms;
     pair->deadline_ms = 0;
     pair->loading = false;
-    pair->takeover_requested = false;
     pair->handover_wanted = false; /* The request applied to the old standby. */
     pair->spare.is_dying = pair->spare.is_local && to == KMR_PHASE_KILLING;
     pair->spare.is_local &= to == KMR_PHASE_SPARE ||

@@ -147,6 +147,9 @@ static void summarize_pair(const struct kmr_vm *vm,
         .standby = paired && peer ? record->standby.node : "",
         .standby_color = paired && peer ? peer->color : KMR_COLOR_NONE,
         .owns = kmr_pair_hosts_guest(pair),
+        .adopting = pair->phase == KMR_PHASE_ADOPTING,
+        .follows =
+            kmr_pair_hosts_standby(pair) || pair->phase == KMR_PHASE_SPARE,
         .nonpromotable = pair->nonpromotable,
         .no_network = pair->network.move == KMR_NETWORK_MOVE_REFUSED,
         /* A move can start if no vote is in progress. */
@@ -224,6 +227,14 @@ static void execute_decision(struct kmr_daemon *daemon,
     char text[KMR_REASON_MAX + 32], scope[KMR_SCOPE_MAX];
 
     if (!vm) {
+        return;
+    }
+    if (decision->action == KMR_HEALTH_ACTION_DROP) {
+        struct kmr_event drop = { .type = KMR_EVENT_DROP };
+
+        kmr_text_set(drop.drop.id, sizeof(drop.drop.id), vm->pair.instance);
+        kmr_text_set(drop.reason, sizeof(drop.reason), decision->reason);
+        kmr_vm_step(vm, &drop);
         return;
     }
     /*
@@ -392,21 +403,8 @@ void kmr_host_health_on_memory_failure(struct kmr_vm *vm, bool guest,
     qb_log(LOG_ERR, "pair %s: %s", vm->pair.vm, text);
     kmr_broadcast_event(daemon, vm->pair.vm, kmr_phase_text(vm->pair.phase),
                         kmr_verdict_text(verdict), text);
-    kmr_host_health_publish(daemon);
-    if (kmr_pair_hosts_guest(&vm->pair)) {
-        kmr_health_request_move(&daemon->health->core, vm->pair.vm, verdict,
-                                text);
-        kmr_host_health_evaluate(daemon);
-    } else if ((kmr_pair_hosts_standby(&vm->pair) ||
-                vm->pair.phase == KMR_PHASE_SPARE) &&
-               verdict != KMR_VERDICT_NOTE) {
-        /* The standby has lost a page, so it must be replaced. */
-        struct kmr_event drop = { .type = KMR_EVENT_DROP };
-
-        kmr_text_set(drop.drop.id, sizeof(drop.drop.id), vm->pair.instance);
-        kmr_text_set(drop.reason, sizeof(drop.reason), text);
-        kmr_vm_step(vm, &drop);
-    }
+    kmr_health_memory_failed(&daemon->health->core, vm->pair.vm, verdict, text);
+    kmr_host_health_evaluate(daemon);
 }
 
 /* ---- other nodes ---- */

@@ -569,6 +569,23 @@ static void test_many_vms(void **state)
     assert_int_equal(decided, KMR_HEALTH_VMS_MAX);
 }
 
+static void test_memory_failure_awaits_adoption(void **state)
+{
+    (void)state;
+    setup();
+    has_moved(1);
+    for (unsigned i = 0; i < 2; i++) {
+        pairs[i].adopting = true;
+        pairs[i].ready = false;
+        kmr_health_memory_failed(&health, names[i], KMR_VERDICT_TAKEOVER, "");
+    }
+    expect("");
+    pairs[0].adopting = pairs[1].adopting = false;
+    pairs[0].ready = pairs[1].follows = true;
+    expect("vm0:takeover vm1:drop");
+    expect("");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -590,6 +607,7 @@ int main(void)
         cmocka_unit_test(test_hold_down_after_restart),
         cmocka_unit_test(test_memory_failure),
         cmocka_unit_test(test_many_vms),
+        cmocka_unit_test(test_memory_failure_awaits_adoption),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

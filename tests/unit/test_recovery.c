@@ -260,6 +260,20 @@ static void test_wait_is_explained(void **state)
     assert_non_null(strstr(kmr_pair_reason(pair), text));
 }
 
+static void test_takeover_request_outlasts_adoption(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_kill_daemon(1);
+    sim.node[1].script.lag_ms = 100;
+    scenario_start_daemon(1);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_ADOPTING);
+    scenario_event(1, KMR_EVENT_TAKEOVER);
+    scenario_run(5000);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -272,6 +286,7 @@ int main(void)
         cmocka_unit_test(test_blocked_port_is_explained),
         cmocka_unit_test(test_standby_memory_lost),
         cmocka_unit_test(test_memory_lost_without_standby),
+        cmocka_unit_test(test_takeover_request_outlasts_adoption),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
