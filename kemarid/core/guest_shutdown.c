@@ -15,6 +15,7 @@
 static bool guest_has_crashed(const struct kmr_pair *pair)
 {
     return pair->fault.run == KMR_RUN_PANICKED ||
+           pair->fault.run == KMR_RUN_WATCHDOG ||
            pair->fault.run == KMR_RUN_INTERNAL_ERROR;
 }
 

@@ -345,15 +345,20 @@ static void test_reset_is_refused(void **state)
     assert_int_equal(count("resets the guest"), 0);
 }
 
-static void test_dump_first(void **state)
+static void begin_endless_dump(void)
 {
     struct kmr_guest_policy policy = kmr_guest_policy_default();
 
-    (void)state;
     policy.dump = true;
     protect(policy);
     sim.node[0].script.hung = true;
     scenario_guest(0, KMR_RUN_WATCHDOG, "");
+}
+
+static void test_dump_first(void **state)
+{
+    (void)state;
+    begin_endless_dump();
     scenario_run(500000);
     scenario_expect(
         "node1 the guest's watchdog expired\n"
@@ -417,6 +422,15 @@ static void test_fault_is_cleared_with_qemu(void **state)
     assert_string_equal(scenario_pair(0)->fault_text, "");
 }
 
+static void test_stop_ends_a_dump(void **state)
+{
+    (void)state;
+    begin_endless_dump();
+    assert_int_equal(scenario_pair(0)->command, KMR_COMMAND_DUMP);
+    scenario_event(0, KMR_EVENT_STOP);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_KILLING);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -435,6 +449,7 @@ int main(void)
         cmocka_unit_test(test_dump_first),
         cmocka_unit_test(test_internal_error),
         cmocka_unit_test(test_fault_is_cleared_with_qemu),
+        cmocka_unit_test(test_stop_ends_a_dump),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
