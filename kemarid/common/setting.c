@@ -103,8 +103,7 @@ const struct kmr_setting kmr_setting_table[] = {
       .unit = "MiB" },
     { "overload", "dirty_ring", CHOICE(ENUM, vm.dirty_ring, switch_names) },
 
-    { "io_error", "policy",
-      RECOVERY(io_error, ACTION(HOLD) | ACTION(REPORT) | ACTION(STOP)) },
+    { "io_error", "policy", RECOVERY(io_error, ACTION(HOLD) | ACTION(REPORT)) },
 
     { "guest", "panic",
       RECOVERY(panic, ACTION(RESTART) | ACTION(STOP) | ACTION(HOLD)) },

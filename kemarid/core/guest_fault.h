@@ -64,7 +64,7 @@ enum kmr_recovery {
 
 /* The configured action for each fault, with the values that are allowed. */
 struct kmr_guest_policy {
-    enum kmr_recovery io_error;       /* HOLD, REPORT, STOP */
+    enum kmr_recovery io_error;       /* HOLD, REPORT */
     enum kmr_recovery panic;          /* RESTART, STOP, HOLD */
     enum kmr_recovery watchdog;       /* RESTART, STOP, HOLD */
     enum kmr_recovery internal_error; /* TAKEOVER, RESTART, STOP, HOLD */

@@ -151,15 +151,15 @@ static void check_dead(struct sim *sim, unsigned n, const struct kmr_inst *inst)
 
 /*
  * Invariant 9: kemarid terminates a guest only for a stop, for a demote without
- * a successor, after a handover has timed out, or if the policy for I/O errors
+ * a successor, after a handover has timed out, or if the policy for panics
  * says so. Only scripted tests set that policy.
  */
 static bool may_terminate(const struct kmr_pair *pair,
                           const struct kmr_event *event)
 {
     return pair->want == KMR_WANT_STOPPED ||
-           (pair->fault.run == KMR_RUN_IO_ERROR &&
-            pair->policy.io_error == KMR_RECOVERY_STOP) ||
+           (pair->fault.run == KMR_RUN_PANICKED &&
+            pair->policy.panic == KMR_RECOVERY_STOP) ||
            event->type == KMR_EVENT_HANDOVER_TIMEOUT ||
            (event->type == KMR_EVENT_DEMOTE && !event->demote.hand_over);
 }

@@ -154,9 +154,9 @@ static void recovery_actions(void **state)
     assert_int_equal(config.policy.internal_error, KMR_RECOVERY_RESTART);
     assert_true(config.policy.dump);
     assert_string_equal(config.dump_dir, "/var/crash");
-    assert_rejected("[io_error]\npolicy = restart\n",
+    assert_rejected("[io_error]\npolicy = stop\n",
                     ":2: bad value for 'policy' in [io_error]: expected "
-                    "one of hold, report, stop");
+                    "one of hold, report");
     assert_rejected("[guest]\npanic = takeover\n",
                     ":2: bad value for 'panic' in [guest]: expected "
                     "one of hold, stop, restart");

@@ -249,13 +249,13 @@ static void test_stop_policy(void **state)
     struct kmr_guest_policy policy = kmr_guest_policy_default();
 
     (void)state;
-    policy.io_error = KMR_RECOVERY_STOP;
+    policy.panic = KMR_RECOVERY_STOP;
     boot_without_standby(policy);
     scenario_clear_log();
-    scenario_guest(0, KMR_RUN_IO_ERROR, "");
+    scenario_guest(0, KMR_RUN_PANICKED, "");
     scenario_run(100);
-    scenario_expect("node1 I/O error\n"
-                    "node1 DEGRADED -> KILLING (I/O error)\n"
+    scenario_expect("node1 the guest panicked\n"
+                    "node1 DEGRADED -> KILLING (the guest panicked)\n"
                     "node1 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(scenario_pair(0)->consensus.record.mode, KMR_MODE_DOWN);
 }

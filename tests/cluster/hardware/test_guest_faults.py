@@ -216,41 +216,6 @@ def test_io_error_policy_report(lab, vm):
                               pair.transitions(at_us, "KILLING")]
 
 
-def test_io_error_policy_stop(lab, vm):
-    """The guest ends after one handover, and Pacemaker restarts it."""
-    lab.discard()  # Pacemaker remembers the failure.
-    client = detach_client(vm)
-    # What an earlier policy has set in QEMU must not last.
-    set_policy(io_error="report")
-    report_errors_to_guest(vm)
-    restore_paths()
-    pair.wait_protected()
-    set_policy(io_error="stop")
-    primary, standby = pair.sides()
-
-    logs = kemarid.Logs()
-    at_us = fail_paths(*pair.others(primary), primary)
-    logs.wait(standby, "KILLING (I/O error on")
-    stopped = wait_for("a status without a primary", lambda: [
-        status for status in
-        (pair.kemarictl(standby, "status", "vm0") or {}).get("pairs", [])
-        if not status["primary"]], 60)
-    assert "I/O error on" in stopped[0]["reason"]
-    kills = [event for event in pair.transitions(at_us, "KILLING")
-             if event["node"] == standby]
-    assert "I/O error on" in kills[0]["reason"]
-    assert len(pair.transitions(at_us, "HANDING_OVER")) == 1
-    wait_for("Pacemaker to show a failed monitor",
-             lambda: f"monitor on {standby} returned" in
-             pair.on(standby, "crm_mon", "-1"), 60, 0.5)
-
-    restore_paths()
-    pair.wait_protected()
-    client.wait_for_answers(timeout=180)
-    assert client.stop()["reboots"]
-    assert "I/O error" not in reason()
-
-
 def panic(node):
     """Types SysRq-C. The guest's kernel signals its panic through pvpanic."""
     virsh(node, "send-key", "KEY_LEFTALT", "KEY_SYSRQ", "KEY_C")
