@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.component import cases, kemarictl, program, run
+from kmrtest.component import cases, kemarictl, mount_tmpfs, program, run
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel,
               pytest.mark.usefixtures("kemarid_stub")]
@@ -120,6 +120,18 @@ def test_one_of_four_nodes_is_off(pacemaker, fake_command, policy, reserved,
     pacemaker(policy=policy)
     set_status(reserved=reserved)
     assert critical_nodes() == expected
+
+
+def test_unsafe_sbd_timeout_is_a_warning(cib):
+    set_status()
+    cib()
+    mount_tmpfs("/etc/default")
+    Path("/etc/default/sbd").write_text("SBD_WATCHDOG_TIMEOUT=15\n")
+    for seconds, status in (30, 0), (16, 1):
+        run("crm_attribute", "-n", "stonith-watchdog-timeout", "-v", seconds)
+        text = kemarictl("status", status=status)
+    assert "could run twice" in text
+    assert overview()["verdict"] == "warning"
 
 
 def test_protect_waits_for_a_fresh_report(spawn):

@@ -116,8 +116,9 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
         !kmr_ctl_json_bool(pair, "reserved")) {
         delay = MIN(delay, delay_of_fencing(loss));
     }
-    /* The guest would run, but might lack its clients or its disks. */
-    if (*kmr_ctl_pair_status_network_fault(pair) ||
+    /* The guest would run, but maybe twice, or without its clients or disks. */
+    if (*kmr_ctl_pair_status_fencing_fault(pair) ||
+        *kmr_ctl_pair_status_network_fault(pair) ||
         kmr_ctl_json_is(pair, "reason_code", "storage") ||
         kmr_ctl_json_is(pair, "reason_code", "standby-storage")) {
         return MIN(delay, UNKNOWN);

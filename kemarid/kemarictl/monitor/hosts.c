@@ -16,6 +16,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
 
 #define VOTES_TIMEOUT_MS 2000u
 
@@ -186,8 +187,27 @@ static void mark_critical(json_t *status, const char *votes, const json_t *off)
     }
 }
 
+/* A boot checks SBD's timeouts, but they can be changed at any time. */
+static void mark_unsafe_fencing(json_t *status)
+{
+    g_autofree char *fault = kmr_ctl_pacemaker_section("summary")
+                                 ? kmr_ctl_doctor_quorum_watchdog_fault()
+                                 : NULL;
+    json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        if (fault && *kmr_ctl_pair_status_node(pair, "primary")) {
+            json_object_set_new(
+                pair, "unsafe_fencing",
+                json_sprintf("the guest could run twice, because %s", fault));
+        }
+    }
+}
+
 void kmr_ctl_hosts_mark_critical(json_t *status, const char *votes)
 {
+    mark_unsafe_fencing(status);
     mark_critical(status, votes, NULL);
 }
 

@@ -112,7 +112,7 @@ const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair)
 
     return needs && kmr_ctl_pacemaker_fencing_is_disabled()
                ? "a takeover of shared disks needs fencing, which is disabled"
-               : "";
+               : kmr_ctl_json_str(pair, "unsafe_fencing");
 }
 
 enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
@@ -149,7 +149,8 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
         kmr_ctl_pair_status_is(pair, "failed")) {
         return KMR_CTL_CRITICAL;
     }
-    if (kmr_ctl_json_bool(pair, "stale")) {
+    if (kmr_ctl_json_bool(pair, "stale") ||
+        *kmr_ctl_pair_status_fencing_fault(pair)) {
         return KMR_CTL_WARNING;
     }
     /* The guest runs without a standby, as a non-promotable VM always does. */
