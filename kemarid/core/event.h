@@ -347,6 +347,7 @@ struct kmr_event_force_boot {
 struct kmr_event_network {
     enum kmr_network_move move;
     enum kmr_network_move spare_move; /* the same for the spare's node */
+    bool down; /* This node has lost a network of the guest. */
 };
 
 struct kmr_event {

@@ -347,6 +347,19 @@ enum kmr_network_move kmr_network_debounce(struct kmr_network_session *session,
                                                   : KMR_NETWORK_MOVE_ALLOWED;
 }
 
+bool kmr_network_stays_down(struct kmr_network_session *session,
+                            uint32_t hold_ms, uint64_t now_ms)
+{
+    for (unsigned i = 0; i < session->report.count; i++) {
+        if (session->report.nics[i].link == KMR_LINK_DOWN) {
+            session->down_ms = session->down_ms ? session->down_ms : now_ms;
+            return now_ms >= session->down_ms + hold_ms;
+        }
+    }
+    session->down_ms = 0;
+    return false;
+}
+
 bool kmr_network_is_contested(const struct kmr_record *record)
 {
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {

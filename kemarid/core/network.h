@@ -130,6 +130,7 @@ struct kmr_network_session {
     uint64_t received[KMR_NICS_MAX]; /* the highest sequence number */
     unsigned quiet[KMR_NICS_MAX];    /* probes sent since one was received */
     uint64_t wanted_ms; /* since when the standby's link is better, or 0 */
+    uint64_t down_ms;   /* since when a local link is down, or 0 */
 };
 
 /*
@@ -164,6 +165,10 @@ void kmr_network_receive(struct kmr_network_session *session,
 enum kmr_network_move kmr_network_debounce(struct kmr_network_session *session,
                                            enum kmr_network_move move,
                                            uint32_t hold_ms, uint64_t now_ms);
+
+/* Returns true once a local link has been down for `hold_ms`. */
+bool kmr_network_stays_down(struct kmr_network_session *session,
+                            uint32_t hold_ms, uint64_t now_ms);
 
 /*
  * Returns true if an earlier owner may still send from the guest's MAC address.

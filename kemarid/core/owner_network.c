@@ -14,6 +14,15 @@ void kmr_owner_network_update(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
+    /*
+     * The guest needs a standby to leave. An older fault ends no suspension,
+     * because detaching the dead NIC needs one.
+     */
+    if (step->event->network.down && !pair->network.down &&
+        !pair->nonpromotable && pair->suspended_until_ms != 0) {
+        pair->suspended_until_ms = step->event->now_ms;
+    }
+    pair->network.down = step->event->network.down;
     pair->network.move = step->event->network.move;
     pair->network.spare_move = step->event->network.spare_move;
     kmr_text_set(pair->network.reason, sizeof(pair->network.reason),

@@ -179,6 +179,7 @@ struct kmr_pair {
     struct {
         enum kmr_network_move move, spare_move;
         char reason[KMR_REASON_MAX];
+        bool down;
         bool overruled; /* Hand over anyway, to avoid a shutdown. */
     } network;
 

@@ -197,7 +197,10 @@ static void notify_pair(struct kmr_vm *vm,
     event.network.move =
         kmr_network_debounce(&vm->network->session, verdict.move, hold_ms,
                              kmr_now_ms());
+    event.network.down =
+        kmr_network_stays_down(&vm->network->session, hold_ms, kmr_now_ms());
     if (event.network.move != pair->network.move ||
+        event.network.down != pair->network.down ||
         event.network.spare_move != pair->network.spare_move ||
         strcmp(verdict.reason, pair->network.reason) != 0) {
         kmr_text_set(event.reason, sizeof(event.reason), verdict.reason);

@@ -86,6 +86,18 @@ static void test_needs_a_majority(void **state)
     expect_phase_after(5000, KMR_PHASE_PROTECTED);
 }
 
+static void test_new_network_fault_ends_it(void **state)
+{
+    struct kmr_event down = { .type = KMR_EVENT_NETWORK, .network.down = true };
+
+    (void)state;
+    scenario_step(0, &down);
+    expect_phase_after(2000, KMR_PHASE_PROTECTED);
+    suspend(60);
+    scenario_step(0, &down);
+    expect_phase_after(5000, KMR_PHASE_DEGRADED);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -95,6 +107,7 @@ int main(void)
         cmocka_unit_test_setup(test_red_node_ends_it, setup),
         cmocka_unit_test_setup(test_io_error_ends_it, setup),
         cmocka_unit_test(test_needs_a_majority),
+        cmocka_unit_test_setup(test_new_network_fault_ends_it, setup),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -127,3 +127,18 @@ def test_automatic_verification_outlasts_restarts_and_failover(guest):
     guest.kill(primary)
     wait_for("the end of the verification", lambda: pair.transitions(
         since_us, "verified", vm=guest.name), 60, 0.5)
+
+
+def test_lost_network_ends_a_suspension(guest):
+    guest.define()
+    edit_xml(guest, "</devices>", "<interface type='bridge'><source "
+             "bridge='br-guest'/><model type='virtio'/></interface></devices>")
+    guest.install("node1")
+    guest.create_image("node2")
+    guest.create()
+    guest.write()
+    guest.kemarictl("node1", "unprotect", "--for=1h")
+    net.cut("node1", "guest")
+    wait_for("the guest to move", lambda: pair.roles(guest.name)
+             == ("node2", "node1"), 40, 0.5)
+    net.heal("node1", "guest")
