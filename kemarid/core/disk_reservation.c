@@ -21,6 +21,14 @@ bool kmr_reservation_acquire(struct kmr_step *step, bool earlier_may_write)
      */
     if (!pair->disks.has_reservation && pair->command == KMR_COMMAND_NONE &&
         (pair->deadline_ms == 0 || kmr_step_expired(step))) {
+        /* A retry keeps the error of the last attempt. */
+        if (pair->deadline_ms == 0) {
+            kmr_step_set_reason(
+                pair, KMR_REASON_OTHER,
+                earlier_may_write
+                    ? "waits for the storage to preempt the old primary"
+                    : "waits for the storage to reserve the disks");
+        }
         pair->deadline_ms = 0;
         kmr_step_command(step,
                          earlier_may_write ? KMR_COMMAND_PREEMPT

@@ -274,6 +274,26 @@ static void test_takeover_request_outlasts_adoption(void **state)
     assert_true(kmr_pair_owns(scenario_pair(1)));
 }
 
+static void test_preemption_is_the_reason(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    sim.reserved = true;
+    for (unsigned n = 0; n < 3; n++) {
+        scenario_pair(n)->disks.reserved = true;
+    }
+    scenario_protect();
+    sim.node[1].script.hung = true;
+    scenario_event(1, KMR_EVENT_TAKEOVER);
+    for (unsigned ms = 0; scenario_pair(1)->command != KMR_COMMAND_PREEMPT;
+         ms++) {
+        assert_true(ms < 1000);
+        scenario_run(1);
+    }
+    assert_string_equal(kmr_pair_reason(scenario_pair(1)),
+                        "waits for the storage to preempt the old primary");
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -287,6 +307,7 @@ int main(void)
         cmocka_unit_test(test_standby_memory_lost),
         cmocka_unit_test(test_memory_lost_without_standby),
         cmocka_unit_test(test_takeover_request_outlasts_adoption),
+        cmocka_unit_test(test_preemption_is_the_reason),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
