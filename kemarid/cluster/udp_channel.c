@@ -12,6 +12,7 @@
 #include <netinet/in.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -44,6 +45,8 @@
 #define MEMBERS 32u
 #define LINKS 2u          /* Only corosync's first two links are used. */
 #define RECEIVE_MAX 1000u /* A flood must not delay heartbeats. */
+#define LINGER_MS 5000u   /* Heartbeats go on for so long on an idle channel. */
+#define IDLE_INTERVAL_MS 250u
 
 struct member {
     uint32_t nodeid;
@@ -73,7 +76,8 @@ struct kmr_udp_channel {
     int stop_pipe[2];
     pthread_t thread;
     bool started; /* `thread` exists. */
-    GMutex lock;  /* protects the members below */
+    atomic_bool idle;
+    GMutex lock; /* protects the members below */
     struct group group;
     unsigned changes, joins; /* count updates of `group`, and new members */
 };
@@ -330,6 +334,21 @@ static void tick_detectors(struct kmr_udp_channel *channel, struct group *group)
     }
 }
 
+static void reset_detectors(struct kmr_udp_channel *channel,
+                            struct group *group)
+{
+    for (unsigned i = 0; i < group->count; i++) {
+        struct member *member = &group->list[i];
+        bool was_known = member->detector.state != KMR_REACH_UNKNOWN;
+
+        member->detector =
+            (struct kmr_detector){ .last = member->detector.last };
+        if (was_known) {
+            post_event(channel, member, NULL, 0);
+        }
+    }
+}
+
 /*
  * Updates the thread's copy of the group. Remaining members keep their state.
  */
@@ -365,7 +384,7 @@ static void *heartbeat_thread(void *data)
                                { .fd = channel->stop_pipe[0],
                                  .events = POLLIN } };
     static struct group group; /* There is only one thread. */
-    uint64_t next = kmr_now_ms();
+    uint64_t next = kmr_now_ms(), send_until = 0;
     unsigned changes = 0;
 
     memset(&group, 0, sizeof(group));
@@ -373,12 +392,22 @@ static void *heartbeat_thread(void *data)
         uint64_t now = kmr_now_ms();
 
         if (now >= next) {
+            bool idle = channel->idle;
+
             refresh_group(channel, &group, &changes);
-            send_heartbeat(channel, &group, HEARTBEAT,
-                           (struct kmr_heartbeat){ channel->boot, now }, 0);
+            send_until = idle ? send_until : now + LINGER_MS;
+            next = now + IDLE_INTERVAL_MS;
+            if (now < send_until) {
+                send_heartbeat(channel, &group, HEARTBEAT,
+                               (struct kmr_heartbeat){ channel->boot, now }, 0);
+                next = now + channel->interval_ms;
+            }
             receive_all(channel, &group); /* Count late arrivals, too. */
-            tick_detectors(channel, &group);
-            next = now + channel->interval_ms;
+            if (idle) {
+                reset_detectors(channel, &group);
+            } else {
+                tick_detectors(channel, &group);
+            }
         }
         poll(polled, 2, next > now ? (int)(next - now) : 0);
         if (polled[0].revents) {
@@ -483,6 +512,13 @@ int kmr_udp_channel_open(unsigned port, uint64_t boot, uint32_t interval_ms,
     }
     *ret_channel = channel;
     return 0;
+}
+
+void kmr_udp_channel_set_idle(struct kmr_udp_channel *channel, bool idle)
+{
+    if (channel) {
+        channel->idle = idle;
+    }
 }
 
 void kmr_udp_channel_close(struct kmr_udp_channel *channel)

@@ -52,6 +52,12 @@ int kmr_udp_channel_open(unsigned port, uint64_t boot, uint32_t interval_ms,
  */
 int kmr_udp_channel_start(struct kmr_udp_channel *channel);
 
+/*
+ * An idle channel reports all members as UNKNOWN. It stops its heartbeats a few
+ * seconds later, when the other nodes are idle, too. `channel` may be NULL.
+ */
+void kmr_udp_channel_set_idle(struct kmr_udp_channel *channel, bool idle);
+
 /* Stops the thread and frees the channel. NULL is allowed. */
 void kmr_udp_channel_close(struct kmr_udp_channel *channel);
 

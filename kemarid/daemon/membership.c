@@ -98,7 +98,7 @@ void kmr_membership_update_udp(struct kmr_daemon *daemon)
     unsigned count = 0;
     int err;
 
-    /* Heartbeats start with the first VM, and continue if it is forgotten. */
+    /* The channel starts with the first VM, and stays if it is forgotten. */
     if (!daemon->cpg || (daemon->vm_count == 0 && !daemon->forgotten[0])) {
         return;
     }
@@ -219,6 +219,27 @@ static bool should_add_vm(const struct kmr_daemon *daemon,
            !kmr_record_all_dead(&pair->record);
 }
 
+/*
+ * Returns true if no node needs heartbeats. Only the ordered status messages
+ * count, so all nodes agree. Kemari 0.1 would take the silence for a failure.
+ */
+static bool is_idle(const struct kmr_daemon *daemon)
+{
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        for (unsigned member = 0; member < KMR_GROUP_MAX; member++) {
+            const struct kmr_pair_status *status =
+                kmr_status_of_member(daemon->vms[i], member);
+
+            if (status && status->phase != KMR_PHASE_STOPPED) {
+                return false;
+            }
+        }
+    }
+    return daemon->group.synced &&
+           kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) >
+               KMR_WIRE_OLDEST;
+}
+
 void kmr_membership_on_status(struct kmr_daemon *daemon,
                               struct kmr_member *member,
                               const struct kmr_msg *msg)
@@ -274,6 +295,7 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
             }
         }
     }
+    kmr_udp_channel_set_idle(daemon->udp, is_idle(daemon));
 }
 
 /* ---- heartbeats ---- */
@@ -293,7 +315,8 @@ void kmr_membership_on_reachability(uint32_t nodeid,
         qb_log(LOG_WARNING,
                "the heartbeats of %s reach another node, but not this one",
                node->name);
-    } else if (node && reachability == KMR_REACH_UNKNOWN) {
+    } else if (node && reachability == KMR_REACH_UNKNOWN &&
+               node->reachability != KMR_REACH_DIRECT) {
         qb_log(LOG_WARNING,
                "no heartbeat from %s, although it is a corosync member; "
                "check that no firewall blocks UDP port %u",

@@ -4,13 +4,12 @@
 import contextlib
 import os
 import re
-import time
 
 import pytest
 
 from kmrtest.component import HANG
-from kmrtest.lab import (admin, base, cluster, configure, disks, faults, ledger,
-                         net, pacemaker, pair)
+from kmrtest.lab import (admin, base, cluster, configure, disks, faults,
+                         kemarid, ledger, net, pair)
 from kmrtest.lab.backups import edit_xml
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import assert_stays, now_us, wait_for
@@ -19,6 +18,12 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab, pytest.mark.lab(
     **ledger.LAB_OPTIONS | {
         "why": "Corosync must notice a failure long after the heartbeats",
         "token_ms": 10000, "mced": False})]
+
+SNIFF = """
+import socket
+udp = socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_UDP)
+while b"KMRB" not in udp.recv(100):
+    pass"""
 
 
 @contextlib.contextmanager
@@ -142,3 +147,18 @@ def test_lost_network_ends_a_suspension(guest):
     wait_for("the guest to move", lambda: pair.roles(guest.name)
              == ("node2", "node1"), 40, 0.5)
     net.heal("node1", "guest")
+
+
+def test_heartbeats_pause_while_all_vms_are_stopped(guest):
+    def receives_heartbeats():
+        return "received" in pair.output(
+            "node3", f"timeout 2 python3 -c '{SNIFF}' && echo received")
+
+    logs = kemarid.Logs()
+    guest.deploy()
+    guest.stop()
+    wait_for("silence", lambda: not receives_heartbeats(), 30)
+    guest.start()
+    guest.wait("to have heartbeats", receives_heartbeats)
+    guest.write()
+    assert not logs.nodes_with("no heartbeat")
