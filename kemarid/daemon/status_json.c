@@ -68,6 +68,30 @@ static bool is_stale(struct kmr_daemon *daemon,
             !has_fresh_report(daemon, view->standby_node));
 }
 
+/*
+ * No report arrives until corosync has dropped a failed node, but the votes do.
+ * If they have ended the pair of a stale view, this shows only the survivor.
+ */
+static void follow_record(const struct kmr_vm *vm, struct kmr_status_view *view)
+{
+    const struct kmr_record *record = &vm->pair.consensus.record;
+    const struct kmr_pair_status *owner =
+        kmr_status_of_instance(vm, record->owner.id);
+
+    if (owner && view->state == KMR_VM_STATE_PROTECTED &&
+        record->mode == KMR_MODE_DEGRADED &&
+        record->generation > view->best->record.generation) {
+        view->state =
+            kmr_record_may_resume(record, record->owner.id) == KMR_BLOCKER_NONE
+                ? KMR_VM_STATE_DEGRADED
+                : KMR_VM_STATE_HOLDING;
+        view->best = owner;
+        view->node = record->owner.node;
+        view->standby = NULL;
+        view->standby_node = "";
+    }
+}
+
 static json_t *quantiles_json(const struct kmr_quantiles *values)
 {
     return json_pack("{s:I, s:I, s:I, s:I}", "p50", (json_int_t)values->p50,
@@ -220,8 +244,13 @@ static json_t *pair_json(struct kmr_vm *vm)
     const struct kmr_pair_status *best, *standby, *sender, *cause;
     struct kmr_status_view view;
     char since[64] = "";
+    bool stale;
 
     kmr_status_get_view(vm, &view);
+    stale = is_stale(vm->daemon, &view);
+    if (stale) {
+        follow_record(vm, &view);
+    }
     best = view.best;
     standby = view.standby;
     sender = view.source ? view.source : best;
@@ -255,8 +284,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         "network", network_json(&view), "reason_code",
         kmr_reason_code_text(cause->reason_code), "suspended_s",
         (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
-        "stale", is_stale(vm->daemon, &view), "stream", stream_json(vm),
-        "voters", voters_json(&vm->pair, false), "bottleneck",
+        "stale", stale, "stream", stream_json(vm), "voters",
+        voters_json(&vm->pair, false), "bottleneck",
         bottleneck_json(&best->stream), "compressed", best->stream.compressed,
         "checkpoint_period_ms", best->stream.period_ms, "spare",
         spare_json(vm, &view), "spare_plan", spare_plan_json(vm, &view));

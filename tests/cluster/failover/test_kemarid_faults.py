@@ -162,3 +162,18 @@ def test_heartbeats_pause_while_all_vms_are_stopped(guest):
     guest.wait("to have heartbeats", receives_heartbeats)
     guest.write()
     assert not logs.nodes_with("no heartbeat")
+
+
+def test_third_node_shows_the_new_primary_before_corosync(guest):
+    def status_after_takeover():
+        status = pair.kemarictl("node3", "status", guest.name)
+        primary = status["pairs"][0]["primary"]
+        return primary and primary["node"] == "node2" and status
+
+    guest.deploy()
+    faults.power_off("node1")
+    status = guest.wait("to move", status_after_takeover)
+    assert "node1" in status["nodes"]
+    assert not status["pairs"][0]["standby"]
+    faults.wait_rebooted()
+    faults.repair()
