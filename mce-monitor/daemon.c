@@ -46,6 +46,49 @@ struct mced {
     struct kmr_blockdev_cache disks;
 };
 
+/* ---- the rate limit of moves, which outlasts a restart ---- */
+
+static char *moves_path(const struct mced *mced)
+{
+    return g_strdup_printf("/run/kemari/mced-%s.rate", mced->options->instance);
+}
+
+/* Each line has the times of a pair move and a node move, the oldest first. */
+static void save_moves(const struct mced *mced)
+{
+    const struct kmr_policy_moves *pair = &mced->pipeline.policy.pair_moves;
+    const struct kmr_policy_moves *node = &mced->pipeline.policy.node_moves;
+    g_autofree char *path = moves_path(mced);
+    g_autoptr(GString) text = g_string_new(NULL);
+    g_autoptr(GError) error = NULL;
+
+    for (unsigned i = 0; i < KMR_HEALTH_MOVES_MAX; i++) {
+        g_string_append_printf(
+            text, "%" PRIu64 " %" PRIu64 "\n",
+            pair->at_us[(pair->next + i) % KMR_HEALTH_MOVES_MAX],
+            node->at_us[(node->next + i) % KMR_HEALTH_MOVES_MAX]);
+    }
+    if (!g_file_set_contents(path, text->str, -1, &error)) {
+        qb_log(LOG_WARNING, "cannot save the count of moves: %s",
+               error->message);
+    }
+}
+
+/* A reboot clears /run, so the times are from this monotonic clock. */
+static void load_moves(struct mced *mced)
+{
+    struct kmr_policy *policy = &mced->pipeline.policy;
+    g_autofree char *path = moves_path(mced), *text = NULL;
+    char *at;
+
+    g_file_get_contents(path, &text, NULL, NULL);
+    at = text;
+    for (unsigned i = 0; at && i < KMR_HEALTH_MOVES_MAX; i++) {
+        policy->pair_moves.at_us[i] = strtoull(at, &at, 10);
+        policy->node_moves.at_us[i] = strtoull(at, &at, 10);
+    }
+}
+
 /* ---- output ---- */
 
 void kmr_mced_print_verdict(const struct kmr_hw_verdict *verdict,
@@ -68,6 +111,9 @@ static void on_verdict(const struct kmr_hw_verdict *verdict, void *user)
 
     if (mced->report) {
         kmr_report_send(mced->report, verdict);
+        if (verdict->action >= KMR_VERDICT_MOVE_PAIR) {
+            save_moves(mced);
+        }
     } else if (!mced->options->dump) {
         kmr_mced_print_verdict(verdict, now);
         fflush(stdout);
@@ -361,6 +407,9 @@ int kmr_mced_run(const struct kmr_config *config,
     mced->pipeline.on_verdict = on_verdict;
     mced->pipeline.on_record = options->dump ? kmr_mced_dump_record : NULL;
     mced->pipeline.user = mced;
+    if (options->report) {
+        load_moves(mced);
+    }
     /* 2. Open the sources, which can block for a second. */
     start_sources(mced);
     /* 3. Connect to kemarid. */

@@ -132,6 +132,14 @@ def test_replication_nic_loses_carrier(mced):
     mced.wait_log("move-pair link:repl0, yellow")
 
 
+def test_limit_of_moves_outlasts_a_restart(mced):
+    ip("link set port0-cable down")
+    for verdict in "move-pair link:port0", "too many moves":
+        mced.start("node_moves = 1 / 1h\ninterfaces = port0")
+        mced.wait_log(verdict)
+        mced.stop()
+
+
 def test_unused_links_are_ignored(mced):
     mced.start()
     ip("link set other0-cable down", "link del tap0", "link set repl0 down",
