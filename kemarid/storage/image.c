@@ -12,6 +12,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -21,7 +22,7 @@
 
 #define QEMU_HOME "/var/lib/libvirt/qemu" /* libvirtd gives it to QEMU. */
 
-#define HEADER_MS 10000u
+#define READ_MS 10000u
 #define HEADER_CACHE_BYTES (2 << 20) /* the largest unit of the page cache */
 #define NOBODY 65534
 /* QEMU locks byte 100 + n for its permission n, and writing is number 1. */
@@ -125,8 +126,22 @@ static int receive_report(int fd, uint32_t timeout_ms, struct report *ret)
     return read(fd, ret, sizeof(*ret)) == sizeof(*ret) ? ret->err : -EIO;
 }
 
-/* Forks the child and collects its reports. A search that times out is not an
- * error: `searched` stays false. */
+/* Returns false if a read from dead storage outlasts the signal. */
+static bool kill_child(pid_t pid, uint32_t timeout_ms)
+{
+    struct pollfd end = { .fd = (int)syscall(SYS_pidfd_open, pid, 0u),
+                          .events = POLLIN };
+
+    kill(pid, SIGKILL);
+    TEMP_FAILURE_RETRY(poll(&end, 1, (int)timeout_ms));
+    if (end.fd >= 0) {
+        close(end.fd);
+    }
+    return waitpid(pid, NULL, end.revents ? 0 : WNOHANG) != 0;
+}
+
+/* Forks the child, closes `fd`, and collects the reports. A search that is only
+ * slow is not an error: `searched` stays false. */
 static int inspect_in_child(int fd, bool qcow2, uint32_t scan_ms,
                             struct report *ret)
 {
@@ -134,7 +149,9 @@ static int inspect_in_child(int fd, bool qcow2, uint32_t scan_ms,
     pid_t pid;
 
     if (pipe2(ends, O_CLOEXEC) < 0) {
-        return -errno;
+        err = -errno;
+        close(fd);
+        return err;
     }
     pid = fork();
     if (pid == 0) {
@@ -144,17 +161,17 @@ static int inspect_in_child(int fd, bool qcow2, uint32_t scan_ms,
         _exit(0);
     }
     err = pid < 0 ? -errno : 0;
+    /* The last close of a block device waits for its reads. */
+    close(fd);
     close(ends[1]);
-    err = err ? err : receive_report(ends[0], HEADER_MS, ret);
+    err = err ? err : receive_report(ends[0], READ_MS, ret);
     if (!err && scan_ms > 0) {
         err = receive_report(ends[0], scan_ms, ret);
         err = err == -ETIMEDOUT && !ret->searched ? 0 : err;
     }
     close(ends[0]);
-    if (pid > 0) {
-        kill(pid, SIGKILL);
-        /* A read from dead storage may outlast the signal. */
-        waitpid(pid, NULL, err == -ETIMEDOUT ? WNOHANG : 0);
+    if (pid > 0 && !kill_child(pid, err == -ETIMEDOUT ? 0 : READ_MS)) {
+        return -ETIMEDOUT;
     }
     return err;
 }
@@ -196,9 +213,11 @@ static int open_and_inspect(const char *path, bool qcow2, uint32_t scan_ms,
         return fd;
     }
     err = stat_image(fd, image);
-    err = err ? err : inspect_in_child(fd, qcow2, scan_ms, report);
-    close(fd);
-    return err;
+    if (err) {
+        close(fd);
+        return err;
+    }
+    return inspect_in_child(fd, qcow2, scan_ms, report);
 }
 
 static int refuse(int err, const char *path, const char *why, char *ret_why)
@@ -238,7 +257,9 @@ int kmr_image_inspect(const char *path, const char *format, uint32_t scan_ms,
     }
     if (err) {
         return refuse(err, path,
-                      err == -ELOOP ? KMR_SAFEPATH_REFUSED : strerror(-err),
+                      err == -ELOOP       ? KMR_SAFEPATH_REFUSED
+                      : err == -ETIMEDOUT ? "the storage does not respond"
+                                          : strerror(-err),
                       ret_why);
     }
     if (qcow2) {

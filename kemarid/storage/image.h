@@ -45,7 +45,7 @@ struct kmr_image {
  * -EBADMSG    the image is damaged, or does not have this format;
  * -ENOTSUP    another format, an external data file, or encryption;
  * -ELOOP      the path has a symbolic link that root does not own;
- * -ETIMEDOUT  the storage did not deliver the header within 10 s;
+ * -ETIMEDOUT  the storage did not complete a read within 10 s;
  * or an error of open(2) or read(2).
  */
 int kmr_image_inspect(const char *path, const char *format, uint32_t scan_ms,
