@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.component import TIMEOUT, kemarictl, run
+from kmrtest import build
+from kmrtest.component import TIMEOUT, kemarictl, program, run
 from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.parallel
@@ -58,3 +59,37 @@ def test_device_fails_during_a_scan(server):
         fault.join()
         run("losetup", "--detach", device)
     assert "the storage does not respond" in reply
+
+
+@pytest.fixture
+def hook(empty_state):
+    """Runs the hook on a node whose vm0 has FILE, and vm1 a local file."""
+    cib = Path("/var/lib/pacemaker/cib/cib.xml")
+    cib.parent.mkdir(parents=True)
+    cib.write_text("<cib>%s</cib>" % "".join(
+        f"<primitive id='{name}' provider='kemari' type='vm'>"
+        f"<instance_attributes><nvpair name='config' value='{path}'/>"
+        "</instance_attributes></primitive>"
+        for name, path in (("vm0", FILE), ("other", "/run/vm1.xml"))))
+    Path("/run/vm1.xml").write_text(domain("vm1"))
+    script = (build.stage() / "etc/libvirt/hooks/qemu.d/kemari-guard"
+              ).read_text().replace("/usr/bin/kemarictl",
+                                    str(program("kemarictl")))
+    return lambda name, operation, status, content="": run(
+        "sh", "-c", script, "hook", name, operation, status=status,
+        input=domain(name, content), timeout=20)
+
+
+def test_hook_does_not_wait_for_a_config_file(server, hook):
+    os.killpg(server.pid, signal.SIGSTOP)
+    hook("plain", "prepare", 0)
+    for name in "vm0", "vm1":
+        assert "belongs to the VM" in hook(name, "prepare", 1)
+
+
+def test_hook_lets_only_a_copy_of_the_metadata_migrate(hook):
+    metadata = ('<metadata><kemari:pair xmlns:kemari="urn:k" instance="1"/>'
+                '</metadata>')
+    hook("plain", "migrate", 0, metadata)
+    for name in "vm0", "vm1":
+        assert "kemarictl handover" in hook(name, "migrate", 1, metadata)

@@ -22,6 +22,18 @@ static void free_domain(void *dom)
     kmr_domxml_free(dom);
 }
 
+/* Stands in for an unreadable definition. Most resources have the VM's name. */
+static struct kmr_domxml *name_only(const xmlNode *primitive)
+{
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+    g_autofree char *xml = g_markup_printf_escaped(
+        "<domain type='kvm'><name>%s</name><memory>1</memory></domain>",
+        resource.id);
+
+    return kmr_ctl_definition_conflict_parse(
+        &(struct kmr_ctl_definition){ .xml = xml });
+}
+
 GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared)
 {
     GPtrArray *vms = g_ptr_array_new_with_free_func(free_domain);
@@ -33,11 +45,12 @@ GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared)
         KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
             kmr_ctl_definition_of_primitive(n);
         struct kmr_domxml *dom =
-            definition ? kmr_ctl_definition_conflict_parse(definition) : NULL;
+            definition ? kmr_ctl_definition_conflict_parse(definition)
+                       : name_only(n);
 
         if (dom) {
             g_ptr_array_add(vms, dom);
-            if (ret_shared &&
+            if (ret_shared && definition &&
                 definition->storage != KMR_CTL_STORAGE_REPLICATED) {
                 *ret_shared = true;
             }

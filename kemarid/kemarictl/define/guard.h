@@ -17,8 +17,8 @@
 /*
  * Returns the domain (struct kmr_domxml) of each VM that has a resource, for
  * g_ptr_array_unref(). This works without Pacemaker. A VM whose definition is
- * unreadable is left out. The optional `ret_shared` is set to true if one of
- * them has shared or reserved disks, and is otherwise unchanged.
+ * unreadable has only a name. The optional `ret_shared` is set to true if one
+ * of them has shared or reserved disks, and is otherwise unchanged.
  */
 GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared);
 

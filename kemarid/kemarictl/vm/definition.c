@@ -280,7 +280,9 @@ struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
     if (!resource.config[0]) {
         return parse_template(kmr_xml_find(primitive, path), resource.id);
     }
-    read_from_file(resource.id, &resource, &definition, NULL);
+    if (kmr_ctl_definition_file_responds(resource.config)) {
+        read_from_file(resource.id, &resource, &definition, NULL);
+    }
     return definition;
 }
 

@@ -11,7 +11,18 @@
 #include <glib.h>
 
 #include "common/file.h"
+#include "common/loop.h"
 #include "kemarictl/util/error.h"
+
+#define PROBE_US (2 * G_USEC_PER_SEC)
+/* Many files may be on one hung server, and their timeouts would add up. */
+#define PROBE_AFTER_HANG_US (G_USEC_PER_SEC / 10)
+
+/* The thread has a reference of its own, because it may never end. */
+struct probe {
+    GAsyncQueue *done;
+    char *path;
+};
 
 /* Returns why the open file is refused, or NULL. */
 static const char *find_objection(int fd)
@@ -61,4 +72,32 @@ int kmr_ctl_definition_file_read(const char *path, char **ret_text,
         *ret_text = g_strdup(text);
     }
     return 0;
+}
+
+static void *run_probe(void *data)
+{
+    g_autofree struct probe *probe = data;
+
+    kmr_ctl_definition_file_read(probe->path, NULL, NULL, NULL);
+    g_async_queue_push(probe->done, GINT_TO_POINTER(true));
+    g_async_queue_unref(probe->done);
+    g_free(probe->path);
+    return NULL;
+}
+
+bool kmr_ctl_definition_file_responds(const char *path)
+{
+    static uint64_t timeout_us = PROBE_US;
+    g_autoptr(GAsyncQueue) done = g_async_queue_new();
+    struct probe *probe = g_new(struct probe, 1);
+
+    *probe = (struct probe){ g_async_queue_ref(done), g_strdup(path) };
+    if (kmr_loop_thread(run_probe, probe) != 0) {
+        run_probe(probe);
+    }
+    if (g_async_queue_timeout_pop(done, timeout_us)) {
+        return true;
+    }
+    timeout_us = PROBE_AFTER_HANG_US;
+    return false;
 }

@@ -17,4 +17,10 @@
 int kmr_ctl_definition_file_read(const char *path, char **ret_text,
                                  struct kmr_domxml **ret_dom, char **ret_error);
 
+/*
+ * Returns false if a read of the file takes more than 2 s. Ask this before you
+ * read the file of another VM, whose storage must not block the caller.
+ */
+bool kmr_ctl_definition_file_responds(const char *path);
+
 #endif

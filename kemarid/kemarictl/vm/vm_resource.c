@@ -51,6 +51,7 @@ char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource)
     struct kmr_domxml *dom = NULL;
     bool has_file =
         resource->config[0] &&
+        kmr_ctl_definition_file_responds(resource->config) &&
         kmr_ctl_definition_file_read(resource->config, NULL, &dom, NULL) == 0;
     char *vm = g_strdup(has_file ? kmr_domxml_name(dom) : resource->id);
 
