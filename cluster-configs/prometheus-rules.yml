@@ -61,7 +61,16 @@ groups:
           summary: "a file system on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
           description: "A full one stops guests. For its path, run: kemarictl doctor"
 
-      # Remove "> 0" to include the VMs that were never backed up.
+      # Remove this alert if another program makes the backups.
+      - alert: KemariBackupMissing
+        expr: max by (vm) (kemari_vm_backup_timestamp_seconds unless on (instance, vm) kemari_vm_site_copy_timestamp_seconds{role="secondary"}) == 0
+        for: 36h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.vm }} has never been backed up"
+          description: "On each host: systemctl status kemari-backup.timer"
+
       - alert: KemariBackupOld
         expr: time() - (max by (vm) (kemari_vm_backup_timestamp_seconds) > 0) > 36 * 3600
         labels:

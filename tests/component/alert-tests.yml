@@ -12,6 +12,18 @@ tests:
         values: '0x450'
     alert_rule_test:
       - eval_time: 35h
+        alertname: KemariBackupMissing
+        exp_alerts: []
+      - eval_time: 37h
+        alertname: KemariBackupMissing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm1
+            exp_annotations:
+              summary: "vm1 has never been backed up"
+              description: "On each host: systemctl status kemari-backup.timer"
+      - eval_time: 35h
         alertname: KemariBackupOld
         exp_alerts: []
       - eval_time: 37h

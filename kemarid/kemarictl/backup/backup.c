@@ -305,6 +305,7 @@ static char *store_of(const struct kmr_ctl_operation *op)
         op->args->operands[op->args->operand_count - 1], op->vm.name);
 }
 
+/* A VM that is between two hosts is selected too, so that a node reports it. */
 static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm)
 {
@@ -313,7 +314,7 @@ static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
 
     if (kmr_throwaway_is(vm->name) ||
         (!vm->primary[0] &&
-         (kmr_ctl_pacemaker_target(vm->pair) != KMR_CTL_TARGET_STOPPED ||
+         (kmr_ctl_pacemaker_target(vm->pair) == KMR_CTL_TARGET_NONE ||
           (kmr_ctl_site_record_load(vm->name, &site, NULL) == 0 &&
            !kmr_ctl_site_record_is_primary(&site))))) {
         return false;

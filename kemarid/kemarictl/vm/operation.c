@@ -327,33 +327,54 @@ int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm)
     return run(args, vm, &halt);
 }
 
-/* Each VM is selected at its turn, since the earlier ones may take hours. */
-static int run_all(const struct kmr_ctl_args *args)
+/* Appends the VMs that the command selects now, unless `names` has them. */
+static int select_more(const struct kmr_ctl_args *args, json_t *names,
+                       char **ret_error)
 {
     json_auto_t *reply = NULL;
-    g_autofree char *error = NULL;
     int err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
-                                  &reply, &error);
-    int worst = KMR_CTL_SUCCESS;
-    bool halt = false;
+                                  &reply, ret_error);
     const json_t *pair;
     size_t i;
 
     json_array_foreach(json_object_get(reply, "pairs"), i, pair) {
-        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = {
-            .name = kmr_ctl_json_str(pair, "name")
-        };
+        json_t *name = json_object_get(pair, "name");
+        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name =
+                                                     json_string_value(name) };
 
-        if (err || (err = kmr_ctl_vm_refresh(&vm, &error)) ||
-            !args->command->selects(args, &vm)) {
-            continue;
+        if (!err && !kmr_ctl_json_contains(names, name) &&
+            !(err = kmr_ctl_vm_refresh(&vm, ret_error)) &&
+            args->command->selects(args, &vm)) {
+            json_array_append(names, name);
         }
+    }
+    return err;
+}
+
+/*
+ * A VM can move while the earlier ones take hours. One that has left keeps its
+ * turn and fails, because the command on its new node may have ended. One that
+ * has arrived is added at the end.
+ */
+static int run_all(const struct kmr_ctl_args *args)
+{
+    json_auto_t *names = json_array();
+    g_autofree char *error = NULL;
+    int err = select_more(args, names, &error), worst = KMR_CTL_SUCCESS;
+    bool halt = false;
+
+    for (size_t i = 0; !err && i < json_array_size(names); i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+
         if (halt) {
-            fprintf(stderr, "%s is skipped after that failure\n", vm.name);
+            fprintf(stderr, "%s is skipped after that failure\n", name);
         } else {
-            int status = run(args, vm.name, &halt);
+            int status = run(args, name, &halt);
 
             worst = MAX(worst, status);
+        }
+        if (i + 1 == json_array_size(names)) {
+            err = select_more(args, names, &error);
         }
     }
     kmr_ctl_error_exit_status(error);
