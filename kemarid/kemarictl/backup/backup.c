@@ -9,9 +9,11 @@
 #include "kemarictl/backup/backup.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 
+#include "common/safepath.h"
 #include "common/throwaway.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
@@ -146,6 +148,20 @@ static char *choose_parent(const char *vm, const char *store,
     return g_strdup(names[count - 1]);
 }
 
+/* With a writable descriptor, even our exit would wait for a hung server. */
+static int create_image(const char *path, const char *name, char **ret_error)
+{
+    KMR_CTL_FD_AUTO int fd = kmr_ctl_root_dir_create(path, name, ret_error);
+    int handle;
+
+    if (fd < 0) {
+        return fd;
+    }
+    handle = kmr_safepath_reopen(fd, O_PATH);
+    return handle < 0 ? kmr_ctl_error_file("open", name, handle, ret_error)
+                      : handle;
+}
+
 /* `parent` is the path of the previous backup relative to `path`, or NULL. */
 static int copy_disk(const char *vm, struct kmr_ctl_disk source,
                      const char *target, const char *path, const char *parent,
@@ -157,7 +173,7 @@ static int copy_disk(const char *vm, struct kmr_ctl_disk source,
     g_autofree char *file = g_build_filename(path, name, NULL);
     g_autofree char *below =
         parent ? g_canonicalize_filename(parent, path) : NULL;
-    int fd = kmr_ctl_root_dir_create(path, name, ret_error);
+    int fd = create_image(path, name, ret_error);
     KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *image =
         kmr_ctl_chain_new(fd, file, "qcow2");
     uint64_t bytes = 0, old_bytes;

@@ -15,6 +15,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -26,6 +27,7 @@
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -315,7 +317,8 @@ static int begin_frozen(const struct job *job, const char *xml,
     return err;
 }
 
-static int save_checkpoint(const struct job *job, const char *disks,
+/* Writes the checkpoint's XML to the backup, and to the file `copy`. */
+static int save_checkpoint(const struct job *job, const char *disks, int copy,
                            char **ret_error)
 {
     g_autofree char *xml =
@@ -327,14 +330,20 @@ static int save_checkpoint(const struct job *job, const char *disks,
                         (long long)g_get_real_time(), g_random_int(),
                         (long long)time(NULL), disks);
 
+    if (dprintf(copy, "%s", xml) < 0) {
+        return kmr_ctl_error_file("copy", KMR_CTL_BACKUP_CHECKPOINT, -errno,
+                                  ret_error);
+    }
     return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_CHECKPOINT, xml,
                                   ret_error);
 }
 
 static int begin(const struct job *job, char **ret_error)
 {
+    /* A frozen guest must not wait for the backup's file server. */
+    KMR_CTL_FD_AUTO int copy = memfd_create("checkpoint", MFD_CLOEXEC);
     g_autofree char *checkpoint =
-        g_build_filename(job->path, KMR_CTL_BACKUP_CHECKPOINT, NULL);
+        g_strdup_printf("/proc/%d/fd/%d", getpid(), copy);
     g_autoptr(GString) xml = g_string_new("<domainbackup mode='pull'>");
     g_autoptr(GString) tracked = g_string_new("");
     g_autoptr(xmlDoc) parent = redefine_parent(job);
@@ -363,7 +372,7 @@ static int begin(const struct job *job, char **ret_error)
     if (tracked->len == 0) {
         return begin_frozen(job, xml->str, NULL, ret_error);
     }
-    err = save_checkpoint(job, tracked->str, ret_error);
+    err = save_checkpoint(job, tracked->str, copy, ret_error);
     return err ? err : begin_frozen(job, xml->str, checkpoint, ret_error);
 }
 

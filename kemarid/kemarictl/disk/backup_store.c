@@ -3,6 +3,7 @@
 #include "kemarictl/disk/backup_store.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -11,6 +12,7 @@
 #include <gnutls/crypto.h>
 
 #include "common/loop.h"
+#include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/root_dir.h"
@@ -26,6 +28,8 @@
 #define BEGAN "began" /* The time in a name can be too late. */
 #define DIGEST_LENGTH 64
 #define PROGRESS_US (5 * G_USEC_PER_SEC)
+#define HUNG_MAX_S \
+    180u /* A file server may fail over or reboot in this time. */
 
 static bool matches(const char *pattern, const char *text)
 {
@@ -40,34 +44,59 @@ char *kmr_ctl_backup_store_path(const char *directory, const char *vm)
     return g_canonicalize_filename(path, NULL);
 }
 
-static void *watch(void *directory)
+/* Its thread frees a watch that has ended. */
+struct watch {
+    atomic_bool ended;
+    char directory[];
+};
+
+static GSList *watches;
+
+static void *run_watch(void *data)
 {
+    g_autofree struct watch *watch = data;
     struct kmr_filepoll *poll =
-        kmr_filepoll_new(directory, (struct kmr_imagestat){ 0 });
+        kmr_filepoll_new(watch->directory, (struct kmr_imagestat){ 0 });
 
-    for (bool told = false;; sleep(1)) {
-        bool hung = kmr_filepoll_is_unreachable(poll);
-
-        if (hung && !told) {
+    for (unsigned hung_s = 0; !watch->ended; sleep(1)) {
+        hung_s = kmr_filepoll_is_unreachable(poll) ? hung_s + 1 : 0;
+        if (hung_s == 1) {
             dprintf(STDERR_FILENO,
                     "kemarictl: waiting for the file server of %s, which "
                     "does not answer\n",
-                    (char *)directory);
+                    watch->directory);
+        } else if (hung_s > HUNG_MAX_S) {
+            dprintf(STDERR_FILENO,
+                    "kemarictl: the file server of %s has not answered for "
+                    "%u s; repeat the command when it is back\n",
+                    watch->directory, HUNG_MAX_S);
+            /* Nothing else interrupts a system call on a hard mount. */
+            _exit(KMR_CTL_FAILED);
         }
-        told = hung;
         kmr_filepoll_next(poll);
     }
+    kmr_filepoll_free(poll);
     return NULL;
 }
 
 void kmr_ctl_backup_store_watch(const char *store)
 {
-    static char *directory; /* The VMs of --all share it. */
+    g_autofree char *directory = g_path_get_dirname(store);
+    struct watch *watch = g_malloc0(sizeof(*watch) + strlen(directory) + 1);
 
-    if (!directory) {
-        directory = g_path_get_dirname(store);
-        kmr_loop_thread(watch, directory);
-    }
+    strcpy(watch->directory, directory);
+    watches = g_slist_prepend(watches, watch);
+    kmr_loop_thread(run_watch, watch);
+}
+
+static void end_watch(void *watch)
+{
+    ((struct watch *)watch)->ended = true;
+}
+
+void kmr_ctl_backup_store_end_watches(void)
+{
+    g_clear_slist(&watches, end_watch);
 }
 
 static GStrv list_matching(const char *directory, const char *pattern)

@@ -205,8 +205,11 @@ int kmr_ctl_site_record_require_usable(const struct kmr_ctl_site *site,
     g_auto(GStrv) names = NULL;
     int err;
 
-    if ((err = require_confirmed(site, ret_error)) ||
-        (err = kmr_ctl_root_dir_check(site->incoming, NULL, ret_error))) {
+    if ((err = require_confirmed(site, ret_error))) {
+        return err;
+    }
+    kmr_ctl_backup_store_watch(site->incoming);
+    if ((err = kmr_ctl_root_dir_check(site->incoming, NULL, ret_error))) {
         return err;
     }
     names = kmr_ctl_root_dir_list(site->incoming);

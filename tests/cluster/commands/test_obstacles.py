@@ -3,7 +3,8 @@
 
 import pytest
 
-from kmrtest.lab import backups, base, ledger, pair
+from kmrtest.component import unpacked_program
+from kmrtest.lab import backups, base, cluster, ledger, pair
 from kmrtest.lab.pair import assert_kemarictl
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -33,3 +34,31 @@ def test_backup_of_all_notices_a_move(guest):
     done = back_up_all_during_move(first)
     assert done.returncode == 0 and f"{first}: backed up" in done.stdout, done
     added.delete()
+
+
+@pytest.mark.timeout(600)
+def test_backup_directory_hangs_during_the_copy(guest):
+    server = unpacked_program("usr/bin/fuse-overlayfs", "fuse-overlayfs")
+    guest.deploy()
+    backups.fill(guest, 1, 20, 40)
+    pair.shell("node1", f"""
+        mkdir -p /run/fuse/{{lower,upper,work}} /run/backup; cd /run/fuse
+        {server} -f -o lowerdir=lower,upperdir=upper,workdir=work /run/backup \
+            &>/dev/null &
+        echo $! >pid
+        until mountpoint -q /run/backup; do kill -0 $!; sleep 0.1; done""")
+    command = f"backup {guest.name} /run/backup"
+    try:
+        done = cluster.in_node("node1", "bash", "-c", f"""
+            kemarictl {command} &>/run/fuse/log &
+            until [ "$(find /run/fuse/upper -size +1M)" ]; do :; done
+            kill -STOP $(</run/fuse/pid)
+            wait $!""", timeout=300)
+        assert done.returncode == 1
+        assert "has not answered" in pair.on("node1", "cat", "/run/fuse/log")
+        guest.write()
+        # This needs the VM's lock, and the end of libvirt's job.
+        backups.Backup("node1", guest.name)
+    finally:
+        pair.shell("node1", "kill -CONT $(</run/fuse/pid)")
+    assert_kemarictl("node1", command, 0, "a full backup")
