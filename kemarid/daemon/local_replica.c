@@ -33,6 +33,7 @@ struct kmr_local_replica {
     char *xml;                 /* see kmr_local_replica_xml() */
     char *live_xml;            /* for the next store request, or NULL */
     char *sizes;               /* see kmr_local_replica_sizes() */
+    char *in_use;              /* see kmr_local_replica_in_use() */
     uint64_t opened, previous; /* see kmr_local_replica_take_previous() */
     struct {
         kmr_local_replica_cb cb;
@@ -92,6 +93,11 @@ void kmr_local_replica_follow(struct kmr_vm *vm, const char *xml)
 const char *kmr_local_replica_sizes(const struct kmr_vm *vm)
 {
     return vm->replica->sizes ? vm->replica->sizes : "";
+}
+
+const char *kmr_local_replica_in_use(const struct kmr_vm *vm)
+{
+    return vm->replica->in_use;
 }
 
 static void call_if_idle(struct kmr_vm *vm)
@@ -162,6 +168,9 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
         g_free(replica->sizes);
         replica->sizes = g_strdup(kmr_json_string(reply, "sizes"));
     }
+    g_free(replica->in_use);
+    replica->in_use =
+        g_strdup(json_string_value(json_object_get(reply, "in_use")));
     /* The known mismatches refer to the old data. */
     if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
@@ -266,5 +275,6 @@ void kmr_local_replica_detach(struct kmr_vm *vm)
     g_free(vm->replica->xml);
     g_free(vm->replica->live_xml);
     g_free(vm->replica->sizes);
+    g_free(vm->replica->in_use);
     g_clear_pointer(&vm->replica, g_free);
 }

@@ -58,6 +58,12 @@ const char *kmr_local_replica_sizes(const struct kmr_vm *vm);
  */
 const char *kmr_local_replica_xml(const struct kmr_vm *vm);
 
+/*
+ * Returns the path of an image that another process had locked at the last
+ * inspection, or NULL. The VM owns the string.
+ */
+const char *kmr_local_replica_in_use(const struct kmr_vm *vm);
+
 /* Removes the disk `target`, if there is one, from that XML. */
 void kmr_local_replica_omit_disk(struct kmr_vm *vm, const char *target);
 

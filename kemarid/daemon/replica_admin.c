@@ -345,6 +345,9 @@ static bool may_force_boot(const struct kmr_vm *vm,
     } else if (node) {
         reply(client, FAILED, "refused: the VM still has a QEMU process on %s",
               node);
+    } else if (vm->pair.disks.replicated && kmr_local_replica_in_use(vm)) {
+        reply(client, FAILED, "refused: %s is in use by another process",
+              kmr_local_replica_in_use(vm));
     } else if (refusal) {
         reply(client, FAILED, "refused: %s", refusal);
     } else {

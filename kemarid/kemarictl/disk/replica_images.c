@@ -395,7 +395,7 @@ static enum kmr_images classify(const json_t *image, const json_t *before,
 }
 
 /* Validates a disk image, and determines whether it is empty. */
-static bool scan(const json_t *image, const json_t *before, bool exclusive,
+static bool scan(json_t *image, const json_t *before, bool exclusive,
                  bool *ret_empty, char *ret_error)
 {
     const char *path = kmr_json_string(image, "path");
@@ -410,6 +410,9 @@ static bool scan(const json_t *image, const json_t *before, bool exclusive,
         return false;
     }
     *ret_empty = blank || content.data == KMR_IMAGE_EMPTY;
+    if (content.in_use) {
+        json_object_set_new(image, "in_use", json_true());
+    }
     return !(exclusive && content.in_use) ||
            fail(ret_error, "%s is in use by another process", path);
 }

@@ -18,6 +18,7 @@
  *   stamp    the stamp; absent if it could not be taken when QEMU exited
  *   mtime    the mtime at the last stamp (ns); an earlier one is a rollback
  *   empty    whether the disk had no data when it was inspected
+ *   in_use   only in `found`: present if a process had the disk's write lock
  *   crashed  after a crash: the latest ctime that QEMU can have caused (ns)
  *   moved    if the image had left its path: the latest such mtime (ns)
  *

@@ -249,6 +249,20 @@ static bool inspect(struct store *store, json_t *found, bool exclusive)
                                           &store->replica, store->error);
 }
 
+/* Names an image for which an "accept" would fail now. */
+static void report_in_use(struct store *store, json_t *found)
+{
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(found, name, image) {
+        if (kmr_ctl_json_bool(image, "in_use")) {
+            json_object_set(store->reply, "in_use",
+                            json_object_get(image, "path"));
+        }
+    }
+}
+
 /*
  * Creates VM.bitmap for kemarid, which must not wait for a disk. kemarid
  * reports it if the file is missing.
@@ -414,6 +428,7 @@ static bool execute(struct store *store)
         list_watched(store, store->recorded);
     } else {
         inspect(store, found, false); /* A failure is reported as "unusable". */
+        report_in_use(store, found);
     }
     return !writes_meta || same_instance ||
            fail(store, "the replica metadata was replaced or deleted");

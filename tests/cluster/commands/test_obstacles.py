@@ -62,3 +62,14 @@ def test_backup_directory_hangs_during_the_copy(guest):
     finally:
         pair.shell("node1", "kill -CONT $(</run/fuse/pid)")
     assert_kemarictl("node1", command, 0, "a full backup")
+
+
+def test_dry_run_of_force_boot_finds_an_image_in_use(guest):
+    guest.deploy()
+    guest.stop()
+    command = f"force-boot {guest.name} --dry-run"
+    with cluster.spawn("node1", "qemu-io", guest.image("node1")) as user:
+        user.stdout.read(len("qemu-io>"))
+        assert_kemarictl("node1", command, 1, "in use by another process")
+        user.communicate("quit\n")
+    assert_kemarictl("node1", command, 0)
