@@ -116,6 +116,30 @@ static void compare_versions(json_t *findings, const json_t *nodes)
     }
 }
 
+/* A report's "configs" has the digest of each resource's `config` file. */
+static void compare_configs(json_t *findings, const json_t *nodes)
+{
+    json_auto_t *by_node = json_object();
+    json_auto_t *resources = json_object();
+    char list[TEXT_MAX];
+    const char *name;
+    json_t *value;
+
+    json_object_foreach((json_t *)nodes, name, value) {
+        json_object_set(by_node, name, json_object_get(value, "configs"));
+        json_object_update(resources, json_object_get(value, "configs"));
+    }
+    json_object_foreach(resources, name, value) {
+        if (!same_on_all(by_node, name, list)) {
+            kmr_ctl_diagnosis_add(
+                findings, KMR_DIAG_WARNING, "resources",
+                "the XML files of %s describe different machines (%s); make "
+                "them equal, except for the images of replicated disks",
+                name, list);
+        }
+    }
+}
+
 /*
  * Has libvirt compute the CPU model that all nodes support. `ret_cpu` receives
  * a <cpu> element with the model and its disabled features.
@@ -325,6 +349,7 @@ static int evaluate(const json_t *nodes, enum kmr_ctl_format format)
     }
     if (json_object_size(nodes) > 1) {
         compare_versions(findings, nodes);
+        compare_configs(findings, nodes);
         compare_cpus(findings, nodes);
         compare_memory(findings, nodes);
         compare_clocks(findings, nodes);

@@ -413,7 +413,7 @@ json_t *kmr_ctl_doctor_node_report(void)
     g_autofree char *problems = NULL;
     json_t *health =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, &problems);
-    json_t *findings = json_array(), *report;
+    json_t *findings = json_array(), *configs = json_object(), *report;
     char emulator[KMR_CONFIG_TEXT_MAX] = "";
     uint64_t start_ms = kmr_now_ms();
     struct kmr_config config;
@@ -444,19 +444,19 @@ json_t *kmr_ctl_doctor_node_report(void)
     if (is_host) {
         check_emulator(findings, emulator);
         kmr_ctl_doctor_memory_check(findings, &config);
-        kmr_ctl_doctor_storage_check(findings);
+        kmr_ctl_doctor_storage_check(findings, configs);
     }
     check_clock(findings);
     check_updates(findings);
     report =
-        json_pack("{s:s,s:o,s:o,s:I,s:I,s:o}", "kemari", PACKAGE_VERSION,
+        json_pack("{s:s,s:o,s:o,s:I,s:I,s:o,s:o}", "kemari", PACKAGE_VERSION,
                   "emulator", emulator_version(emulator), "cpu",
                   is_host ? host_cpu_xml() : json_null(), "memory_kib",
                   (json_int_t)(is_host ? kmr_proc_meminfo_kib("MemTotal:") : 0),
                   "free_kib",
                   (json_int_t)(is_host ? kmr_proc_meminfo_kib("MemAvailable:")
                                        : 0),
-                  "findings", findings);
+                  "configs", configs, "findings", findings);
     /*
      * This gives kemarid's network probes some time, counted from `start_ms`.
      */

@@ -6,6 +6,8 @@
 #include <inttypes.h>
 #include <sys/stat.h>
 
+#include <libxml/c14n.h>
+
 #include "common/file.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
@@ -15,10 +17,21 @@
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/vm_resource.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FULL_PERCENT 90u
-#define FILES "devices/disk//source/@file | devices/disk//source/@dev"
+#define FILES                                                   \
+    "devices/disk//source/@file | devices/disk//source/@dev | " \
+    "os/loader[text()]"
+#define DIGEST_LENGTH 8
+/* These parts of a `config` file may differ between the nodes. */
+#define LOCAL_PARTS                                                           \
+    "//comment() | //text()[not(normalize-space())] | title | description | " \
+    "metadata | os/nvram | devices/emulator"
+#define REPLICA_PARTS                                                   \
+    "devices/disk/@type | devices/disk/source | devices/disk/driver | " \
+    "devices/disk/backingStore"
 
 static void check_pool(json_t *findings, GHashTable *seen, const char *path)
 {
@@ -89,7 +102,7 @@ static void check_file(json_t *findings, GHashTable *seen,
     const xmlNode *disk = kmr_xml_find(name, "../parent::disk");
     bool writable = disk && kmr_domxml_is_writable(disk);
     bool creatable =
-        !definition->file &&
+        !definition->file && !kmr_xml_is(name, "loader") &&
         (writable ? definition->storage == KMR_CTL_STORAGE_REPLICATED
                   : !xmlStrEqual(name->name, BAD_CAST "dev"));
     struct stat file;
@@ -108,7 +121,36 @@ static void check_file(json_t *findings, GHashTable *seen,
     }
 }
 
-static void check_vm(json_t *findings, GHashTable *seen,
+/* Checks a `config` file, and adds its digest. This modifies `root`. */
+static void check_config(json_t *findings, json_t *digests,
+                         const struct kmr_ctl_definition *definition,
+                         xmlNode *root)
+{
+    g_autofree char *digest = NULL;
+    xmlChar *text = NULL;
+
+    if (kmr_xml_find(root, "os[@firmware='efi'][not(loader/text())]")) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "resources",
+            "%s may get another firmware at each boot; in %s, replace "
+            "firmware='efi' by the <loader> that `virsh dumpxml` shows",
+            definition->vm, definition->file);
+    }
+    kmr_xml_drop_all(root, LOCAL_PARTS);
+    if (definition->storage == KMR_CTL_STORAGE_REPLICATED) {
+        kmr_xml_drop_all(root, REPLICA_PARTS);
+    }
+    if (xmlC14NDocDumpMemory(root->doc, NULL, XML_C14N_EXCLUSIVE_1_0, NULL, 0,
+                             &text) > 0) {
+        digest =
+            g_compute_checksum_for_string(G_CHECKSUM_SHA256, (char *)text, -1);
+        json_object_set_new(digests, definition->vm,
+                            json_stringn(digest, DIGEST_LENGTH));
+    }
+    xmlFree(text);
+}
+
+static void check_vm(json_t *findings, json_t *digests, GHashTable *seen,
                      const xmlNode *primitive)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
@@ -116,16 +158,25 @@ static void check_vm(json_t *findings, GHashTable *seen,
     g_autoptr(xmlDoc) doc =
         definition ? kmr_xml_parse(definition->xml, strlen(definition->xml))
                    : NULL;
-    const xmlNode *root = xmlDocGetRootElement(doc), *name;
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+    xmlNode *root = xmlDocGetRootElement(doc), *name;
 
     for (int i = 1; (name = kmr_xml_findf(root, "(%s | %s)[%d]", FILES,
                                           KMR_CTL_READ_ONLY_FILES, i));
          i++) {
         check_file(findings, seen, definition, name);
     }
+    if (resource.config[0] && root) {
+        check_config(findings, digests, definition, root);
+    } else if (resource.config[0]) {
+        kmr_ctl_diagnosis_add(
+            findings, KMR_DIAG_WARNING, "resources",
+            "%s cannot boot here; provide a valid %s that only root can write",
+            resource.id, resource.config);
+    }
 }
 
-void kmr_ctl_doctor_storage_check(json_t *findings)
+void kmr_ctl_doctor_storage_check(json_t *findings, json_t *digests)
 {
     g_autoptr(GHashTable) seen = g_hash_table_new(NULL, NULL);
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
@@ -137,6 +188,6 @@ void kmr_ctl_doctor_storage_check(json_t *findings)
     }
     for (const xmlNode *n = kmr_xml_find(cib.config, ".//" KMR_CTL_CIB_VM); n;
          n = kmr_xml_find(n, "following::" KMR_CTL_CIB_VM "[1]")) {
-        check_vm(findings, seen, n);
+        check_vm(findings, digests, seen, n);
     }
 }

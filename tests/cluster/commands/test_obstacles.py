@@ -73,3 +73,22 @@ def test_dry_run_of_force_boot_finds_an_image_in_use(guest):
         assert_kemarictl("node1", command, 1, "in use by another process")
         user.communicate("quit\n")
     assert_kemarictl("node1", command, 0)
+
+
+def test_doctor_compares_config_files(guest):
+    def doctor():
+        return pair.output("node1", "kemarictl doctor")
+
+    guest.formats["node2"] = "raw"
+    guest.deploy()
+    backups.edit_xml(guest, "<vcpu>", " <!-- one --> <vcpu>", ["node3"])
+    assert "different machines" not in doctor()
+    backups.edit_xml(guest, "<os>", "<os firmware='efi'>", ["node3"])
+    backups.edit_xml(guest, "<os>", "<os><loader>/gone.fd</loader>", ["node2"])
+    report = doctor()
+    assert f"files of {guest.name} describe different machines" in report
+    assert f"node3: {guest.name} may get another firmware" in report
+    assert f"node2: {guest.name} cannot run here without /gone.fd" in report
+    pair.on("node3", "chmod", "o+w", guest.xml)
+    assert f"node3: {guest.name} cannot boot here" in doctor()
+    pair.on("node3", "chmod", "o-w", guest.xml)
