@@ -79,10 +79,13 @@ struct kmr_disks {
     uint64_t rebuild_ms;
 };
 
-#define KMR_DISKS_MAX 8      /* disks per VM in a status */
+#define KMR_DISKS_MAX 8      /* The last entry sums up any further disks. */
 #define KMR_DISK_NAME_MAX 32 /* with the NUL */
 
-/* The state of the standby's replica of one disk: X(name, text, QMP value). */
+/*
+ * The state of the standby's replica of one disk, the worst first: X(name,
+ * text, QMP value).
+ */
 #define KMR_DISK_STATES(X)               \
     X(STALE, "stale", "stale")           \
     X(RESYNCING, "resyncing", "copying") \

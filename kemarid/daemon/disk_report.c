@@ -131,7 +131,7 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
     /* `best` is the owner's status, else the standby's, else this node's. */
     const struct kmr_disk_list *disks = &view->best->disks;
     g_autoptr(GString) text = NULL;
-    uint64_t left_ms = 0;
+    uint64_t left_ms = 0, total = 0, done = 0, copied = 0;
 
     /*
      * The first case that applies describes the local replica:
@@ -139,7 +139,7 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
      * 2. It is current, and no image is emptied, changed or missing. It is
      *    "in-sync" if a second replica is current, and otherwise "newest".
      * 3. It is "stale", because no standby on this node is updating it.
-     * 4. It is "resyncing". Each disk's progress follows, in steps of 10 %.
+     * 4. It is "resyncing". The total progress follows, in steps of 10 %.
      */
     if (pair->disks.replica.images == KMR_IMAGES_CHANGED ||
         pair->disks.replica.meta.tainted) {
@@ -161,13 +161,23 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
     text = g_string_new("resyncing");
     for (unsigned i = 0; i < disks->count; i++) {
         const struct kmr_disk_status *disk = &disks->list[i];
-        g_autofree char *total = size_text(disk->total);
 
-        g_string_append_printf(text, "%s %s %u%% of %s", i ? "," : "",
-                               disk->name,
-                               percent_of(disk->done, disk->total) / 10 * 10,
-                               total);
+        total += disk->total;
+        done += disk->done;
         left_ms = MAX(left_ms, disk->left_ms);
+        copied += disk->copied;
+    }
+    if (total) {
+        g_autofree char *all = size_text(total);
+
+        g_string_append_printf(text, " %u%% of %s",
+                               percent_of(done, total) / 10 * 10, all);
+    }
+    if (copied >= 1 << 20) {
+        g_autofree char *sent =
+            size_text(UINT64_C(1) << g_bit_nth_msf(copied, -1));
+
+        g_string_append_printf(text, ", at least %s sent", sent);
     }
     if (left_ms) {
         g_string_append_printf(text, ", about %" PRIu64 " min left",

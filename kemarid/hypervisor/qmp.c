@@ -191,6 +191,20 @@ int kmr_qmp_parse_overload(const char *json, struct kmr_qmp_status *ret_status)
     return -EBADMSG;
 }
 
+/* Adds a disk for which the list has no room to its last entry. */
+static void add_to_rest(struct kmr_disk_status *rest,
+                        const struct kmr_disk_status *disk, unsigned count)
+{
+    snprintf(rest->name, sizeof(rest->name), "the rest (%u disks)", count);
+    rest->state = MIN(rest->state, disk->state);
+    rest->total += disk->total;
+    rest->done += disk->done;
+    rest->copied += disk->copied;
+    rest->dirty += disk->dirty;
+    rest->unreadable += disk->unreadable;
+    rest->left_ms = MAX(rest->left_ms, disk->left_ms);
+}
+
 static int get_disks(const json_t *list, struct kmr_disk_list *ret)
 {
     static const char *const states[] = {
@@ -199,9 +213,11 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
 #undef X
     };
 
-    while (ret->count < MIN(json_array_size(list), KMR_DISKS_MAX)) {
-        const json_t *obj = json_array_get(list, ret->count);
-        struct kmr_disk_status *disk = &ret->list[ret->count++];
+    for (unsigned i = 0; i < json_array_size(list); i++) {
+        const json_t *obj = json_array_get(list, i);
+        struct kmr_disk_status extra = { 0 };
+        struct kmr_disk_status *disk =
+            i < KMR_DISKS_MAX ? &ret->list[ret->count++] : &extra;
         const char *name = json_string_value(json_object_get(obj, "name"));
         int state =
             lookup(json_object_get(obj, "state"), states, KMR_DISK_COUNT);
@@ -216,6 +232,10 @@ static int get_disks(const json_t *list, struct kmr_disk_list *ret)
         get_u64(obj, "unreadable", &disk->unreadable);
         g_strlcpy(disk->name, name, sizeof(disk->name));
         disk->state = (uint8_t)state;
+        if (disk == &extra) {
+            add_to_rest(&ret->list[KMR_DISKS_MAX - 1], disk,
+                        i + 2 - KMR_DISKS_MAX);
+        }
     }
     return 0;
 }

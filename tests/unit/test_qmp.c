@@ -35,6 +35,29 @@ static void test_cause(void **state)
     assert_int_equal(parse_cause("unknown"), KMR_ENGINE_CAUSE_OTHER);
 }
 
+static void test_many_disks(void **state)
+{
+    char reply[2048] =
+        "{\"return\":{\"role\":\"primary\",\"state\":\"holding\","
+        "\"generation\":3,\"disks\":[";
+    struct kmr_qmp_status st;
+    const struct kmr_disk_status *rest = &st.disks.list[KMR_DISKS_MAX - 1];
+
+    (void)state;
+    for (int left = KMR_DISKS_MAX + 1; left >= 0; left--) {
+        snprintf(reply + strlen(reply), sizeof(reply) - strlen(reply),
+                 "{\"name\":\"vd\",\"state\":\"%s\",\"total\":2,\"done\":1,"
+                 "\"copied\":1,\"dirty\":0,\"unreadable\":%d}%s",
+                 left ? "equal" : "copying", left ? 0 : 512,
+                 left ? "," : "]}}");
+    }
+    assert_int_equal(kmr_qmp_parse_query(reply, &st), 0);
+    assert_string_equal(rest->name, "the rest (3 disks)");
+    assert_int_equal(rest->state, KMR_DISK_RESYNCING);
+    assert_int_equal(rest->total, 6);
+    assert_int_equal(rest->unreadable, 512);
+}
+
 static void test_standby_with_disk(void **state)
 {
     static const char reply[] =
@@ -389,6 +412,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_event),
         cmocka_unit_test(test_cause),
+        cmocka_unit_test(test_many_disks),
         cmocka_unit_test(test_standby_with_disk),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_query),

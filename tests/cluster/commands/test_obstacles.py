@@ -4,7 +4,7 @@
 import pytest
 
 from kmrtest.component import unpacked_program
-from kmrtest.lab import backups, base, cluster, ledger, pair
+from kmrtest.lab import backups, base, cluster, configure, ledger, pair
 from kmrtest.lab.pair import assert_kemarictl
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -92,3 +92,17 @@ def test_doctor_compares_config_files(guest):
     pair.on("node3", "chmod", "o+w", guest.xml)
     assert f"node3: {guest.name} cannot boot here" in doctor()
     pair.on("node3", "chmod", "o-w", guest.xml)
+
+
+def test_progress_covers_the_ninth_disk(guest):
+    guest.define([f"vd{letter}" for letter in "abcdefghi"])
+    for disk in range(9):
+        guest.create_image("node1", disk)
+        guest.create_image("node2", disk)
+    guest.install("node1")
+    guest.qemu_io("node1", "write -s /dev/urandom 0 32M", disk=8)
+    configure.kemarid("node1", "[replication]", "sync_rate_mib_s = 2")
+    guest.create()
+    pair.wait_for_output("node3", "crm_mon -1A", "MiB sent")
+    configure.kemarid("node1")
+    guest.wait_for_output("node3", "status", "the rest (2 disks) is in sync")
