@@ -23,6 +23,7 @@ kemarictl_SOURCES = \
 	%D%/disk/lvm.c %D%/disk/lvm.h \
 	%D%/disk/rbd_source.c %D%/disk/rbd_source.h \
 	%D%/disk/replica_images.c %D%/disk/replica_images.h \
+	%D%/disk/reservation.c %D%/disk/reservation.h \
 	%D%/disk/restore_image.c %D%/disk/restore_image.h \
 	%D%/disk/sandbox.c %D%/disk/sandbox.h \
 	%D%/disk/swtpm.c %D%/disk/swtpm.h \

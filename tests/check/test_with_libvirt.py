@@ -165,6 +165,17 @@ def test_visible_change_needs_consent(kemarictl, workdir, device, label):
         *command, "--allow-guest-changes")
 
 
+def test_disk_must_be_reservable(kemarictl, fake_command, workdir):
+    path = workdir / "vm.xml"
+    path.write_text(ORDINARY_DOMAIN)
+    command = "check", path, "--disks=reserved"
+    fake_command("kemari-reserve", f'. {build.TOP}/fence/kemari-reserve')
+    fake_command("nbdinfo", "echo 1048576")
+    assert "does not support reservations" in kemarictl(*command, status=1)
+    fake_command("nbdinfo", f"echo {0x4b4d << 48}")
+    kemarictl(*command)
+
+
 def test_import_resolves_volume(on_host, kemarictl, workdir):
     original, result = workdir / "original.xml", workdir / "vm.xml"
     original.write_text(re.sub(

@@ -26,6 +26,7 @@
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/disk/replica_images.h"
+#include "kemarictl/disk/reservation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/local_domain.h"
@@ -348,8 +349,8 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                 kmr_ctl_transfer_reserved_is_default(plan->definition->xml))) {
         plan->definition->storage = KMR_CTL_STORAGE_RESERVED;
         transfer->reserved = true;
-        if ((err = kmr_ctl_transfer_reserved_check(plan->definition->xml,
-                                                   ret_error))) {
+        if ((err = kmr_ctl_reservation_run("show", plan->definition->xml,
+                                           ret_error))) {
             return err;
         }
     }

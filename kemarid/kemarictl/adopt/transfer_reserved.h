@@ -12,9 +12,6 @@
  */
 bool kmr_ctl_transfer_reserved_is_default(const char *xml);
 
-/* Checks that the storage can reserve the disks of the domain `xml`. */
-int kmr_ctl_transfer_reserved_check(const char *xml, char **ret_error);
-
 /*
  * Lets plain libvirt write again. Pacemaker must have reported the resource as
  * stopped, because each former owner is then stopped or fenced.

@@ -12,6 +12,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/domain.h"
 #include "kemarictl/check/finding.h"
+#include "kemarictl/disk/reservation.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/output.h"
 
@@ -46,9 +47,19 @@ static GPtrArray *collect(const char *path, const char *text,
     return findings;
 }
 
-GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks)
+GPtrArray *kmr_ctl_check_collect(const char *path, enum kmr_ctl_storage storage)
 {
-    return collect(path, NULL, replicated_disks);
+    GPtrArray *findings =
+        collect(path, NULL, storage == KMR_CTL_STORAGE_REPLICATED);
+    g_autofree char *xml = NULL, *error = NULL;
+
+    if (storage == KMR_CTL_STORAGE_RESERVED &&
+        kmr_finding_count_errors(findings) == 0 &&
+        g_file_get_contents(path, &xml, NULL, NULL) &&
+        kmr_ctl_reservation_run("show", xml, &error) != 0) {
+        kmr_finding_add(findings, true, 0, "storage", error);
+    }
+    return findings;
 }
 
 GPtrArray *kmr_ctl_check_collect_text(const char *xml, bool replicated_disks)
@@ -134,7 +145,12 @@ static int check_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0];
     g_autoptr(GPtrArray) findings =
-        kmr_ctl_check_collect(path, kmr_ctl_check_is_replicated(args));
+        kmr_ctl_check_collect(path,
+                              kmr_ctl_check_is_replicated(args)
+                                  ? KMR_CTL_STORAGE_REPLICATED
+                              : kmr_ctl_command_flag(args, "--disks=reserved")
+                                  ? KMR_CTL_STORAGE_RESERVED
+                                  : KMR_CTL_STORAGE_SHARED);
     json_auto_t *hints = collect_hints(path);
     bool ok = kmr_finding_count_errors(findings) == 0;
 
@@ -186,6 +202,7 @@ static int check_files_main(const struct kmr_ctl_args *args)
 static const struct kmr_ctl_option check_options[] = {
     { "--disks=replicated", NULL, "Assume replicated, not shared disks",
       false },
+    { "--disks=reserved", NULL, "Test that the disks can be reserved", false },
     { 0 },
 };
 

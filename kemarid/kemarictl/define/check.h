@@ -8,6 +8,7 @@
 
 #include "kemarictl/check/finding.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/vm/definition.h"
 
 /* Returns true if --disks=replicated or its alias was given. */
 bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
@@ -16,9 +17,10 @@ bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
  * Checks the domain XML at `path` with the settings of kemari.conf. Returns a
  * new list of findings (check/finding.h).
  */
-GPtrArray *kmr_ctl_check_collect(const char *path, bool replicated_disks);
+GPtrArray *kmr_ctl_check_collect(const char *path,
+                                 enum kmr_ctl_storage storage);
 
-/* Does the same for a domain XML in memory. */
+/* Does the same for a domain XML in memory, but tests no reservation. */
 GPtrArray *kmr_ctl_check_collect_text(const char *xml, bool replicated_disks);
 
 /* Prints a finding about the file `path` on one line. */

@@ -143,8 +143,7 @@ static int check_change(const struct kmr_ctl_vm *vm,
 static int check_file(const char *path, const struct kmr_ctl_definition *new,
                       char **ret_error)
 {
-    g_autoptr(GPtrArray) findings =
-        kmr_ctl_check_collect(path, new->storage == KMR_CTL_STORAGE_REPLICATED);
+    g_autoptr(GPtrArray) findings = kmr_ctl_check_collect(path, new->storage);
 
     for (unsigned i = 0; i < findings->len; i++) {
         kmr_ctl_check_print_finding(path, findings->pdata[i]);
