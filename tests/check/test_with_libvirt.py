@@ -176,6 +176,17 @@ def test_disk_must_be_reservable(kemarictl, fake_command, workdir):
     kemarictl(*command)
 
 
+@pytest.mark.parametrize("old, new, line", [
+    ("<apic/>", "<apic eoi='maybe'/>", 4),
+    ("<video><model", "<video><model heads='many'", 11)], ids=["apic", "video"])
+def test_rejection_by_libvirt_has_a_line(kemarictl, workdir, old, new, line):
+    path = workdir / "vm.xml"
+    path.write_text(ORDINARY_DOMAIN.replace(old, new).replace(
+        " freePageReporting='on'", ""))
+    assert (f"{path}:{line}: libvirt: the domain is rejected"
+            in kemarictl("check", path, status=1))
+
+
 def test_import_resolves_volume(on_host, kemarictl, workdir):
     original, result = workdir / "original.xml", workdir / "vm.xml"
     original.write_text(re.sub(

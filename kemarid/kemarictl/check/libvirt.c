@@ -13,10 +13,12 @@
 #include <jansson.h>
 
 #include "common/child.h"
+#include "common/clock.h"
 #include "kemarictl/check/finding.h"
 
 /* libvirt is slow when it probes an emulator for the first time. */
 #define TIMEOUT_MS 20000u
+#define SEARCH_MS 10000u /* for the element that libvirt rejects */
 #define OUTPUT_MAX (512u << 10)
 
 /*
@@ -143,39 +145,6 @@ static const char *last_error(const char *err)
     return last ? last + strlen(prefix) : err;
 }
 
-static void report_rejection(struct kmr_check *check, const char *text)
-{
-    int line_len = (int)strcspn(text, "\n");
-
-    if (!has_domain_errors(check)) {
-        kmr_check_error(check, NULL, "libvirt", "the domain is rejected: %.*s",
-                        line_len, text);
-    } else {
-        kmr_check_warning(check, NULL, "libvirt",
-                          "the domain is rejected, possibly because of the "
-                          "errors above: %.*s",
-                          line_len, text);
-    }
-}
-
-static void on_virsh_done(const struct kmr_child_result *res, void *user)
-{
-    struct kmr_check *check = user;
-    json_t *edits;
-
-    if (res->end == KMR_CHILD_EXITED && res->code == 0) {
-        check_command_line(check, res->out);
-    } else if (res->end != KMR_CHILD_EXITED ||
-               strstr(res->err, "failed to connect")) {
-        edits = kmr_check_warning(
-            check, NULL, "libvirt",
-            "libvirtd does not respond, so it has not validated the domain");
-        kmr_edit_manual(edits, "run `systemctl restart libvirtd`");
-    } else {
-        report_rejection(check, last_error(res->err));
-    }
-}
-
 /*
  * Returns the XML that kemarid would start, without its NICs, or NULL. Even for
  * a conversion, libvirt would create their TAP devices and run their <script>.
@@ -227,14 +196,6 @@ static void to_native(const struct kmr_domxml *dom, const char *emulator,
     }
 }
 
-void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
-                       const char *emulator)
-{
-    to_native(dom, emulator, check->libvirt_uri, on_virsh_done, check);
-}
-
-/* ---- Queries ---- */
-
 static void keep_output(const struct kmr_child_result *res, void *user)
 {
     char **ret_out = user;
@@ -243,6 +204,91 @@ static void keep_output(const struct kmr_child_result *res, void *user)
         *ret_out = g_strchomp(g_strdup(res->out));
     }
 }
+
+/* ---- The validation ---- */
+
+struct validation {
+    struct kmr_check *check;
+    const struct kmr_domxml *dom;
+    const char *emulator;
+    char *rejection; /* libvirt's message, or NULL */
+};
+
+static void on_virsh_done(const struct kmr_child_result *res, void *user)
+{
+    struct validation *run = user;
+    struct kmr_check *check = run->check;
+    json_t *edits;
+
+    if (res->end == KMR_CHILD_EXITED && res->code == 0) {
+        check_command_line(check, res->out);
+    } else if (res->end != KMR_CHILD_EXITED ||
+               strstr(res->err, "failed to connect")) {
+        edits = kmr_check_warning(
+            check, NULL, "libvirt",
+            "libvirtd does not respond, so it has not validated the domain");
+        kmr_edit_manual(edits, "run `systemctl restart libvirtd`");
+    } else {
+        const char *text = last_error(res->err);
+
+        run->rejection = g_strndup(text, strcspn(text, "\n"));
+    }
+}
+
+static bool is_accepted_without(const struct validation *run, xmlNode *node)
+{
+    xmlNode *gap = xmlNewDocComment(node->doc, BAD_CAST "");
+    g_autofree char *command = NULL;
+
+    xmlReplaceNode(node, gap);
+    to_native(run->dom, run->emulator, run->check->libvirt_uri, keep_output,
+              &command);
+    xmlFreeNode(xmlReplaceNode(gap, node));
+    return command != NULL;
+}
+
+/*
+ * libvirt's messages have no position. So this returns the innermost element
+ * without which libvirt accepts the domain, or else the root.
+ */
+static const xmlNode *find_rejected(const struct validation *run)
+{
+    uint64_t until_ms = kmr_now_ms() + SEARCH_MS;
+    xmlNode *found = xmlDocGetRootElement(kmr_domxml_doc(run->dom));
+    xmlNode *node = xmlLastElementChild(found);
+
+    while (node && kmr_now_ms() < until_ms) {
+        if (is_accepted_without(run, node)) {
+            found = node;
+            node = xmlLastElementChild(node);
+        } else {
+            node = xmlPreviousElementSibling(node);
+        }
+    }
+    return found;
+}
+
+void kmr_check_libvirt(struct kmr_check *check, const struct kmr_domxml *dom,
+                       const char *emulator)
+{
+    struct validation run = { .check = check,
+                              .dom = dom,
+                              .emulator = emulator };
+
+    to_native(dom, emulator, check->libvirt_uri, on_virsh_done, &run);
+    if (run.rejection && has_domain_errors(check)) {
+        kmr_check_warning(check, NULL, "libvirt",
+                          "the domain is rejected, possibly because of the "
+                          "errors above: %s",
+                          run.rejection);
+    } else if (run.rejection) {
+        kmr_check_error(check, find_rejected(&run), "libvirt",
+                        "the domain is rejected: %s", run.rejection);
+    }
+    g_free(run.rejection);
+}
+
+/* ---- Queries ---- */
 
 char *kmr_check_libvirt_volume_path(const struct kmr_check *check,
                                     const char *pool, const char *volume)
