@@ -13,6 +13,8 @@
  * Runs the node's emulator of the request's "release", or its newest one for
  * "". The result has its "version", such as "10.2.1", or is empty if the node
  * has no emulator. kemarid also broadcasts a fresh status.
+ *
+ * A request with a "digest" only asks whether that build is "running" here.
  */
 json_t *kmr_ctl_upgrade_node_probe(const char *node, const json_t *request);
 

@@ -83,6 +83,7 @@ def test_failed_update_falls_back_to_the_previous_build(vm, tmp_path):
     # The second faulty update must not displace the working build.
     for _ in range(2):
         emulators.install(incompatible(build.emulator(), tmp_path))
+    pair.on(vm.third, "cmp", f"{OLD}.previous", str(build.emulator()))
 
     printed = pair.assert_kemarictl(vm.primary, "upgrade --all", 1,
                                     "vm0 is protected with the old emulator")
