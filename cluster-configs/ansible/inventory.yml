@@ -15,7 +15,7 @@ kemari:
 
     # For an apt repository, set kemari_repository to its URL instead.
     kemari_package_files: >-
-      {{ query('fileglob', inventory_dir ~ '/packages/kemari*.deb') }}
+      {{ query('fileglob', inventory_dir ~ '/packages/*kemari*.deb') }}
 
     kemari_settings:
       node:

@@ -42,6 +42,10 @@ def kemari_package(kemarid=None):
         {"postinst": POSTINST})
 
 
+def cockpit_package(version):
+    return debian.pack("cockpit-kemari", version, base.DATA, {}, {})
+
+
 def new_packages():
     return [kemari_package(), debian.repack_emulator(
         build.emulator(), "10.0", time.monotonic_ns(), base.DATA)]
@@ -96,7 +100,8 @@ def repository(vm):
     top = Path(base.DATA, "shared/repository")
     with debian.signing_key("test"):
         subprocess.run([build.TOP / "packaging/publish", "test", top,
-                        debian.local_release(), *new_packages()], check=True)
+                        debian.local_release(), *new_packages(),
+                        cockpit_package(2)], check=True)
     pair.shell("node1", "setsid -f /usr/bin/python3 -m http.server 80 "
                f"--directory {base.SHARED}/repository/apt &>/dev/null")
     key = hashlib.sha256((top / "apt/kemari-archive-keyring.gpg").read_bytes())
@@ -180,6 +185,7 @@ def test_wrong_fence_parameter_is_reported_and_corrected(vm):
 
 @pytest.mark.reuse_lab
 def test_update_from_repository(vm, repository):
+    install(cockpit_package(1), ["node2"])
     old = versions()
     vm.play("update.yml", "--check", **repository)
     assert versions() == old
@@ -187,6 +193,8 @@ def test_update_from_repository(vm, repository):
     vm.play("update.yml", **repository)
 
     assert not set(versions()) & set(old)
+    assert on_all("dpkg-query --show cockpit-kemari | cut -f2") == [
+        "", "2\n", ""]
     assert emulators.running() == [emulators.PATH.format("10.0")] * 2
     assert vm.play("update.yml", **repository) == 0
 

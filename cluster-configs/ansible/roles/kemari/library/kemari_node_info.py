@@ -3,6 +3,7 @@
 
 release           Debian's code name
 installed         whether the node has all `packages`
+extras            the optional packages of Kemari that it has
 cluster, nodes    the names in corosync.conf
 running           whether Pacemaker runs
 used              whether the node has resources or ownership records
@@ -27,6 +28,7 @@ COROSYNC_CONF = Path("/etc/corosync/corosync.conf")
 KEMARI_CONF = Path("/etc/kemari/kemari.conf")
 CIB_FILE = Path("/var/lib/pacemaker/cib/cib.xml")
 STATE_DIR = Path("/var/lib/kemari")
+EXTRAS = ["cockpit-kemari"]
 
 
 def package_field(module, field, *packages):
@@ -75,6 +77,8 @@ def main():
         release=platform.freedesktop_os_release()["VERSION_CODENAME"],
         installed=package_field(module, "db:Status-Status", *packages)
         == ["installed"] * len(packages),
+        extras=[name for name in EXTRAS if package_field(
+            module, "db:Status-Status", name) == ["installed"]],
         cluster="".join(values(conf, "cluster_name")),
         nodes=values(conf, "name") or values(conf, "ring0_addr"),
         running=running,

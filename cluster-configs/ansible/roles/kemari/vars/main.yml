@@ -6,7 +6,7 @@ __kemari_package_names: [kemari, "kemari-qemu-{{ kemari_qemu_release }}"]
 __kemari_packages: >-
   {{ kemari_package_files | map('basename')
      | map('regex_replace', '^', __kemari_package_dir ~ '/') | list
-     or __kemari_package_names }}
+     or __kemari_package_names + __kemari_node.extras }}
 # The apt module cannot resolve the dependencies of several package files.
 __kemari_apt_install: >-
   apt-get install --yes --no-remove
