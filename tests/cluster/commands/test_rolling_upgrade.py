@@ -4,77 +4,103 @@
 import pytest
 
 from kmrtest import build
-from kmrtest.lab import base, faults, intruder, ledger, pacemaker, pair
+from kmrtest.lab import base, emulators, faults, intruder, pacemaker, pair
 from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.lab.protected import ProtectedVM
+from kmrtest.wait import now_us
 
-pytestmark = [pytest.mark.parallel, pytest.mark.lab(**ledger.LAB_OPTIONS)]
+# The first run builds the release.
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(3600),
+              pytest.mark.lab(**emulators.LAB_OPTIONS)]
+
+
+class ReleaseVM(ProtectedVM):
+    def create(self, command):
+        emulators.install(build.release_emulator())
+        super().create(command)
+
+
+@pytest.fixture
+def vm_class():
+    return ReleaseVM
 
 
 @pytest.fixture(autouse=True)
 def new_stage(monkeypatch):
     """Starts the lab with the release, and returns the build under test."""
     stage = build.stage()
+    build.release_emulator()
     monkeypatch.setenv("KEMARI_STAGE", str(build.release_stage()))
     return stage
 
 
-def test_upgrade_from_last_release(new_stage, guest):
-    def qemus():
-        return [(node, pair.qemu_pid(node, guest.name))
-                for node in guest.wait_protected()]
+def qemus():
+    return [(node, pair.qemu_pid(node)) for node in pair.sides()]
 
-    def upgrade(node):
-        before = qemus()
-        assert build.RELEASE in pair.on(node, "kemarid", "-V")
-        pair.on(node, "cp", "-a", "--remove-destination", f"{new_stage}/usr",
-                "/")
-        assert build.RELEASE not in pair.on(node, "kemarid", "-V")
-        # The new agent and kemarictl meet the old kemarid at first.
-        pair.on(node, "crm_resource", "--refresh", "--node", node)
-        pacemaker.settle()
-        guest.kemarictl(node, "protect")
-        faults.systemctl(node, "restart", "kemarid")
-        guest.kemarictl(node, "protect")
-        guest.write()
-        assert qemus() == before and not pair.failed_actions()
 
-    def fail_over(old, new):
-        assert tuple(guest.wait_protected()) == (old, new)
-        guest.kill(old)
-        pacemaker.wait_promoted(new, guest.resource)
-        guest.write()
-        assert "0x5a" in cmos(new, "i /b 0x71"), "the guest has rebooted"
+def upgrade(node, stage):
+    before = qemus()
+    assert build.RELEASE in pair.on(node, "kemarid", "-V")
+    pair.on(node, "cp", "-a", "--remove-destination", f"{stage}/usr", "/")
+    assert build.RELEASE not in pair.on(node, "kemarid", "-V")
+    emulators.install(build.emulator(), nodes=[node])
+    # The new agent and kemarictl meet the old kemarid at first.
+    pair.on(node, "crm_resource", "--refresh", "--node", node)
+    pacemaker.settle()
+    assert_kemarictl(node, "protect vm0", 0)
+    faults.systemctl(node, "restart", "kemarid")
+    assert_kemarictl(node, "protect vm0", 0)
+    assert qemus() == before and not pair.failed_actions()
 
-    def cmos(node, access):
-        guest.monitor(node, "o /b 0x70 0x7e")
-        return guest.monitor(node, access)
 
-    def run_tasks():
-        """`define` has every node check the VM, and needs all results."""
-        for node in base.nodes():
-            assert_kemarictl(node, f"define {guest.xml} --disks=replicated "
-                             "--origin=node1", 0)
+def run_tasks():
+    """`define` has every node check the VM, and needs all results."""
+    for node in base.nodes():
+        pair.shell(node, "kemarictl dumpxml vm0 >/run/vm0.xml")
+        assert_kemarictl(node, "define /run/vm0.xml", 0)
 
-    guest.define()
-    guest.install("node1")
-    pair.shell("node1", f"virsh define {guest.xml}")
-    guest.kemarictl("node1", "adopt")
-    guest.write()
-    first, second = guest.wait_protected()
-    third, = set(base.nodes()) - {first, second}
-    pacemaker.ban(guest.resource, third)
-    cmos(first, "o /b 0x71 0x5a")
 
-    upgrade(second)
+def test_upgrade_from_last_release(new_stage, vm):
+    def fail_over(fault):
+        primary, standby = pair.sides()
+        since_us = now_us()
+        fault(primary)
+        pair.wait_protected_again(since_us)
+        vm.assert_recovers(on=standby)
+
+    def drain(node, options="--accept-unprotected"):
+        assert_kemarictl(second, f"drain {node} {options}", 0)
+        pair.wait_protected()
+        assert node not in pair.sides()
+        assert_kemarictl(second, f"drain {node} --cancel", 0)
+        vm.assert_recovers()
+
+    first, second, third = vm.primary, vm.standby, vm.third
+    upgrade(second, new_stage)
     assert_kemarictl(second, f"drain {second}", 1, "too old for a spare")
     run_tasks()
-    fail_over(first, second)
-    upgrade(third)
+    # The new kemarid needs the vote of an old one.
+    pacemaker.ban("vm0-clone", third)
+    fail_over(faults.power_off)
+    pacemaker.clear("vm0-clone")
+
+    upgrade(third, new_stage)
     # The old node lacks this task. Waiting for it would take 62 s.
-    pair.on(third, "timeout", "50", "kemarictl", "resync", guest.name)
-    fail_over(second, first)
-    upgrade(first)
+    pair.on(third, "timeout", "50", "kemarictl", "resync", "vm0")
+    # The guest moves to the old node, to a new emulator, and back.
+    for node in second, first, second:
+        drain(node)
+    assert tuple(pair.sides()) == (third, first)
+    fail_over(faults.signal_qemu)
+
+    upgrade(first, new_stage)
+    pair.wait_for_output(first, "kemarictl status", "1 on an old emulator")
     with intruder.listen(third) as messages:
         run_tasks()
-        fail_over(first, second)
+        assert_kemarictl(first, "upgrade --all", 0, "up to date and protected")
     assert not any(b"<domain" in message.data for message in messages)
+    assert emulators.running() == [emulators.PATH.format("10.0")] * 2
+
+    since_us = now_us()
+    drain(pair.primary(), "")
+    assert pair.transitions(since_us, "INVITING", reason="to the spare")
