@@ -10,6 +10,8 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[1]
 TOP = TESTS.parent
 CACHE = Path(os.environ.get("KEMARI_CACHE", "/var/cache/kemari"))
+# ./quickstart runs the tests in a copy of the tree, which has no history.
+REPOSITORY = os.environ.get("KEMARI_REPOSITORY", TOP)
 
 RELEASE = "0.1.0"
 RELEASE_REVISION = "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd"
@@ -60,8 +62,9 @@ def release_stage():
                 ./autogen.sh
                 ./configure --prefix=/usr --sysconfdir=/etc --localstatedir=/var
                 make -j{os.cpu_count()} install DESTDIR={work}/stage"""
-            subprocess.run(["bash", "-o", "pipefail", "-ec", script, TOP],
-                           cwd=work, check=True)
+            subprocess.run(
+                ["bash", "-o", "pipefail", "-ec", script, REPOSITORY],
+                cwd=work, check=True)
             Path(work, "stage").rename(path)
     return path
 
@@ -75,7 +78,7 @@ def release_emulator():
                 qemu-patches | tar x
             qemu-patches/build"""
         return subprocess.check_output(
-            ["bash", "-o", "pipefail", "-ec", script, TOP], cwd=work,
+            ["bash", "-o", "pipefail", "-ec", script, REPOSITORY], cwd=work,
             text=True).split()[-1]
 
 
