@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Several checkpoints in flight, with a shared disk and a long round trip."""
 
+import os
+import signal
+import socket
+import struct
 import time
 
 import pytest
@@ -12,6 +16,8 @@ from kmrtest.engine.replicated import BLOCK, MIB, OUT, Vm, two_nodes
 pytestmark = pytest.mark.parallel
 
 ROUND_TRIP_MS = 400
+STREAM_MS = 2000
+HEARTBEAT = struct.pack(">4sIQ", b"KMRB", 0, 0)
 
 
 class DistantVm(Vm):
@@ -78,6 +84,38 @@ def test_shared_disk_write_waits_for_its_own_acknowledgement(distant):
     poll("the write to reach the disk", distant.last_write_is_on_disk)
     held_ms = (time.monotonic() - submitted) * 1000
     assert held_ms >= ROUND_TRIP_MS, "it was written before the acknowledgement"
+
+
+class RelayedVm(Vm):
+    """The test can send messages in the name of its standby."""
+
+    def migrate(self):
+        standby = self.standby.machine
+        standby.command("migrate-incoming", uri="tcp:127.0.0.1:0")
+        port = standby.command("query-migrate")["socket-address"][0]["port"]
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            self.primary.machine.command(
+                "migrate", uri=f"tcp:127.0.0.1:{listener.getsockname()[1]}")
+            self.stream = listener.accept()[0]
+        link.relay(self.stream, port)
+
+
+def test_standby_that_does_not_read_is_kept_while_it_sends_heartbeats(qemu):
+    a, b = two_nodes(qemu, MIB)
+    a.memory_mib = b.memory_mib = 128
+    vm = RelayedVm(a)
+    vm.protect(b, max_in_flight=4, timeout_ms=STREAM_MS, interval_ms=10000,
+               busy_timeout_ms=60000, staging=1024 * MIB)
+    for offset in range(32 * MIB, 64 * MIB, MIB):
+        a.bus.write(offset, os.urandom(MIB))
+    b.machine.process.send_signal(signal.SIGSTOP)
+    a.machine.command("stop")  # Its checkpoint exceeds the sockets' buffers.
+
+    for _ in range(30):
+        vm.stream.sendall(HEARTBEAT)
+        time.sleep(STREAM_MS / 10000)
+    a.assert_state("protected")
+    assert "accepted no data" in a.machine.wait_state("holding")["reason"]
 
 
 def test_handover_waits_for_all_checkpoints(distant):

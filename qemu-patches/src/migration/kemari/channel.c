@@ -79,10 +79,20 @@ uint32_t kemari_channel_timeout_ms(void)
            MAX(kemari.timeout_ms, kemari.busy_timeout_ms) : kemari.timeout_ms;
 }
 
+/*
+ * Returns how long the peer may leave data unread.  A pipelined checkpoint has
+ * to wait while the standby is busy with the previous one.
+ */
+static uint32_t unread_timeout_ms(void)
+{
+    return MAX(kemari_channel_timeout_ms(),
+               kemari.max_in_flight > 1 ? kemari.busy_timeout_ms : 0);
+}
+
 /* Also times out data that the peer's kernel does not acknowledge. */
 static void set_tcp_timeout(QIOChannel *ioc)
 {
-    unsigned ms = kemari_channel_timeout_ms();
+    unsigned ms = unread_timeout_ms();
 
     setsockopt(get_socket(ioc)->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms,
                sizeof(ms));
@@ -186,6 +196,30 @@ static bool poll_until(QIOChannel *ioc, short event, int64_t end_us)
     return n != 0;
 }
 
+static int unread_input(QIOChannel *ioc)
+{
+    int bytes = 0;
+
+    ioctl(get_socket(ioc)->fd, FIONREAD, &bytes);
+    return bytes;
+}
+
+/* Waits for POLLOUT until @end_us, as long as the peer's heartbeats arrive. */
+static bool wait_for_busy_peer(QIOChannel *ioc, int64_t end_us)
+{
+    int seen = 0, input;
+
+    while (g_get_monotonic_time() < end_us &&
+           (input = unread_input(ioc)) > seen) {
+        seen = input;
+        if (poll_until(ioc, POLLOUT,
+                       g_get_monotonic_time() + kemari.timeout_ms * 1000LL)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Waits for POLLIN or POLLOUT.  Fails after kemari_channel_timeout_ms(). */
 static bool wait_for(QIOChannel *ioc, short event, Error **errp)
 {
@@ -201,6 +235,10 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
         qatomic_set(&stalled, true);
         ready = poll_until(ioc, event, since_us + timeout_ms * 1000LL);
         qatomic_set(&stalled, false);
+    }
+    if (!ready && event == POLLOUT) {
+        ready = wait_for_busy_peer(ioc,
+                                   since_us + unread_timeout_ms() * 1000LL);
     }
     stat64_set(&kemari.waiting_us, 0);
     blocked_us += g_get_monotonic_time() - since_us;

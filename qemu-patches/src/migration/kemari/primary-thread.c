@@ -56,9 +56,8 @@
 #include "wire.h"
 
 /*
- * A checkpoint is pipelined only if at most this much is in flight.  A busy
- * standby does not read, and TCP_USER_TIMEOUT drops a peer whose buffer stays
- * full.
+ * A checkpoint is pipelined only if at most this much is in flight.  No
+ * acknowledgement is read while a full socket blocks the sender.
  */
 #define KEMARI_PIPELINE_BYTES (128 * KiB)
 
