@@ -12,6 +12,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.engine import replicated
+from kmrtest.engine.faulty_disk import FailingDisk
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BLOCK, GIB, MIB, OUT, REGION, ZEROES,
                                        Node, Vm, differing, fill)
@@ -345,17 +346,51 @@ def test_stuck_file_does_not_block_a_device_reset(qemu):
     a.assert_state("protected")
 
 
+@pytest.mark.parametrize("flags", [("pwrite", "ftruncate"), ("hang",)],
+                         ids="-".join)
+def test_stuck_file_does_not_stall_a_guest_without_standby(qemu, flags):
+    vm, a, b = idle_pair(qemu)
+    vm.lose_standby()
+    for name in flags:
+        a.flag(name).touch()
+    vm.submit((OUT, 9 * REGION, BLOCK))
+    vm.reset()  # The main loop waits for that write.
+    write(vm, 11)
+    a.cut_power()
+    assert a.durable() and b.durable() and not a.marks()
+    for name in flags:
+        a.flag(name).unlink()
+    assert_full_resync(vm, a, b, "has had an I/O error")
+
+    wait_cleared(a, b)
+    write_alone(vm, 13)
+    a.cut_power()
+    assert reboot(vm, a, b) == USED
+
+
 def test_write_waits_if_nothing_can_be_invalidated(qemu):
     vm, a, b = idle_pair(qemu)
     vm.lose_standby()
     a.flag("pwrite").touch()
     a.flag("ftruncate").touch()
+    a.path = shutil.move(a.path, a.path + ".moved")
     vm.submit((OUT, 9 * REGION, BLOCK))
-    poll("a report", lambda: "wait for it" in "".join(a.reports("failed")))
+    poll("a report", lambda: "writes wait" in "".join(a.reports("failed")))
     assert not vm.is_done() and a.read(9 * REGION, BLOCK) == bytes(BLOCK)
     a.flag("ftruncate").unlink()
     vm.wait_done()
     assert not a.durable()
+
+
+def test_file_is_unused_if_no_image_can_be_flagged(qemu):
+    a, b = (BitmapNode(qemu, name) for name in "ab")
+    with FailingDisk.attach(a):
+        vm = Vm(a)
+        vm.protect(b)
+        a.flag("hang").touch()
+        write_alone(vm, 9)
+        assert "extended attributes" in a.reports()[-1]
+        assert not a.durable() and not b.durable()
 
 
 def test_file_is_refused_once_the_guest_has_run(qemu):

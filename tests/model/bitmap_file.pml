@@ -43,6 +43,7 @@ typedef Content {
 bit cache[2], disk[2];
 Content file[2];
 bool by_last[2]; /* The last QEMU of this node has written the file. */
+bool flagged[2]; /* It has flagged the image. */
 
 /* Its QEMU. */
 bool up[2], has_file[2];
@@ -117,8 +118,10 @@ bit old_disk;
 #endif
 #ifdef ANY_WRITER
 #define BY_LAST(n) true
-#else
+#elif defined(IGNORE_FLAG)
 #define BY_LAST(n) by_last[n]
+#else
+#define BY_LAST(n) (by_last[n] && !flagged[n])
 #endif
 #ifdef CLEAR_DIRTY
 #define CLEAN(n) true
@@ -182,7 +185,7 @@ inline start(n, with_file)
     up[n] = true; has_file[n] = with_file; clean[n] = true;
     WHEN(with_file && BY_LAST(n) && file[n].id,
          COPY(memory[n], file[n]); binding[n] = true);
-    by_last[n] = false
+    by_last[n] = false; flagged[n] = false
 }
 
 inline join(n, peer_has_file)
@@ -223,6 +226,10 @@ end:
     :: d_step { binding[n] -> fail(n) }
     :: d_step { binding[n] -> EMPTY(file[n]); fail(n) }
     :: d_step { binding[n] -> begin_write(n); land(n); end_write(); fail(n) }
+    :: d_step {
+        binding[n] -> flagged[n] = true; memory[n].id = 0; binding[n] = false;
+        others = others && n != P
+    }
 #endif
     od
 }

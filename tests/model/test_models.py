@@ -196,6 +196,7 @@ BROKEN = [
     "bitmap_file FAILS GIVE_UP",
     "bitmap_file FAILS REVOKE_EARLY",
     "bitmap_file FAILS REVOKE_ANY",
+    "bitmap_file FAILS IGNORE_FLAG",
     "bitmap_file OLD_QEMU ANY_WRITER",
     "bitmap_file JOINS=1 RESTORE ANY_POSITION",
     # The rest takes minutes, and up to 5 GiB.

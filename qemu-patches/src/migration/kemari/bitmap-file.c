@@ -10,9 +10,10 @@
  * 1. The file is durably empty.  That also works on a full file system.
  * 2. The standby has emptied its file, after a REVOKE record.  Ours is useless
  *    without it.
+ * 3. An image has the flag of image-flag.h.
  *
- * If neither is possible, the write keeps waiting.  Nothing else could tell the
- * next QEMU that it took place.
+ * The last one works whenever the write itself can.  So a replica uses the file
+ * only if one of its images supports that flag.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -30,16 +31,22 @@
 #include "system/block-backend.h"
 #include "system/runstate.h"
 #include "bitmap-file.h"
+#include "image-flag.h"
 #include "poweroff.h"
 #include "state.h"
 #include "write-intent.h"
 
-#define FILE_MAGIC "KMRBMAP1"
+/* A QEMU that knows only the old magic would ignore an image's flag. */
+#define FILE_MAGIC "KMRBMAP2"
+#define FILE_MAGIC_OLD "KMRBMAP1"
 #define FILE_MAX_BYTES (1 * MiB)
 
 /* A file that takes this long for one write counts as stuck. */
 #define STUCK_MS 2000
 #define RETRY_US G_USEC_PER_SEC
+
+/* After this time, no revocation is expected any more. */
+#define GIVE_UP_US (3 * G_USEC_PER_SEC)
 
 /* A later ctime means that another program has written or copied the file. */
 #define CTIME_SLACK_US G_USEC_PER_SEC
@@ -56,7 +63,7 @@ typedef struct QEMU_PACKED KemariFile {
     uint64_t written_us;        /* since 1970 */
     QemuUUID data_id;
     QemuUUID writer;
-    KemariDigest layout;        /* see digest_layout() */
+    KemariDigest layout;        /* see describe_disks() */
     KemariPairing pairing;
     uint32_t n_disks;
     KemariFileDisk disk[];
@@ -67,13 +74,15 @@ KemariBitmap kemari_bitmap;
 /* Protected by kemari_disks.lock */
 static struct {
     int fd;
-    QemuUUID data_id, writer;
+    QemuUUID data_id, writer, previous;
     KemariDigest layout;
     KemariFile *loaded;         /* until the disks are known */
-    QemuThread thread;
-    QemuCond cond;              /* for @due, and for kemari_bitmap.binding */
+    GPtrArray *images;          /* the paths that can be flagged */
+    QemuThread thread, watchdog;
+    QemuCond cond;              /* for @due, @busy and kemari_bitmap.binding */
     bool due;                   /* The thread has to store kemari_bitmap. */
     bool busy;                  /* It is doing so. */
+    int64_t give_up_us;         /* valid while @busy */
     uint64_t generation;        /* changes with the pairing's ID */
     QEMUTimer *stuck_timer;
     bool stuck;                 /* This attempt was reported as stuck. */
@@ -110,10 +119,12 @@ static KemariDigest checksum(const KemariFile *f)
 }
 
 /* Identifies the disks by their devices, images and sizes. */
-static void digest_layout(KemariDigest *digest)
+static void describe_disks(void)
 {
     g_autoptr(GString) text = g_string_new("");
 
+    g_clear_pointer(&file.images, g_ptr_array_unref);
+    file.images = g_ptr_array_new_with_free_func(g_free);
     GRAPH_RDLOCK_GUARD_MAINLOOP();
     for (unsigned i = 0; i < kemari_bitmap.n; i++) {
         KemariDisk *disk = kemari_bitmap.disk[i].disk;
@@ -124,8 +135,12 @@ static void digest_layout(KemariDigest *digest)
         }
         g_string_append_printf(text, "%s %" PRId64 " %s\n", disk->key,
                                disk->size, bs->filename);
+        if (kemari_image_flag_is_supported(bs->filename)) {
+            g_ptr_array_add(file.images, g_strdup(bs->filename));
+        }
     }
-    kemari_block_digest((uint8_t *)text->str, text->len, digest);
+    kemari_block_digest((uint8_t *)text->str, text->len, &file.layout);
+    kemari_bitmap.supported = file.images->len;
 }
 
 void kemari_bitmap_file_get_marks(const KemariBitmapDisk *disk,
@@ -274,6 +289,8 @@ static void *store_thread(void *opaque)
             qemu_cond_wait(&file.cond, &kemari_disks.lock);
         }
         file.busy = true;
+        file.give_up_us = g_get_monotonic_time() + GIVE_UP_US;
+        qemu_cond_broadcast(&file.cond);
         arm_stuck_timer();
         store();
         file.busy = file.stuck = false;
@@ -285,20 +302,66 @@ static void *store_thread(void *opaque)
 
 static void file_is_stuck(void *opaque)
 {
-    bool revoking;
-
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    if (!file.busy || !kemari_bitmap.binding) {
+    if (file.busy && kemari_bitmap.binding) {
+        if (!kemari_bitmap.others) {
+            kemari_write_intent_revoke();
+        }
+        arm_stuck_timer();
+    }
+}
+
+/* Lets writes go on without marks.  @remedy says why that is safe. */
+static void give_up(const char *remedy)
+{
+    if (kemari_bitmap.binding) {
+        kemari_bitmap_file_report(KEMARI_BITMAP_FILE_STATUS_FAILED,
+                                  "the bitmap file is stuck, so %s", remedy);
+        kemari_bitmap_file_invalidate(KEMARI_DOUBT_IO_ERROR);
+        kemari_bitmap.binding = kemari_bitmap.others = false;
+        wake_waiters();
+    }
+}
+
+/* This drops the lock. */
+static void flag_image(void)
+{
+    g_autoptr(GPtrArray) images = g_ptr_array_ref(file.images);
+    bool flagged;
+
+    file.give_up_us = g_get_monotonic_time() + RETRY_US;
+    qemu_mutex_unlock(&kemari_disks.lock);
+    flagged = kemari_image_flag_set(images, &file.writer);
+    qemu_mutex_lock(&kemari_disks.lock);
+    if (!file.busy || images != file.images) {
         return;
     }
-    revoking = !kemari_bitmap.others && kemari_write_intent_revoke();
-    if (!revoking && !file.stuck) {
+    if (flagged) {
+        give_up("a crash will cause a full resync");
+    } else if (!file.stuck) {
         file.stuck = true;
         kemari_bitmap_file_report(KEMARI_BITMAP_FILE_STATUS_FAILED,
-                                  "the bitmap file is stuck, and writes to "
-                                  "unmarked extents wait for it");
+                                  "the bitmap file and the images can't be "
+                                  "written, and writes wait for either");
     }
-    arm_stuck_timer();
+}
+
+/* The main loop cannot do this, because it may be draining a waiting write. */
+static void *watchdog_thread(void *opaque)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (;;) {
+        int64_t left_ms = (file.give_up_us - g_get_monotonic_time()) / 1000;
+
+        if (!file.busy || !kemari_bitmap.binding) {
+            qemu_cond_wait(&file.cond, &kemari_disks.lock);
+        } else if (left_ms > 0) {
+            qemu_cond_timedwait(&file.cond, &kemari_disks.lock, left_ms);
+        } else {
+            flag_image();
+        }
+    }
+    return NULL;
 }
 
 void kemari_bitmap_file_store(void)
@@ -349,22 +412,18 @@ void kemari_bitmap_file_wait_unbound(void)
 
 void kemari_bitmap_file_revoked(void)
 {
-    if (kemari_bitmap.binding) {
-        kemari_bitmap_file_report(KEMARI_BITMAP_FILE_STATUS_FAILED,
-                                  "the bitmap file is stuck, so the standby "
-                                  "has emptied its own");
-        kemari_bitmap_file_invalidate(KEMARI_DOUBT_IO_ERROR);
-        kemari_bitmap.binding = kemari_bitmap.others = false;
-        wake_waiters();
-    }
+    give_up("the standby has emptied its own");
 }
 
 void kemari_bitmap_file_set_disks(void)
 {
     g_autofree KemariFile *f = g_steal_pointer(&file.loaded);
 
-    digest_layout(&file.layout);
-    if (!f) {
+    describe_disks();
+    if (!kemari_bitmap.supported) {
+        kemari_bitmap_file_invalidate(KEMARI_DOUBT_UNSUPPORTED);
+        kemari_bitmap.doubt = KEMARI_DOUBT_UNSUPPORTED;
+    } else if (!f) {
         kemari_bitmap_file_invalidate(KEMARI_DOUBT_DISKS_CHANGED);
     } else if (kemari_poweroff_guest_has_run()) {
         /* An ordinary incoming migration has let the guest write unmarked. */
@@ -372,6 +431,8 @@ void kemari_bitmap_file_set_disks(void)
     } else if (be32_to_cpu(f->n_disks) != kemari_bitmap.n ||
                memcmp(&f->layout, &file.layout, sizeof(file.layout))) {
         kemari_bitmap.doubt = KEMARI_DOUBT_DISKS_CHANGED;
+    } else if (kemari_image_flag_test(file.images, &file.previous)) {
+        kemari_bitmap.doubt = KEMARI_DOUBT_IO_ERROR;
     } else {
         /* The next QEMU believes the file only if this one has written it. */
         decode(f);
@@ -399,7 +460,8 @@ static KemariDoubt load(const QemuUUID *previous)
         return KEMARI_DOUBT_EMPTY;
     }
     if (size < file_size(be32_to_cpu(f->n_disks)) ||
-        memcmp(f->magic, FILE_MAGIC, sizeof(f->magic))) {
+        (memcmp(f->magic, FILE_MAGIC, sizeof(f->magic)) &&
+         memcmp(f->magic, FILE_MAGIC_OLD, sizeof(f->magic)))) {
         return KEMARI_DOUBT_DAMAGED;
     }
     digest = checksum(f);
@@ -450,6 +512,7 @@ void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
     file.fd = fd;
     file.data_id = data_uuid;
     file.writer = writer_uuid;
+    file.previous = previous_uuid;
     doubt = load(&previous_uuid);
     qemu_cond_init(&file.cond);
     file.stuck_timer = timer_new_ms(QEMU_CLOCK_REALTIME, file_is_stuck, NULL);
@@ -459,6 +522,8 @@ void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
         kemari_bitmap.open = true;
     }
     qemu_thread_create(&file.thread, "kemari/bitmap", store_thread, NULL,
+                       QEMU_THREAD_DETACHED);
+    qemu_thread_create(&file.watchdog, "kemari/bmapwdt", watchdog_thread, NULL,
                        QEMU_THREAD_DETACHED);
     /* A standby attaches its disks in x-kemari-prepare. */
     if (!runstate_check(RUN_STATE_INMIGRATE) &&

@@ -30,6 +30,7 @@ typedef enum KemariDoubt {
     KEMARI_DOUBT_IO_ERROR,
     KEMARI_DOUBT_PEER,
     KEMARI_DOUBT_DIFFERENCE,
+    KEMARI_DOUBT_UNSUPPORTED,
     KEMARI_DOUBT__MAX,
 } KemariDoubt;
 
@@ -75,6 +76,7 @@ typedef struct KemariBitmapDisk {
 
 typedef struct KemariBitmap {
     bool open;
+    bool supported;             /* It is open, and an image can be flagged. */
     KemariBitmapDisk *disk;     /* in the order of kemari_disks */
     unsigned n;
     KemariPairing pairing;

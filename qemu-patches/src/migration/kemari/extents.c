@@ -59,6 +59,7 @@ static const char *const doubt_text[KEMARI_DOUBT__MAX] = {
     [KEMARI_DOUBT_IO_ERROR] = "has had an I/O error",
     [KEMARI_DOUBT_PEER] = "was emptied, because its peer had no usable one",
     [KEMARI_DOUBT_DIFFERENCE] = "has missed a difference between the replicas",
+    [KEMARI_DOUBT_UNSUPPORTED] = "needs an image file with extended attributes",
 };
 
 static size_t extent_regions(const KemariDisk *disk)
@@ -248,7 +249,7 @@ bool kemari_extents_handshake(QIOChannel *ioc, Error **errp)
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
         peer = theirs;
         ours = (KemariWireBitmap) {
-            kemari_bitmap.pairing, kemari_bitmap.open, kemari_bitmap.doubt,
+            kemari_bitmap.pairing, kemari_bitmap.supported, kemari_bitmap.doubt,
         };
     }
     swap_pairing(&ours.pairing);
@@ -329,7 +330,7 @@ size_t kemari_extents_sample(const KemariDisk *disk)
 
 void kemari_extents_joined(void)
 {
-    if (!kemari_bitmap.open) {
+    if (!kemari_bitmap.supported) {
         return;
     }
     kemari_bitmap.others |= kemari_bitmap.binding &&

@@ -28,6 +28,7 @@ system_ss.add(files(
   'guest-recovery.c',
   'handshake.c',
   'heartbeat.c',
+  'image-flag.c',
   'iothreads.c',
   'journal.c',
   'journal-pack.c',

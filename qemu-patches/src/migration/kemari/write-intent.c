@@ -161,18 +161,17 @@ void kemari_write_intent_acknowledged(const KemariRecords *records,
     }
 }
 
-bool kemari_write_intent_revoke(void)
+void kemari_write_intent_revoke(void)
 {
     if (!kemari_disks.n || !kemari_journal.joined ||
         (kemari.state != KEMARI_STATE_IN_SYNC &&
          kemari.state != KEMARI_STATE_PROTECTED)) {
-        return false;
+        return;
     }
     kemari_journal_queue_region(kemari_disks.disk[0], KEMARI_RECORD_REVOKE, 0,
                                 0);
     kemari_journal.n_needed = kemari_journal.n_queued;
     kemari_trigger_request(KEMARI_REASON_WRITE);
-    return true;
 }
 
 /* This flush bypasses the journal, because no output has to wait for it. */

@@ -60,10 +60,10 @@ void kemari_write_intent_acknowledged(const KemariRecords *records,
 /**
  * kemari_write_intent_revoke:
  *
- * Ask the standby to empty its bitmap file.  Returns false unless this is the
- * primary of a pair.  Called with the BQL and kemari_disks.lock held.
+ * Ask the standby to empty its bitmap file, if this is the primary of a pair.
+ * Called with the BQL and kemari_disks.lock held.
  */
-bool kemari_write_intent_revoke(void);
+void kemari_write_intent_revoke(void);
 
 /**
  * kemari_write_intent_schedule:
