@@ -19,7 +19,8 @@ FAULTS = "lose_standby", "fail_over"
 
 
 def measure(qemu, disk_mib, memory_mib):
-    vm = SpareVm(qemu, disk_mib * MIB, memory_mib, timeout_s=900)
+    # Kept memory would add a copy for each killed QEMU.
+    vm = SpareVm(qemu, disk_mib * MIB, memory_mib, arguments=[], timeout_s=900)
     for fault in FAULTS:
         vm.add_spare()
         vm.scatter(1000)
