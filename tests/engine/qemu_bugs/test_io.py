@@ -16,7 +16,7 @@ pytestmark = pytest.mark.parallel
 
 
 def test_retried_request(qemu, bug):
-    """Patch 0005: virtio-blk parses a request wrongly when it retries it."""
+    """virtio-blk parses a request wrongly when it retries it."""
     image, sector = qemu.image("disk", MIB), 8
     bus = qemu.bus()
     machine = qemu.start(
@@ -41,7 +41,7 @@ def test_retried_request(qemu, bug):
 
 
 def test_failed_image(qemu, bug):
-    """Patch 0005: activating an image that has failed reports success."""
+    """Activating an image that has failed reports success."""
     image = qemu.image("bad.qcow2", 64 * MIB, "qcow2")
     with open(image, "r+b") as file:
         file.seek(40)
@@ -57,7 +57,7 @@ def test_failed_image(qemu, bug):
 
 
 def test_missing_snapshot(qemu, bug):
-    """Patch 0008: loadvm of an unknown snapshot leaves the guest stopped."""
+    """loadvm of an unknown snapshot leaves the guest stopped."""
     image = qemu.image("disk.qcow2", MIB, "qcow2")
     machine = qemu.start("-accel", "tcg", "-M", "pc", "-m", "64",
                          "-drive", f"if=ide,format=qcow2,file={image}")
@@ -67,7 +67,7 @@ def test_missing_snapshot(qemu, bug):
 
 
 def test_drained_cd(qemu, bug):
-    """Patch 0009: stop hangs while a CD is read by PIO."""
+    """The command stop hangs while a CD is read by PIO."""
     drive = AhciCdrom(qemu, latency_ms=500)
     drive.prepare_read(0)
     drive.issue()
@@ -77,7 +77,7 @@ def test_drained_cd(qemu, bug):
 
 
 def test_reset_cd(qemu, bug):
-    """Patch 0009: a PIO read outlives a reset. QEMU 10.0 even crashes."""
+    """A PIO read outlives a reset. QEMU 10.0 even crashes."""
     drive = AhciCdrom(qemu, latency_ms=2000)
     drive.prepare_read(0)
     drive.issue()
@@ -89,7 +89,7 @@ def test_reset_cd(qemu, bug):
 
 
 def test_computed_primes(qemu, bug):
-    """Patch 0013: TLS credentials generate DH parameters in the main loop."""
+    """TLS credentials generate DH parameters in the main loop."""
     machine = qemu.start(*QTEST, "-M", "none")
     before, count = machine.cpu_s(), 10  # The time of one search is random.
     for number in range(count):
@@ -101,7 +101,7 @@ def test_computed_primes(qemu, bug):
 
 
 def test_unflushed_write(qemu, emulator, bug):
-    """Patch 0047: a write with FUA completes without a flush."""
+    """A write with FUA completes without a flush."""
     image, library = qemu.image("disk", MIB), qemu.path("no-flush.so")
     subprocess.run([os.environ.get("CC", "gcc"), "-shared", "-fPIC", "-x", "c",
                     "-o", library, "-"], check=True, text=True,

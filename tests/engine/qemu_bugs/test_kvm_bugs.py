@@ -43,7 +43,7 @@ def suspend(thread):
 
 
 def test_loaded_tsc(qemu, boot, bug):
-    """Patch 0006: the TSC goes backwards when a state is loaded."""
+    """The TSC goes backwards when a state is loaded."""
     snapshots = qemu.image("snapshots", 512, "qcow2")
     machine = boot("tsc", "-drive", f"if=none,file={snapshots}")
     # loadvm resets the TSC first. Sometimes the snapshot's TSC is less than a
@@ -60,7 +60,7 @@ def test_loaded_tsc(qemu, boot, bug):
 
 
 def test_two_pausers(boot, bug):
-    """Patch 0007: two threads that pause the vCPUs at once deadlock."""
+    """Two threads that pause the vCPUs at once deadlock."""
     machine = boot("pause", "-smp", "2")
     slow_vcpu = machine.command("query-cpus-fast")[1]["thread-id"]
     suspend(slow_vcpu)
@@ -80,7 +80,7 @@ def test_two_pausers(boot, bug):
 
 
 def test_watchdog_nmi(boot, bug):
-    """Patch 0007: a watchdog's NMI deadlocks a thread that pauses the vCPUs."""
+    """A watchdog's NMI deadlocks a thread that pauses the vCPUs."""
     machine = boot("pause", "-device", "ib700",
                    "-action", "watchdog=inject-nmi")
     with bug(QemuError, "timed out"):

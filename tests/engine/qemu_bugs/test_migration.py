@@ -53,7 +53,7 @@ def migrate_around(qemu, source, bus, target, action):
 
 
 def test_lost_pages(qemu, kernel, bug):
-    """Patch 0001: TCG does not log a second write to a page."""
+    """TCG does not log a second write to a page."""
     start = 160 * MIB  # This is in the second RAM block.
     arguments = ["-accel", "tcg,thread=multi", "-M", "pc", "-m", "256",
                  "-kernel", kernel("dirty", counters=start)]
@@ -77,7 +77,7 @@ def test_lost_pages(qemu, kernel, bug):
 
 
 def test_flash_commands(qemu, bug):
-    """Patch 0004: the dirty log misses what flash commands change."""
+    """The dirty log misses what flash commands change."""
     def start(name, *arguments):
         flash = qemu.image(name, MIB)
         return qemu.start(*arguments, "-M", "pc", "-m", "128",
@@ -101,7 +101,7 @@ def test_flash_commands(qemu, bug):
 
 
 def test_received_fis(qemu, bug):
-    """Patch 0004: the dirty log misses what AHCI reports to the guest."""
+    """The dirty log misses what AHCI reports to the guest."""
     source, target = AhciCdrom(qemu), AhciCdrom(qemu, "-S", *INCOMING)
     source.prepare_read(0)
     migrate_around(qemu, source.machine, source.bus, target.machine,
@@ -112,7 +112,7 @@ def test_received_fis(qemu, bug):
 
 
 def test_ballooned_page(qemu, bug):
-    """Patch 0004: the dirty log misses a page that the balloon discards."""
+    """The dirty log misses a page that the balloon discards."""
     page, request = 4 * MIB, 2 * MIB
     bus = qemu.bus()
     arguments = ["-M", "pc", "-m", "64", "-device", "virtio-balloon,addr=5"]
@@ -141,7 +141,7 @@ def migrated_port(qemu, connected):
 
 
 def test_early_port(qemu, bug):
-    """Patch 0010: a virtio-serial port writes before its VM runs."""
+    """A virtio-serial port writes before its VM runs."""
     port = migrated_port(qemu, connected=True)
     with bug():
         assert not port.has_output(0.5), "the paused VM has sent output"
@@ -150,7 +150,7 @@ def test_early_port(qemu, bug):
 
 
 def test_mute_port(qemu, bug):
-    """Patch 0010: a port that is connected after a migration never writes."""
+    """A port that is connected after a migration never writes."""
     port = migrated_port(qemu, connected=False)
     port.run()
     port.machine.run_state()  # By the reply, QEMU has tried to write.
@@ -160,7 +160,7 @@ def test_mute_port(qemu, bug):
 
 
 def test_miscounted_port(qemu, bug):
-    """Patch 0010: a port that is closed after a migration leaks a buffer."""
+    """A port that is closed after a migration leaks a buffer."""
     port = migrated_port(qemu, connected=True)
     port.run()
     port.disconnect()

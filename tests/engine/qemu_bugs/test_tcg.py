@@ -23,14 +23,14 @@ def survives(machine, seconds):
 
 
 def test_wrong_section(qemu, kernel, bug):
-    """Patch 0002: a vCPU aborts when another one changes the memory map."""
+    """A vCPU aborts when another one changes the memory map."""
     machine = qemu.start(*MACHINE, "-smp", "2", "-kernel", kernel("sections"))
     with bug():
         assert survives(machine, 10), machine.stderr_text()
 
 
 def test_busy_tss(qemu, kernel, bug):
-    """Patch 0003: permitted port I/O raises #GP (0x4d) in a nested guest."""
+    """Permitted port I/O raises #GP (0x4d) in a nested guest."""
     machine = qemu.start(*MACHINE, *DEBUG_EXIT, "-cpu", "qemu64,+svm", "-S",
                          "-kernel", kernel("busy-tss"))
     machine.send("cont")
@@ -51,7 +51,7 @@ def test_resume_flag(qemu, kernel, bug):
 
 
 def test_lost_interrupt(qemu, kernel, bug):
-    """Patch 0003: a guest with one vCPU misses a virtio interrupt."""
+    """A guest with one vCPU misses a virtio interrupt."""
     machine = qemu.start(
         *MACHINE, "-blockdev", "null-co,node-name=disk", "-device",
         "virtio-blk-pci,drive=disk,addr=5,disable-modern=on,queue-size=1024",
