@@ -37,7 +37,7 @@ EXTRA_DIST += tests/bench tests/cluster tests/component tests/engine \
 	tests/fuzz tests/guest tests/harness tests/kmrtest tests/lab tests/model \
 	tests/system tests/tools
 EXTRA_DIST += tests/README.md tests/conftest.py tests/expected-skips \
-	tests/pytest.ini tests/sandbox
+	tests/gate.list tests/pytest.ini tests/sandbox
 
 # Programs that pytest runs are noinst_PROGRAMS, so that no test calls make.
 # Programs in a fragment name their libraries themselves, as in

@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from kmrtest import build
+from kmrtest.plugin import inputs
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -14,6 +15,7 @@ TIERED = """
 def test_qemu_killed(): pass
 @pytest.mark.ci
 def test_node_fenced(): pass
+def test_restore(): pass
 def test_campaign(): pass
 """
 
@@ -24,6 +26,9 @@ def run(pytester, monkeypatch):
     for name in "conftest.py", "pytest.ini":
         shutil.copy(build.TESTS / name, pytester.path)
     (pytester.path / "expected-skips").write_text("*::test_listed no network")
+    (pytester.path / "gate.list").write_text("sample/restore")
+    (pytester.path / "manifest").write_text("1  kemarid/main.c")
+    monkeypatch.setenv("KEMARI_MANIFEST", str(pytester.path / "manifest"))
     monkeypatch.setenv("PYTHONPATH", str(build.TESTS))
     monkeypatch.setenv("KEMARI_RESULTS", str(pytester.path / "results"))
 
@@ -39,9 +44,46 @@ def assert_ends(result, passed=0, failed=0, skipped=0):
     assert (result.ret != 0) == (failed > 0)
 
 
-@pytest.mark.parametrize("tier, count", [("quick", 1), ("ci", 2), ("full", 3)])
+@pytest.mark.parametrize("tier, count", [
+    ("quick", 1), ("ci", 2), ("gate", 3), ("full", 4)])
 def test_tier_includes_the_shorter_ones(run, tier, count):
     assert_ends(run(TIERED, "--tier", tier), passed=count)
+
+
+def test_gate_fails_without_a_listed_test_or_over_its_budget(run):
+    assert_ends(run(TIERED.replace("restore", "renamed"), "--tier=gate"),
+                failed=1)
+    assert_ends(run(TIERED, "--tier=gate", "--budget=0"), passed=3, failed=1)
+
+
+def test_all_tests_of_the_gate_exist(pytester, monkeypatch):
+    monkeypatch.chdir(build.TESTS)
+    assert pytester.runpytest_subprocess("--assert=plain", "--tier=gate",
+                                         "--list").ret == 0
+
+
+def test_result_is_valid_until_an_input_changes(run, pytester):
+    def result_with(manifest):
+        (pytester.path / "manifest").write_text(manifest)
+        run(TIERED, "--report=report.md")
+        return (pytester.path / "report.md").read_text().split(" | ")[-4]
+
+    run(TIERED)
+    assert result_with("1  kemarid/main.c\n2  README.md") == "passed"
+    assert result_with("2  kemarid/main.c") == "outdated"
+    assert "passed earlier" not in run(TIERED, "--resume").stdout.str()
+
+
+@pytest.mark.parametrize("path, areas", [
+    ("kemarid/core/pair.c", "sim cluster system"),
+    ("kemarid/daemon/vm.c", "cluster system"),
+    ("qemu-patches/series", "engine cluster system"),
+    ("tests/model/test_a.py", "model system"),
+    ("docs/index.md", "system"), ("docs/test-report.md", "")])
+def test_inputs_of_each_area(path, areas):
+    assert areas.split() == [
+        area for area in ("model", "sim", "engine", "cluster", "system")
+        if inputs.is_input(path, f"{area}/test_a.py", False)]
 
 
 def test_names_select_tests(run):
@@ -106,10 +148,10 @@ def test_resumed_run_reports_each_revision(run, pytester, monkeypatch):
     run(source + "def test_third(): pass", "--report=report.md")
     report = (pytester.path / "report.md").read_text()
     pytest.LineMatcher(report.splitlines()).fnmatch_lines([
-        "| all | 2 | 0 | 0 | 1 | 0 |",
-        "| `first` | full | passed | * | old |",
-        "| `second` | full | passed | * | new |",
-        "| `third` | full | not run | 0 |  |"])
+        "| all | 2 | 0 | 0 | 0 | 1 | 0 |",
+        "| `first` | full | passed | * | old | * |",
+        "| `second` | full | passed | * | new | * |",
+        "| `third` | full | not run | 0 |  |  |"])
 
 
 def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
@@ -125,9 +167,9 @@ def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
     report = (pytester.path / "report.md").read_text()
     pytest.LineMatcher(report.splitlines()).fnmatch_lines([
         "The last run had 1 of these tests*",
-        "| `TestGood/boot` | full | passed | * | old | `boot_s` 1.23 |",
-        "| `TestBad/boot` | full | failed | * | old |  |",
-        "| `repeated` | full | passed | * | new |  |"])
+        "| `TestGood/boot` | full | passed | * | old | ???????? | `boot_s` 1.23 |",
+        "| `TestBad/boot` | full | failed | * | old | * |  |",
+        "| `repeated` | full | passed | * | new | * |  |"])
 
 
 def test_partial_run_keeps_the_coverage_of_a_larger_one(run, pytester):

@@ -9,22 +9,25 @@ from pathlib import Path
 import pytest
 
 from kmrtest import build, coverage
-from kmrtest.plugin import results
+from kmrtest.plugin import inputs, results
 from kmrtest.plugin.selection import TIERS, normalize, tier_of
 
-RESULTS = ("passed", "failed", "skipped", "not run")
-NOT_RUN = {"result": "not run", "seconds": 0, "revision": "", "figures": ""}
+RESULTS = ("passed", "failed", "skipped", "outdated", "not run")
+NOT_RUN = {"result": "not run", "seconds": 0, "revision": "", "inputs": "",
+           "figures": ""}
 TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|"
-                      r"(?: (.*) \|)?")
+                      r"(?: (\w+) \|)?(?: (.*) \|)?")
 GENERATED_TABLE = re.compile(r"(<!-- generated table: (\S+) -->\n).*?"
                              r"(<!-- end of table -->)", re.S)
 COVERAGE = re.compile(r"\n## Line coverage.*?a run of (\d+) tests\.\n", re.S)
 INTRODUCTION = """\
 # Test report
 
-`./quickstart test --full` generates this page. It shows the last result of each
-test, and the revision on which the test ran. Durations include setup. Their sum
-exceeds the duration of a run, because some tests run side by side.
+`./quickstart test --gate` and `--full` generate this page. It shows the last
+result of each test, its revision, and a hash of its inputs. A test is
+*outdated* if it has passed, but its inputs have changed since. Durations
+include setup. Their sum exceeds the duration of a run, because some tests run
+side by side.
 
 The figures are single measurements under emulation, with coverage counters in
 Kemari's programs. A figure's name ends with its unit.
@@ -65,10 +68,11 @@ def read_report(text):
         if line.startswith("### "):
             file = line.removeprefix("### ")
         elif row := TEST_ROW.fullmatch(line):
-            name, result, seconds, revision, figures = row.groups("")
+            name, result, seconds, revision, key, figures = row.groups("")
             reported[file, name.replace(r"\|", "|")] = {
                 "result": result, "seconds": float(seconds),
-                "revision": revision, "figures": figures}
+                "revision": revision, "inputs": key or "none",
+                "figures": figures}
     return reported
 
 
@@ -96,8 +100,16 @@ def update_tables(manual, records):
                                 f"generated table {', '.join(tables)}")
 
 
+def present_result(record, item):
+    if record["result"] not in ("passed", "outdated"):
+        return record["result"]
+    valid = record["inputs"] == inputs.key(item.nodeid)
+    return "passed" if valid else "outdated"
+
+
 def write_report(config, items):
-    recorded = {test: {**record, "figures": figures_of(record)}
+    recorded = {test: {"inputs": "none", **record,
+                       "figures": figures_of(record)}
                 for test, record in results.load(config).items()}
     path = config.option.report
     previous = path.read_text() if path.exists() else ""
@@ -107,7 +119,7 @@ def write_report(config, items):
         file, name = map(normalize, item.nodeid.split("::", 1))
         last = recorded.get(item.nodeid) or reported.get((file, name), NOT_RUN)
         records.append({**last, "tier": tier_of(item), "file": file,
-                        "name": name})
+                        "name": name, "result": present_result(last, item)})
     tests_in_run = sum(item.nodeid in recorded for item in items)
     path.write_text(render(records, tests_in_run, previous))
     update_tables(path.parent, recorded.values())
@@ -165,7 +177,7 @@ def render(records, tests_in_run, previous):
     text += coverage_section(previous, tests_in_run, len(records))
     text += "\n## Tests\n"
     for file, group in files.items():
-        columns = ["tier", "result", "seconds", "revision"]
+        columns = ["tier", "result", "seconds", "revision", "inputs"]
         if any(each["figures"] for each in group):
             columns.append("figures")
         text += table(f"### {file}", ["test", *columns],

@@ -3,7 +3,8 @@
 
 results.jsonl in the results directory has one object per finished test:
 "test" (pytest's node ID), "result" ("passed", "failed" or "skipped"),
-"seconds", "revision", and "properties" (what record_property() got).
+"seconds", "revision", "inputs" (see inputs.py), "seed", and "properties" (what
+record_property() got).
 """
 
 import collections
@@ -15,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from kmrtest import build
+from kmrtest.plugin import inputs
 from kmrtest.plugin.failures import log_directory
 from kmrtest.plugin.selection import keep, normalize
 
@@ -27,7 +29,10 @@ def pytest_addoption(parser):
     group.addoption("--results", type=Path, default=default, metavar="DIR",
                     help="where results and the logs of failures go")
     group.addoption("--resume", action="store_true",
-                    help="leave out the tests that have passed in --results")
+                    help="leave out the tests that have passed in --results, "
+                    "unless their inputs have changed")
+    group.addoption("--budget", type=float, metavar="MINUTES",
+                    help="fail if the run takes longer")
 
 
 def load(config):
@@ -41,7 +46,8 @@ def passed_before(config):
     if not config.option.resume:
         return set()
     return {test for test, record in load(config).items()
-            if record["result"] == "passed"}
+            if record["result"] == "passed"
+            and record.get("inputs") == inputs.key(test)}
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -67,6 +73,7 @@ class Recorder:
         self.resumed = len(passed_before(config))
         self.counts = collections.Counter(passed=self.resumed)
         self.session = None
+        self.began = time.monotonic()
 
     def print(self, line, **markup):
         terminal = self.config.pluginmanager.get_plugin("terminalreporter")
@@ -98,6 +105,7 @@ class Recorder:
                 "test": test, "result": worst.outcome,
                 "seconds": round(seconds, 1),
                 "revision": os.environ.get("KEMARI_REVISION", "unknown"),
+                "inputs": inputs.key(test), "seed": self.config.option.seed,
                 "properties": dict(phases[-1].user_properties)}), file=file)
         if host := dict(phases[-1].user_properties).get("l1"):
             self.print(f"L1 host: {host}")
@@ -122,6 +130,12 @@ class Recorder:
     def pytest_sessionfinish(self, session, exitstatus):
         if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.resumed:
             session.exitstatus = pytest.ExitCode.OK
+        minutes = (time.monotonic() - self.began) / 60
+        budget = self.config.option.budget
+        if budget is not None and minutes > budget:
+            self.print(f"The run took {minutes:.0f} minutes, and its budget "
+                       f"is {budget:g}.", red=True)
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_unconfigure(self):
         if not self.session:

@@ -28,7 +28,7 @@ def is_parallel(item):
 
 def is_batch(config, nodeid):
     """The full tier has no batch, because its exclusive tests measure speed."""
-    return config.option.tier == "ci" and nodeid.startswith(BATCH)
+    return config.option.tier in ("ci", "gate") and nodeid.startswith(BATCH)
 
 
 class Scheduling(LoadFileScheduling):

@@ -2,10 +2,12 @@
 """Selects tests by tier or by name, and sizes the random ones."""
 
 import difflib
+import functools
 
 import pytest
 
-TIERS = ("quick", "ci", "full")
+TIERS = ("quick", "ci", "gate", "full")
+MARKED_TIERS = TIERS[:2]
 
 
 def pytest_addoption(parser):
@@ -20,9 +22,19 @@ def pytest_addoption(parser):
                     help="first seed of the random tests (default: 1)")
 
 
+@functools.cache
+def gate_names(directory):
+    """Returns the tests that the release gate adds to the ci tier."""
+    lines = (directory / "gate.list").read_text().splitlines()
+    return {line for line in lines if line and not line.startswith("#")}
+
+
 def tier_of(item):
-    return next((tier for tier in TIERS[:-1] if item.get_closest_marker(tier)),
-                "full")
+    for tier in MARKED_TIERS:
+        if item.get_closest_marker(tier):
+            return tier
+    listed = gate_names(item.config.rootpath) & names_of(item)
+    return "gate" if listed else "full"
 
 
 def normalize(name):
@@ -66,8 +78,12 @@ def keep(config, items, is_wanted):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
+    known = set().union(*map(names_of, items))
+    if config.option.tier == "gate":
+        # A renamed test must not drop out of the gate.
+        for name in gate_names(config.rootpath):
+            check_known(name, known)
     if config.option.only:
-        known = set().union(*map(names_of, items))
         for name in config.option.only:
             check_known(name, known)
         wanted = set(map(normalize, config.option.only))
@@ -86,14 +102,17 @@ def pytest_collection_modifyitems(config, items):
 
 
 def pytest_generate_tests(metafunc):
-    """Makes one test per seed of a function with the `seeds` marker."""
+    """Makes one test per seed of a function with the `seeds` marker.
+
+    Its name has its number, so that it is the same with other seeds.
+    """
     marker = metafunc.definition.get_closest_marker("seeds")
     if not marker:
         return
     option = metafunc.config.option
     metafunc.parametrize("seed", [
-        pytest.param(option.seed + index, marks=[
-            getattr(pytest.mark, tier) for tier in TIERS[:-1]
+        pytest.param(option.seed + index, id=str(index + 1), marks=[
+            getattr(pytest.mark, tier) for tier in MARKED_TIERS
             if index < marker.kwargs.get(tier, 0)])
         for index in range(option.runs or max(marker.kwargs.values()))])
 

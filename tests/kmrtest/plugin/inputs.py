@@ -1,0 +1,60 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Hashes what a test depends on. A result is valid while that is unchanged.
+
+$KEMARI_MANIFEST is the output of sha256sum for the tree. ./quickstart makes it.
+"""
+
+import functools
+import hashlib
+import os
+import re
+from pathlib import Path
+
+from kmrtest import build
+
+HARNESS = r"tests/(conftest\.py|pytest\.ini|sandbox|kmrtest/\w+\.py)"
+BUILD_SYSTEM = r"configure\.ac|Makefile\.am"
+# The tests in any other directory depend on the whole tree.
+NARROW = {
+    "model": "tests/model/",
+    "sim": f"tests/sim/|kemarid/(?!kemarictl/|daemon/)|{BUILD_SYSTEM}",
+    "engine": "qemu-patches/|qualify/workload/|kemarid/.*devices|"
+              "tests/(engine|guest|lab|kmrtest)/",
+}
+MANUAL = re.compile(r"docs/|.*\.md$")
+TEST_FILE = re.compile(r"tests/.*test_\w+\.py$")
+# A run changes these itself.
+RESULTS = re.compile(r"docs/(test-report\.md|performance/|STATUS\.md)")
+READS_MANUAL = re.compile(r'"docs\b|\.md"')
+
+
+def is_input(path, test_file, reads_manual):
+    area = test_file.partition("/")[0]
+    if RESULTS.match(path):
+        return False
+    if area == "system" or path == f"tests/{test_file}":
+        return True
+    if MANUAL.match(path):
+        return reads_manual
+    return not TEST_FILE.match(path) and bool(
+        re.match(f"{HARNESS}|{NARROW.get(area, '')}", path))
+
+
+@functools.cache
+def _file_key(test_file):
+    manifest = os.environ.get("KEMARI_MANIFEST")
+    if not manifest:
+        return "unknown"
+    source = build.TESTS / test_file
+    reads_manual = source.is_file() and READS_MANUAL.search(source.read_text())
+    lines = [line for line in Path(manifest).read_text().splitlines()
+             if is_input(line.split(maxsplit=1)[1], test_file, reads_manual)]
+    if is_input("qemu-patches/series", test_file, False):
+        # This cache key also covers Debian's version of QEMU.
+        lines.append(build.emulator().parent.parent.name)
+    return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:8]
+
+
+def key(nodeid):
+    """Returns eight hex digits, or "unknown" outside ./quickstart."""
+    return _file_key(nodeid.partition("::")[0])
