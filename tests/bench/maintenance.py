@@ -84,11 +84,13 @@ def update_all(name):
 
 def set_spare(wanted):
     def has_settled():
-        spare = pair.status()["spare"]
+        spare = pair.status().get("spare")
         return (spare and spare["state"] == "following" and
                 spare["lag_ms"] < 2000 if wanted else not spare)
 
     for node in base.nodes():
+        wait_for(f"kemarid on {node}", lambda: pair.status(nodes=[node]),
+                 TIMEOUT_S, 1)
         configure.kemarid(node, "[replication]",
                           f"spare = {'yes' if wanted else 'no'}")
     wait_for("the spare's setting to apply", has_settled, TIMEOUT_S, 2)
