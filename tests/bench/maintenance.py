@@ -14,7 +14,7 @@ import time
 from bench.common import argument_parser
 from bench.reprotection import TIMEOUT_S, FullVM
 from kmrtest import build
-from kmrtest.lab import base, cluster, configure, disks, faults, pair
+from kmrtest.lab import base, cluster, configure, disks, faults, pacemaker, pair
 from kmrtest.wait import now_us, wait_for
 
 DISK_MIB = 1024
@@ -58,6 +58,11 @@ def unprotected_s(since_us, without):
 
     time.sleep(2)  # Polls would take CPU time from a short gap.
     wait_for(f"a pair without {without}", has_moved, TIMEOUT_S, 2)
+    # The events wait for Corosync, which can take longer than the gap.
+    return wait_for("the gap's events", lambda: sum_gaps(since_us), TIMEOUT_S)
+
+
+def sum_gaps(since_us):
     total_us, began_us = 0, None
     for event in pair.transitions(since_us):
         if event["to"] == "PROTECTED" and began_us:
@@ -65,7 +70,7 @@ def unprotected_s(since_us, without):
             began_us = None
         elif event["from"] == "PROTECTED" or event["to"] == "PRIMARY_LOST":
             began_us = began_us or event["mono_us"]
-    return total_us / 1e6
+    return not began_us and total_us / 1e6
 
 
 def update_all(name):
@@ -98,6 +103,7 @@ def set_spare(wanted):
 
 def lose_host(side, spare):
     set_spare(spare)
+    pacemaker.settle()  # It starts nothing while a lost host can't be fenced.
     node, since_us = pair.status()[side]["node"], now_us()
     faults.vanish(node)
     gap_s = unprotected_s(since_us, node)
