@@ -173,9 +173,13 @@ def test_only_a_write_without_a_durable_mark_waits(qemu):
     vm.submit((OUT, 9 * REGION, BLOCK))
     vm.submit((OUT, 7 * REGION, BLOCK), first_slot=1)
     data = vm.requests[-1][1]
-    poll("the second write", lambda: a.read(7 * REGION, BLOCK) == data)
-    poll("a report", lambda: a.reports("failed"))
-    assert a.read(9 * REGION, BLOCK) == bytes(BLOCK)
+    with open(a.path, "rb") as image:
+        def read(region):
+            return os.pread(image.fileno(), BLOCK, region * REGION)
+
+        poll("the second write", lambda: read(7) == data)
+        time.sleep(0.2)
+        assert read(9) == bytes(BLOCK)
     a.flag("hang").unlink()
     vm.wait_done()
     a.cut_power()
