@@ -27,6 +27,33 @@ MEMORY = {"kept": keep_for(), "plain": (), "numa": [
 
 
 @pytest.mark.ci
+def test_next_stream_starts_right_after_the_release(qemu, runs):
+    """A switch sends these commands while the last stream is still ending."""
+    arguments = (*qtest.QTEST, "-m", "16")
+    primary, standby = qemu.start(*arguments), None
+    primary.enable_kemari()
+    for generation in range(2, 2 * (runs or 10) + 2, 2):
+        old, standby = standby, qemu.start(*arguments, *qtest.INCOMING)
+        uri = "unix:" + qemu.path(f"stream{generation}")
+        settings = {"generation": generation, "confirm": True}
+        standby.command("x-kemari-prepare", instance=standby.instance,
+                        peer=primary.instance, **settings)
+        standby.enable_kemari()
+        standby.command("migrate-incoming", uri=uri)
+        if old:
+            primary.send("x-kemari-release", instance=primary.instance,
+                         generation=generation - 1)
+        primary.send("x-kemari-prepare", instance=primary.instance,
+                     peer=standby.instance, **settings)
+        primary.send("migrate", uri=uri)
+        for _ in range(3 if old else 2):
+            primary.receive("the switch")
+        poll("the new pair", lambda: primary.kemari()["state"] == "in-sync")
+        if old:
+            old.kill()
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("memory", MEMORY)
 def test_either_survivor_sends_only_the_log(qemu, memory):
     vm = SpareVm(qemu, arguments=MEMORY[memory])

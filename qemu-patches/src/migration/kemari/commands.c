@@ -168,7 +168,7 @@ void qmp_x_kemari_prepare(
      * Without a running migration, accept "none", "preparing" and "syncing".
      * The state stays "syncing" if "migrate" failed before its thread started.
      */
-    if (migration_is_running() || kemari_sync_channels_enabled() ||
+    if (!kemari_primary_wait_for_cleanup() || kemari_sync_channels_enabled() ||
         kemari_postcopy_enabled() || kemari_postcopy_source_is_frozen() ||
         (kemari.state != KEMARI_STATE_NONE &&
          !check_state(KEMARI_STATE_PREPARING, KEMARI_STATE_SYNCING, "preparing",

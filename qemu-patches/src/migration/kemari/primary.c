@@ -14,6 +14,7 @@
 #include "qemu/osdep.h"
 #include "migration/kemari.h"
 #include "migration/migration.h"
+#include "migration/misc.h"
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
 #include "qemu/lockable.h"
@@ -32,6 +33,10 @@
 #include "stream.h"
 #include "sync-channels.h"
 #include "trigger.h"
+
+/* This bounds the wait for an ending stream, which blocks the main loop. */
+#define CLEANUP_TIMEOUT_US (2 * G_USEC_PER_SEC)
+#define CLEANUP_POLL_US 500
 
 KemariPrimary kemari_primary;
 
@@ -176,6 +181,26 @@ void kemari_primary_ended(MigrationState *s)
         kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE,
                          "synchronization failed: %s", why);
     }
+}
+
+bool kemari_primary_wait_for_cleanup(void)
+{
+    MigrationState *s = migrate_get_current();
+    int64_t end_us = g_get_monotonic_time() + CLEANUP_TIMEOUT_US;
+    bool ending = !migration_is_running() ||
+                  s->state == MIGRATION_STATUS_CANCELLING ||
+                  (s->state == MIGRATION_STATUS_KEMARI &&
+                   kemari.state == KEMARI_STATE_NONE);
+
+    while (ending && s->migration_thread_running &&
+           g_get_monotonic_time() < end_us) {
+        /* The thread needs the BQL, and leaves the rest to a bottom half. */
+        bql_unlock();
+        g_usleep(CLEANUP_POLL_US);
+        bql_lock();
+        aio_poll(qemu_get_aio_context(), false);
+    }
+    return !s->migration_thread_running && !migration_is_running();
 }
 
 void kemari_primary_confirm(void)
