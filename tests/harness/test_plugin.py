@@ -167,7 +167,7 @@ def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
     report = (pytester.path / "report.md").read_text()
     pytest.LineMatcher(report.splitlines()).fnmatch_lines([
         "The last run had 1 of these tests*",
-        "| `TestGood/boot` | full | passed | * | old | ???????? | `boot_s` 1.23 |",
+        "| `TestGood/boot` | full | passed | * | old | * | `boot_s` 1.23 |",
         "| `TestBad/boot` | full | failed | * | old | * |  |",
         "| `repeated` | full | passed | * | new | * |  |"])
 

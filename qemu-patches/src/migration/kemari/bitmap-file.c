@@ -311,12 +311,12 @@ static void file_is_stuck(void *opaque)
     }
 }
 
-/* Lets writes go on without marks.  @remedy says why that is safe. */
-static void give_up(const char *remedy)
+/* Lets writes go on without marks.  @result completes the report. */
+static void give_up(const char *result)
 {
     if (kemari_bitmap.binding) {
         kemari_bitmap_file_report(KEMARI_BITMAP_FILE_STATUS_FAILED,
-                                  "the bitmap file is stuck, so %s", remedy);
+                                  "the bitmap file is stuck, so %s", result);
         kemari_bitmap_file_invalidate(KEMARI_DOUBT_IO_ERROR);
         kemari_bitmap.binding = kemari_bitmap.others = false;
         wake_waiters();
