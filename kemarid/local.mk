@@ -93,6 +93,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/disk_report.c kemarid/daemon/disk_report.h \
 	kemarid/daemon/dispatch.c kemarid/daemon/dispatch.h \
 	kemarid/daemon/domain_config.c kemarid/daemon/domain_config.h \
+	kemarid/daemon/emulator_request.c kemarid/daemon/emulator_request.h \
 	kemarid/daemon/domain_prepare.c kemarid/daemon/domain_prepare.h \
 	kemarid/daemon/engine_driver.c kemarid/daemon/engine_driver.h \
 	kemarid/daemon/frame_relay.c kemarid/daemon/frame_relay.h \

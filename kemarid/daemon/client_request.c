@@ -18,6 +18,7 @@
 #include "core/wire.h"
 #include "daemon/broadcast.h"
 #include "daemon/cluster_task.h"
+#include "daemon/emulator_request.h"
 #include "daemon/hardware_report.h"
 #include "daemon/health_query.h"
 #include "daemon/move_request.h"
@@ -239,8 +240,7 @@ static void doctor(const struct request *req)
 
 static void emulators(const struct request *req)
 {
-    kmr_status_send(req->daemon); /* This also rereads what is installed. */
-    reply_json(req, kmr_qemu_binary_list(req->daemon));
+    kmr_emulator_request_list(req->daemon, req->client);
 }
 
 static void events(const struct request *req)

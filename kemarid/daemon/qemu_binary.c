@@ -32,6 +32,7 @@ struct kmr_qemu_binary {
 
 /* A job finds all this out, because the emulator's file system may hang. */
 struct kmr_emulator_scan {
+    int64_t began_us;
     char setting[KMR_CONFIG_TEXT_MAX];
     struct kmr_releases releases;
     struct {
@@ -161,6 +162,7 @@ static void refresh(struct kmr_daemon *daemon, bool wait)
     collect_scan(daemon, NULL);
     if (scan) {
         *scan = (struct kmr_emulator_scan){ .count = daemon->vm_count };
+        scan->began_us = g_get_monotonic_time();
         strcpy(scan->setting, daemon->config.emulator);
         for (unsigned i = 0; i < scan->count; i++) {
             const struct kmr_vm *vm = daemon->vms[i];
@@ -178,6 +180,11 @@ static void refresh(struct kmr_daemon *daemon, bool wait)
 void kmr_qemu_binary_refresh(struct kmr_daemon *daemon)
 {
     refresh(daemon, !daemon->emulators);
+}
+
+int64_t kmr_qemu_binary_scanned_us(const struct kmr_daemon *daemon)
+{
+    return daemon->emulators ? daemon->emulators->began_us : 0;
 }
 
 char *kmr_qemu_binary_list(const struct kmr_daemon *daemon)

@@ -28,6 +28,9 @@ void kmr_qemu_binary_detach(struct kmr_vm *vm);
  */
 void kmr_qemu_binary_refresh(struct kmr_daemon *daemon);
 
+/* Returns the monotonic time at which the last complete scan began, or 0. */
+int64_t kmr_qemu_binary_scanned_us(const struct kmr_daemon *daemon);
+
 /* Returns the binary of the VM's local QEMU. Its release is 0 if unknown. */
 struct kmr_binary kmr_qemu_binary_running(const struct kmr_vm *vm);
 
