@@ -57,6 +57,7 @@ typedef struct QEMUFile QEMUFile;
 #define object_dynamic_cast(obj, type) ((type)[0] == 's' ? (obj) : NULL)
 #define QIO_CHANNEL(obj) (obj)
 typedef int KemariBottleneck;
+typedef struct KemariInfo KemariInfo;
 #define qio_channel_set_blocking(ioc, enabled, errp) 0
 #define qio_channel_set_delay(ioc, enabled) ((void)(ioc))
 #define SCALE_US 1000
