@@ -95,8 +95,14 @@ def test_failed_switch_goes_back(vm, role):
         spares.kill_at(owner, "-> INVITING", vm.third, "qemu")
         printed = drain.communicate()[0]
 
-    assert drain.returncode == 1 and "stays in service" in printed, printed
-    assert set(pair.sides()) == {vm.primary, vm.standby}
+    back = pair.transitions(vm.since_us, "SYNCHRONIZED")[0]
+    assert back["node"] == node
+    if drain.returncode == 0:  # The next spare has come before the question.
+        assert set(pair.sides()) == {owner, vm.third}
+        assert_kemarictl(owner, f"drain {node} --cancel", 0)
+    else:
+        assert drain.returncode == 1 and "stays in service" in printed, printed
+        assert set(pair.sides()) == {vm.primary, vm.standby}
     assert_in_service(node)
     pacemaker.wait_promoted(pair.primary())
     assert not disks.difference(vm.client, pair.sides())
