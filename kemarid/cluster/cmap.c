@@ -58,9 +58,8 @@ static bool is_address(const char *text)
            inet_pton(AF_INET6, text, buf) == 1;
 }
 
-/* Gets an option of the node `wanted` from the node list. */
-static bool get_option(cmap_handle_t cmap, uint32_t wanted, const char *option,
-                       char *ret_text, size_t size)
+/* Returns the position of the node `wanted` in the node list, or -1. */
+static int find_node(cmap_handle_t cmap, uint32_t wanted)
 {
     char key[CMAP_KEYNAME_MAXLEN + 1];
     uint32_t nodeid;
@@ -71,11 +70,19 @@ static bool get_option(cmap_handle_t cmap, uint32_t wanted, const char *option,
             break;
         }
         if (nodeid == wanted) {
-            snprintf(key, sizeof(key), "nodelist.node.%d.%s", i, option);
-            return get_text(cmap, key, ret_text, size);
+            return i;
         }
     }
-    return false;
+    return -1;
+}
+
+static bool get_option(cmap_handle_t cmap, int position, const char *option,
+                       char *ret_text, size_t size)
+{
+    char key[CMAP_KEYNAME_MAXLEN + 1];
+
+    snprintf(key, sizeof(key), "nodelist.node.%d.%s", position, option);
+    return position >= 0 && get_text(cmap, key, ret_text, size);
 }
 
 static bool get_local_option(cmap_handle_t cmap, const char *option,
@@ -84,7 +91,7 @@ static bool get_local_option(cmap_handle_t cmap, const char *option,
     uint32_t nodeid = 0;
 
     cmap_get_uint32(cmap, "runtime.votequorum.this_node_id", &nodeid);
-    return get_option(cmap, nodeid, option, ret_text, size);
+    return get_option(cmap, find_node(cmap, nodeid), option, ret_text, size);
 }
 
 void kmr_cmap_member_name(uint32_t nodeid, char *ret_name, size_t size)
@@ -93,7 +100,7 @@ void kmr_cmap_member_name(uint32_t nodeid, char *ret_name, size_t size)
 
     snprintf(ret_name, size, "node %u", nodeid);
     if (cmap_initialize(&cmap) == CS_OK) {
-        get_option(cmap, nodeid, "name", ret_name, size);
+        get_option(cmap, find_node(cmap, nodeid), "name", ret_name, size);
         cmap_finalize(cmap);
     }
 }
@@ -138,26 +145,60 @@ int kmr_cmap_node_addresses(char *ret_list, size_t size)
     return used ? 0 : -ENOENT;
 }
 
-/* corosync's value has the form "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1)". */
+/* Returns 0 if one of the addresses is a name, because DNS could block. */
+static unsigned listed_addresses(cmap_handle_t cmap, uint32_t nodeid,
+                                 char (*ret_addresses)[64], unsigned max)
+{
+    int position = find_node(cmap, nodeid);
+    unsigned count = 0;
+
+    for (int link = 0; link < LINKS_MAX && count < max; link++) {
+        char key[32];
+
+        snprintf(key, sizeof(key), "ring%d_addr", link);
+        if (get_option(cmap, position, key, ret_addresses[count],
+                       sizeof(*ret_addresses)) &&
+            !is_address(ret_addresses[count++])) {
+            return 0;
+        }
+    }
+    return count;
+}
+
+/*
+ * corosync's value has the form "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1)". It is
+ * not updated when a link is added or removed.
+ */
+static unsigned resolved_addresses(cmap_handle_t cmap, uint32_t nodeid,
+                                   char (*ret_addresses)[64], unsigned max)
+{
+    char key[64], text[512] = "";
+    const char *at = text;
+    unsigned count = 0;
+
+    snprintf(key, sizeof(key), "runtime.members.%u.ip", nodeid);
+    get_text(cmap, key, text, sizeof(text));
+    while (count < max && (at = strstr(at, "ip("))) {
+        at += strlen("ip(");
+        count += sscanf(at, "%63[0-9a-fA-F.:]", ret_addresses[count]) == 1;
+    }
+    return count;
+}
+
 unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
                                    unsigned max)
 {
-    char key[64], text[512];
-    const char *at = text;
     cmap_handle_t cmap;
-    unsigned count = 0;
-    bool found;
+    unsigned count;
 
     if (cmap_initialize(&cmap) != CS_OK) {
         return 0;
     }
-    snprintf(key, sizeof(key), "runtime.members.%u.ip", nodeid);
-    found = get_text(cmap, key, text, sizeof(text));
-    cmap_finalize(cmap);
-    while (found && count < max && (at = strstr(at, "ip("))) {
-        at += strlen("ip(");
-        count += sscanf(at, "%63[0-9a-fA-F.:]", ret_addresses[count]) == 1;
+    count = listed_addresses(cmap, nodeid, ret_addresses, max);
+    if (count == 0) {
+        count = resolved_addresses(cmap, nodeid, ret_addresses, max);
     }
+    cmap_finalize(cmap);
     return count;
 }
 
