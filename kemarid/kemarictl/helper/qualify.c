@@ -3,6 +3,7 @@
 #include "kemarictl/helper/qualify.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include <glib.h>
 
@@ -61,16 +62,20 @@ json_t *kmr_ctl_qualify_node(const char *node, const json_t *request)
 
 json_t *kmr_ctl_qualify_forget(const char *node, const json_t *request)
 {
-    g_autofree char *out = NULL, *error = NULL;
-    int code =
-        kmr_ipc_call(2, KMR_ARGV("forget", kmr_ctl_json_str(request, "vm")),
-                     KMR_CTL_CLIENT_WAIT_MS, &out, &error);
+    const char *vm = kmr_ctl_json_str(request, "vm");
+    g_autofree char *out = NULL, *error = NULL, *lock = NULL;
+    int code = kmr_ipc_call(2, KMR_ARGV("forget", vm), KMR_CTL_CLIENT_WAIT_MS,
+                            &out, &error);
 
     (void)node;
-    return code == 0
-               ? json_object()
-               : json_pack("{s:s}", "error",
-                           code < 0 ? kmr_ctl_client_strerror(code) : error);
+    if (code != 0) {
+        return json_pack("{s:s}", "error",
+                         code < 0 ? kmr_ctl_client_strerror(code) : error);
+    }
+    /* A vote-only node has no kemari-qualify that would remove this file. */
+    lock = g_strdup_printf(KMR_CTL_RUN_DIR "/%s.replica.lock", vm);
+    unlink(lock);
+    return json_object();
 }
 
 KMR_CTL_COMMAND(request) = {

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """kemari-qualify gives the right verdict, and leaves everything as it was.
 
-All tests but the last run beside another protected VM, which has a client.
+Most tests run beside another protected VM, which has a client.
 """
 
 import json
@@ -20,8 +20,10 @@ pytestmark = [pytest.mark.lab(**cluster.RELAXED_TIMEOUTS),
               pytest.mark.disks("replicated"),  # vm0 then runs on node1.
               pytest.mark.reuse_lab, pytest.mark.timeout(1200)]
 
+WITH_VOTER = pytest.mark.lab(why="node3 has no hypervisor", vote_only="node3")
 OUTPUT = "/var/tmp/report"
 PID_FILE = "/var/tmp/qualify.pid"
+SHORT = "--memory=192 --rounds=1 --seconds=1"
 TWO_HOSTS = "--hosts node1 node2"
 STATE = r"""
 find /etc/kemari /etc/libvirt /var/lib/kemari /var/lib/libvirt/images \
@@ -67,14 +69,13 @@ def assert_state(before):
 class Run:
     """Runs the command on node1."""
 
-    def __init__(self, release, options, logs):
+    def __init__(self, release, options, logs, size=SHORT):
         self.output = ""
         self._logs = logs
         self._process = cluster.spawn(
             "node1", "sh", "-c", f"rm -rf {OUTPUT}; echo $$ >{PID_FILE}; exec "
-            "env --default-signal kemari-qualify --emulate --memory=192 "
-            f"--rounds=1 --seconds=1 --kernel={release} --output={OUTPUT} "
-            + options)
+            f"env --default-signal kemari-qualify --emulate {size} "
+            f"--kernel={release} --output={OUTPUT} {options}")
 
     def read_until(self, text=None):
         for line in self._process.stdout:
@@ -239,3 +240,31 @@ def test_new_cluster_with_unprivileged_qemu(lab, tmp_path):
     run.signal("TERM")
     assert run.wait() == 3
     assert_state(before)
+
+
+def set_up_with_voter():
+    pair.shell("node1", "pcs constraint location add vote-only 'regexp%.*' "
+               "node3 -- -INFINITY resource-discovery=never")
+    return install_kernel()
+
+
+@WITH_VOTER
+def test_vote_only_node_is_cleaned_up(lab, tmp_path):
+    release = lab.once(set_up_with_voter)
+    before = state()
+    run = Run(release, "", tmp_path)
+    run.read_until("Check that output waits")
+    run.signal("TERM")
+    assert run.wait() == 3
+    assert_state(before)
+
+
+@WITH_VOTER
+@pytest.mark.timeout(3000)
+def test_defaults_with_a_vote_only_node(lab, tmp_path, record_property):
+    run = Run(lab.once(set_up_with_voter), "", tmp_path, size="")
+    assert run.wait() == 0
+    report = run.report()
+    record_property("duration_s", report["duration_s"])
+    assert {step["primary"] for step in report["steps"]
+            if step["kind"] == "kill-primary"} == {"node1", "node2"}
