@@ -80,9 +80,9 @@ void kmr_job_start(struct kmr_job *job)
     }
 }
 
-bool kmr_job_wait(struct kmr_job *job)
+bool kmr_job_wait(struct kmr_job *job, uint32_t timeout_ms)
 {
-    gint64 end_us = job->began_us + KMR_JOB_WAIT_MS * 1000;
+    gint64 end_us = job->began_us + (gint64)timeout_ms * 1000;
     bool in_time = true;
 
     g_mutex_lock(&job->lock);

@@ -38,10 +38,11 @@ void *kmr_job_data(struct kmr_job *job);
 void kmr_job_start(struct kmr_job *job);
 
 /*
- * Waits for the job, until KMR_JOB_WAIT_MS after its start. A hung job thus
- * delays the caller only once. Returns true if the job is idle.
+ * Waits for the job, until `timeout_ms` after its start. A hung job thus delays
+ * the caller only once. Returns true if the job is idle. The main loop may wait
+ * for KMR_JOB_WAIT_MS.
  */
-bool kmr_job_wait(struct kmr_job *job);
+bool kmr_job_wait(struct kmr_job *job, uint32_t timeout_ms);
 
 /* Returns how long the job has been running, or 0 if it is idle. */
 uint64_t kmr_job_running_ms(const struct kmr_job *job);

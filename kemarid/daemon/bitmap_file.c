@@ -7,7 +7,6 @@
 #include "daemon/bitmap_file.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
 
 #include <glib.h>
@@ -82,18 +81,13 @@ static int send_open(struct kmr_vm *vm, uint64_t previous)
 
 void kmr_bitmap_file_pass(struct kmr_vm *vm)
 {
-    g_autofree char *path = NULL;
     uint64_t previous;
     int fd, err;
 
-    if (!kmr_local_replica_take_previous(vm, &previous)) {
+    if (!kmr_local_replica_take_bitmap(vm, &fd, &previous)) {
         return;
     }
-    /* The store has just created or opened the file, so this needs no I/O. */
-    path = g_strdup_printf(KMR_STATE_DIR "/%s.bitmap", vm->pair.vm);
-    fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
-    err =
-        fd < 0 ? -errno : kmr_qemu_monitor_send_fd(vm, FD_COMMAND("getfd"), fd);
+    err = fd < 0 ? fd : kmr_qemu_monitor_send_fd(vm, FD_COMMAND("getfd"), fd);
     if (err || (err = send_open(vm, previous))) {
         report_unavailable(vm, strerror(-err));
     }

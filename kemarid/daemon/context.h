@@ -93,8 +93,11 @@ struct kmr_daemon {
     unsigned vm_count;
     /* Peers that have yet to forget this VM must not bring it back. */
     char forgotten[KMR_VM_MAX];
-    /* These VMs had a file at the startup, or were evicted since. */
-    GHashTable *stored_vms;
+    /*
+     * This has the text of each VM.state and VM.mismatches, by the file's name.
+     * Only the startup reads them, because their file system may hang later.
+     */
+    GData *file_texts;
 
     /* Each of the following members is managed by the module named. */
     unsigned audit_threads;                     /* audit_log.c */

@@ -444,9 +444,9 @@ static void on_discovered(struct kmr_vm *vm)
 }
 
 /*
- * Evicts a dormant VM from memory. Its files stay, and on_discovered() reads
- * them if the name is used again. For the consensus this equals a restart of
- * kemarid, so no promise is lost (R3).
+ * Evicts a dormant VM from memory. Its files stay, and on_discovered() loads
+ * their texts if the name is used again. For the consensus this equals a
+ * restart of kemarid, so no promise is lost (R3).
  */
 static bool evict(struct kmr_vm *vm)
 {

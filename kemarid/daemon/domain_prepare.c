@@ -203,9 +203,13 @@ static void get_config(struct kmr_vm *vm)
     }
 }
 
-static void on_boot_checked(const struct kmr_child_result *result, void *vm)
+static void on_boot_checked(const struct kmr_child_result *result, void *user)
 {
+    struct kmr_vm *vm = user;
+    g_autofree char *saved = kmr_saved_state_path(vm->pair.vm);
+
     if (passed(vm, result)) {
+        vm->prepare->restores = g_str_has_suffix(result->out, saved);
         kmr_local_replica_omit_disk(vm, result->out);
         get_config(vm);
     }
@@ -217,11 +221,7 @@ void kmr_domain_prepare_start(struct kmr_vm *vm, kmr_domain_prepare_cb cb)
                            vm->pair.node, NULL };
 
     vm->prepare->cb = cb;
-    /*
-     * The lookup is in the directory to which the boot claim was just written.
-     */
-    vm->prepare->restores =
-        vm->lifecycle.guest && kmr_saved_state_exists(vm->pair.vm);
+    vm->prepare->restores = false;
     if (vm->lifecycle.guest) {
         start_check(vm, argv, NULL, on_boot_checked);
     } else {

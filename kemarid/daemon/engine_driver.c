@@ -35,16 +35,18 @@
 #include "daemon/status.h"
 #include "daemon/storage_fence.h"
 #include "daemon/stream_commands.h"
+#include "daemon/stream_setup.h"
 #include "hypervisor/qmp_client.h"
 
 #define POLL_MS 5000u           /* the normal poll interval */
 #define POLL_FAST_MS 500u       /* the interval during a sync or an overload */
 #define POLL_TRANSITION_MS 100u /* the delay after a phase change */
+#define POLL_KEY_MS 2u          /* the interval while a TLS key is written */
 
 struct kmr_engine_driver {
     struct kmr_sequence sequence;
     struct kmr_stream_end end;
-    struct kmr_timer poll;
+    struct kmr_timer poll, key_poll;
     uint64_t polled_generation; /* pair.engine_generation at the last poll */
     bool overloaded;            /* The engine asks to continue unprotected. */
 };
@@ -63,6 +65,7 @@ void kmr_engine_driver_reset(struct kmr_vm *vm)
     store_status(vm, &(struct kmr_qmp_status){ 0 });
     kmr_status_reset_progress(vm);
     kmr_timer_stop(&vm->engine->poll);
+    kmr_timer_stop(&vm->engine->key_poll);
     kmr_online_verify_reset(vm);
 }
 
@@ -197,6 +200,28 @@ static void run_sequence(struct kmr_vm *vm)
     }
 }
 
+static void run_sequence_after_key(void *data)
+{
+    struct kmr_vm *vm = data;
+    struct kmr_sequence *sequence = &vm->engine->sequence;
+    int err = kmr_stream_setup_finish_key(&sequence->key_job);
+    char text[KMR_REASON_MAX];
+
+    if (err == -EINPROGRESS) {
+        kmr_timer_start(&vm->engine->key_poll, POLL_KEY_MS,
+                        run_sequence_after_key, vm);
+    } else if (err) {
+        snprintf(text, sizeof(text),
+                 "cannot write the TLS key to libvirt's domain directory: %s",
+                 strerror(-err));
+        qb_log(LOG_ERR, "pair %s: %s", vm->pair.vm, text);
+        kmr_qemu_command_done(vm, sequence->command, sequence->tag, false,
+                              false, text);
+    } else {
+        run_sequence(vm);
+    }
+}
+
 static void on_reserved(struct kmr_vm *vm, const char *error)
 {
     const struct kmr_sequence *sequence = &vm->engine->sequence;
@@ -241,6 +266,7 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         /* A renewal must not outlast its retry. */
         kmr_storage_fence_cancel(vm);
     }
+    kmr_timer_stop(&vm->engine->key_poll);
     sequence->command = effect->command;
     sequence->tag = effect->tag;
     sequence->current = 0;
@@ -255,10 +281,6 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
     case KMR_COMMAND_CREATE_STANDBY:
         kmr_qemu_start(vm, effect);
         return;
-    case KMR_COMMAND_PREPARE:
-    case KMR_COMMAND_LISTEN:
-        err = kmr_stream_commands_build(vm, effect, &vm->engine->end, sequence);
-        break;
     case KMR_COMMAND_END_FEED:
         strcpy(sequence->text[0], KMR_QMP("x-kemari-drop-spare"));
         break;
@@ -266,8 +288,15 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         kmr_status_report_period(vm);
         /* fall through */
     case KMR_COMMAND_FEED:
-        err = kmr_stream_commands_build(vm, effect, &vm->engine->end, sequence);
         kmr_timer_start(&vm->engine->poll, POLL_FAST_MS, poll_engine, vm);
+        /* fall through */
+    case KMR_COMMAND_PREPARE:
+    case KMR_COMMAND_LISTEN:
+        err = kmr_stream_commands_build(vm, effect, &vm->engine->end, sequence);
+        if (!err) {
+            run_sequence_after_key(vm);
+            return;
+        }
         break;
     case KMR_COMMAND_CONFIRM:
     case KMR_COMMAND_RELEASE:
@@ -462,6 +491,8 @@ void kmr_engine_driver_attach(struct kmr_vm *vm)
 void kmr_engine_driver_detach(struct kmr_vm *vm)
 {
     kmr_timer_stop(&vm->engine->poll);
+    kmr_timer_stop(&vm->engine->key_poll);
+    kmr_job_free(vm->engine->sequence.key_job);
     g_clear_pointer(&vm->engine->end.links, kmr_links_free);
     g_clear_pointer(&vm->engine, g_free);
 }

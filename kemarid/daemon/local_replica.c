@@ -6,14 +6,18 @@
  */
 #include "daemon/local_replica.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <glib.h>
 #include <jansson.h>
 #include <qb/qblog.h>
 
 #include "common/child.h"
+#include "common/job.h"
 #include "common/loop.h"
 #include "core/disks.h"
 #include "core/replica.h"
@@ -34,7 +38,8 @@ struct kmr_local_replica {
     char *live_xml;            /* for the next store request, or NULL */
     char *sizes;               /* see kmr_local_replica_sizes() */
     char *in_use;              /* see kmr_local_replica_in_use() */
-    uint64_t opened, previous; /* see kmr_local_replica_take_previous() */
+    uint64_t opened, previous; /* see kmr_local_replica_take_bitmap() */
+    struct kmr_job *bitmap;    /* opens the file for the QEMU `opened` */
     struct {
         kmr_local_replica_cb cb;
         void *user;
@@ -70,12 +75,59 @@ void kmr_local_replica_omit_disk(struct kmr_vm *vm, const char *target)
     }
 }
 
-bool kmr_local_replica_take_previous(struct kmr_vm *vm, uint64_t *ret_instance)
+struct bitmap_file {
+    char *path;
+    int fd; /* or -errno */
+};
+
+static void open_bitmap(void *data)
 {
-    if (vm->replica->opened != kmr_replica_id(vm->pair.instance)) {
+    struct bitmap_file *file = data;
+    int fd = open(file->path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+
+    file->fd = fd < 0 ? -errno : fd;
+}
+
+static void clear_bitmap(void *data)
+{
+    struct bitmap_file *file = data;
+
+    if (file->fd >= 0) {
+        close(file->fd);
+    }
+    g_free(file->path);
+}
+
+/* The thread has time until QEMU has started. */
+static void start_opening_bitmap(struct kmr_vm *vm)
+{
+    static const struct kmr_job_ops ops = { .run = open_bitmap,
+                                            .clear = clear_bitmap };
+    struct bitmap_file *file;
+
+    kmr_job_free(vm->replica->bitmap);
+    vm->replica->bitmap = kmr_job_new(&ops, sizeof(*file), NULL);
+    file = kmr_job_data(vm->replica->bitmap);
+    file->path = g_strdup_printf(KMR_STATE_DIR "/%s.bitmap", vm->pair.vm);
+    file->fd = -EAGAIN;
+    kmr_job_start(vm->replica->bitmap);
+}
+
+bool kmr_local_replica_take_bitmap(struct kmr_vm *vm, int *ret_fd,
+                                   uint64_t *ret_instance)
+{
+    struct bitmap_file *file;
+
+    if (!vm->replica->bitmap ||
+        vm->replica->opened != kmr_replica_id(vm->pair.instance)) {
         return false;
     }
-    vm->replica->opened = 0;
+    file = kmr_job_data(vm->replica->bitmap);
+    *ret_fd = file ? file->fd : -ETIMEDOUT;
+    if (file) {
+        file->fd = -EBADF;
+    }
+    g_clear_pointer(&vm->replica->bitmap, kmr_job_free);
     *ret_instance = vm->replica->previous;
     return true;
 }
@@ -185,6 +237,7 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
 
         replica->opened = meta->instance;
         replica->previous = unchanged ? old->meta.instance : 0;
+        start_opening_bitmap(vm);
         g_free(replica->xml);
         replica->xml = g_strdup(kmr_json_string(reply, "xml"));
         kmr_local_replica_uuid(meta->copy, vm->replica_uuid);
@@ -272,6 +325,7 @@ void kmr_local_replica_detach(struct kmr_vm *vm)
     kmr_timer_stop(&vm->replica->store_timer);
     vm->daemon->store_children -= vm->replica->child != NULL;
     kmr_child_cancel(vm->replica->child);
+    kmr_job_free(vm->replica->bitmap);
     g_free(vm->replica->xml);
     g_free(vm->replica->live_xml);
     g_free(vm->replica->sizes);

@@ -70,9 +70,11 @@ void kmr_local_replica_omit_disk(struct kmr_vm *vm, const char *target);
 /*
  * Returns true once for a QEMU for which this kemarid has opened the replica.
  * `ret_instance` is then the QEMU that had it open before, or 0 if anything
- * else may have changed the images since.
+ * else may have changed the images since. `ret_fd` is a descriptor of
+ * VM.bitmap, which the caller owns, or -errno.
  */
-bool kmr_local_replica_take_previous(struct kmr_vm *vm, uint64_t *ret_instance);
+bool kmr_local_replica_take_bitmap(struct kmr_vm *vm, int *ret_fd,
+                                   uint64_t *ret_instance);
 
 /* Formats a replica's 64-bit ID as the UUID that QEMU expects. */
 void kmr_local_replica_uuid(uint64_t id, char ret_uuid[KMR_UUID_MAX]);

@@ -29,6 +29,7 @@
 #include <qb/qblog.h>
 
 #include "common/clock.h"
+#include "common/file.h"
 #include "common/proc.h"
 #include "core/consensus.h"
 #include "core/process.h"
@@ -37,6 +38,7 @@
 #include "core/vote_queue.h"
 #include "daemon/broadcast.h"
 #include "daemon/qemu_process.h"
+#include "daemon/replica_mismatch.h"
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 #include "state/stateformat.h"
@@ -204,6 +206,8 @@ void kmr_persist_save(struct kmr_vm *vm)
     if (strcmp(text, persist->text) != 0) {
         strcpy(persist->text, text);
         snprintf(name, sizeof(name), "%s.state", pair->vm);
+        g_datalist_set_data_full(&vm->daemon->file_texts, name, g_strdup(text),
+                                 g_free);
         persist->ticket =
             kmr_statefile_write(vm->daemon->state_writer, name, text);
         if (strcmp(persist->id, consensus->id) != 0) {
@@ -471,44 +475,61 @@ const char *kmr_persist_restore(struct kmr_vm *vm, const char *text)
     return NULL;
 }
 
-static void load_file(struct kmr_daemon *daemon, const char *file)
+/* `err` is the result of reading the file. */
+static void load_text(struct kmr_vm *vm, const char *file, int err)
 {
-    char name[KMR_VM_MAX];
+    g_autofree char *text =
+        g_strdup(g_datalist_get_data(&vm->daemon->file_texts, file));
     const char *error;
-    struct kmr_vm *vm;
-    char *text = NULL;
-    int err;
 
-    snprintf(name, sizeof(name), "%.*s", (int)(strlen(file) - strlen(".state")),
-             file);
-    /* Find or create the VM. */
-    vm = kmr_vm_lookup(daemon, name, true);
-    if (!vm) {
-        qb_log(LOG_ERR, "ignoring %s/%s: invalid VM name, or too many VMs",
-               KMR_STATE_DIR, file);
-        return;
-    }
-    err = kmr_statefile_read(KMR_STATE_DIR, file, &text);
-    error = err ? strerror(-err) : kmr_persist_restore(vm, text);
-    if (error) {
+    if (!text) {
+        /* The VM is new, or its state file was lost. */
+        adopt_from_pid_file(vm, "");
+    } else if ((error = err ? strerror(-err) : kmr_persist_restore(vm, text))) {
         quarantine(vm, file, error);
         adopt_from_pid_file(vm, "");
         kmr_persist_save(vm);
     }
-    free(text);
+}
+
+static void load_file(struct kmr_daemon *daemon, const char *file)
+{
+    g_autofree char *name = g_strndup(file, strlen(file) - strlen(".state"));
+    struct kmr_vm *vm = kmr_vm_lookup(daemon, name, true);
+    char *text = NULL;
+    int err = kmr_statefile_read(KMR_STATE_DIR, file, &text);
+
+    g_datalist_set_data_full(&daemon->file_texts, file,
+                             err ? g_strdup("") : text, g_free);
+    if (vm) {
+        load_text(vm, file, err);
+    } else {
+        qb_log(LOG_ERR, "ignoring %s/%s: invalid VM name, or too many VMs",
+               KMR_STATE_DIR, file);
+    }
 }
 
 void kmr_persist_load(struct kmr_vm *vm)
 {
     g_autofree char *file = g_strconcat(vm->pair.vm, ".state", NULL);
-    g_autofree char *path = g_build_filename(KMR_STATE_DIR, file, NULL);
 
-    if (vm->is_new || (access(path, F_OK) != 0 && errno == ENOENT)) {
-        /* The VM is new, or its state file was lost. */
-        adopt_from_pid_file(vm, "");
-    } else {
-        load_file(vm->daemon, file);
+    load_text(vm, file, 0);
+}
+
+static void read_mismatches(struct kmr_daemon *daemon, DIR *directory)
+{
+    g_autofree char *text = g_malloc(KMR_MISMATCH_FILE_MAX);
+    struct dirent *entry;
+
+    while ((entry = readdir(directory))) {
+        if (g_str_has_suffix(entry->d_name, ".mismatches")) {
+            kmr_file_read(text, KMR_MISMATCH_FILE_MAX, KMR_STATE_DIR "/%s",
+                          entry->d_name);
+            g_datalist_set_data_full(&daemon->file_texts, entry->d_name,
+                                     g_strdup(text), g_free);
+        }
     }
+    rewinddir(directory);
 }
 
 int kmr_persist_load_all(struct kmr_daemon *daemon)
@@ -519,18 +540,11 @@ int kmr_persist_load_all(struct kmr_daemon *daemon)
     if (!directory) {
         return -errno;
     }
-    daemon->stored_vms =
-        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    read_mismatches(daemon, directory);
     while ((entry = readdir(directory))) {
-        const char *suffix = strrchr(entry->d_name, '.');
         size_t len = strlen(entry->d_name);
         size_t end = strlen(".state");
 
-        if (suffix) {
-            g_hash_table_add(daemon->stored_vms,
-                             g_strndup(entry->d_name,
-                                       (size_t)(suffix - entry->d_name)));
-        }
         if (entry->d_name[0] != '.' && len > end && len - end < KMR_VM_MAX &&
             strcmp(entry->d_name + len - end, ".state") == 0) {
             load_file(daemon, entry->d_name);

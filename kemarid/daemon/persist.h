@@ -30,7 +30,7 @@ void kmr_persist_detach(struct kmr_vm *vm);
  */
 int kmr_persist_load_all(struct kmr_daemon *daemon);
 
-/* Reads the files of a newly added VM, if any, and adopts its QEMU. */
+/* Restores the state of a newly added VM, if any, and adopts its QEMU. */
 void kmr_persist_load(struct kmr_vm *vm);
 
 /*

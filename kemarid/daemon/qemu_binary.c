@@ -172,7 +172,7 @@ static void refresh(struct kmr_daemon *daemon, bool wait)
         }
         kmr_job_start(daemon->emulator_job);
     }
-    if (wait && kmr_job_wait(daemon->emulator_job)) {
+    if (wait && kmr_job_wait(daemon->emulator_job, KMR_JOB_WAIT_MS)) {
         collect_scan(daemon, NULL);
     }
 }

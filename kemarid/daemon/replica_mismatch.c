@@ -21,7 +21,6 @@
 #include <qb/qblog.h>
 
 #include "common/clock.h"
-#include "common/file.h"
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
@@ -31,8 +30,7 @@
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 
-#define FILE_MAX (128u * 1024) /* three times the engine's longest list */
-#define RETRY_MS 10000u        /* the delay after a failed write */
+#define RETRY_MS 10000u /* the delay after a failed write */
 
 struct kmr_mismatch {
     json_t *stored;  /* the file's contents; NULL until first used */
@@ -40,30 +38,23 @@ struct kmr_mismatch {
     struct kmr_timer retry;
 };
 
-/* Returns the file's contents, which are read at first use. Never NULL. */
+/* Returns the file's contents, which are parsed at first use. Never NULL. */
 static json_t *stored(const struct kmr_vm *vm)
 {
-    g_autofree char *text = NULL;
-    ssize_t len;
+    g_autofree char *name = NULL;
+    const char *text;
 
-    if (!vm->mismatch->stored && vm->is_new) {
-        vm->mismatch->stored = json_object();
-    }
     if (vm->mismatch->stored) {
         return vm->mismatch->stored;
     }
-    text = g_malloc(FILE_MAX);
-    len = kmr_file_read(text, FILE_MAX, KMR_STATE_DIR "/%s.mismatches",
-                        vm->pair.vm);
-    vm->mismatch->stored = json_loads(text, 0, NULL);
+    name = g_strconcat(vm->pair.vm, ".mismatches", NULL);
+    text = g_datalist_get_data(&vm->daemon->file_texts, name);
+    vm->mismatch->stored = json_loads(text ? text : "{}", 0, NULL);
     if (!json_is_object(vm->mismatch->stored)) {
-        if (len != -ENOENT) {
-            qb_log(LOG_ERR,
-                   "pair %s: " KMR_STATE_DIR
-                   "/%s.mismatches is unreadable; a resync may overwrite "
-                   "the blocks that it listed",
-                   vm->pair.vm, vm->pair.vm);
-        }
+        qb_log(LOG_ERR,
+               "pair %s: " KMR_STATE_DIR "/%s is unreadable; a resync may "
+               "overwrite the blocks that it listed",
+               vm->pair.vm, name);
         json_decref(vm->mismatch->stored);
         vm->mismatch->stored = json_object();
     }
@@ -76,7 +67,9 @@ static void write_file(void *data)
     g_autofree char *name = g_strconcat(vm->pair.vm, ".mismatches", NULL);
     g_autofree char *text = json_dumps(stored(vm), JSON_COMPACT);
 
-    if (text && strlen(text) < FILE_MAX) {
+    if (text && strlen(text) < KMR_MISMATCH_FILE_MAX) {
+        g_datalist_set_data_full(&vm->daemon->file_texts, name, g_strdup(text),
+                                 g_free);
         vm->mismatch->ticket =
             kmr_statefile_write(vm->daemon->mismatch_writer, name, text);
     } else {

@@ -19,6 +19,9 @@
 #include "core/verify.h"
 #include "daemon/vm.h"
 
+/* This is three times the size of the engine's longest list. */
+#define KMR_MISMATCH_FILE_MAX (128u * 1024)
+
 /* These create and destroy `vm->mismatch`; see struct kmr_vm. */
 void kmr_mismatch_attach(struct kmr_vm *vm);
 void kmr_mismatch_detach(struct kmr_vm *vm);

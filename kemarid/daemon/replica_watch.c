@@ -2,6 +2,7 @@
 /* Watches the images of the local replica. See replica_watch.h. */
 #include "daemon/replica_watch.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -28,7 +29,7 @@ struct image {
     char *name, *path;  /* A detached disk has the path "". */
     uint64_t id, stamp; /* hashes: identity; also size and mtime */
     bool base;          /* This is a read-only backing file. */
-    bool tried;         /* Creating `writers` has been attempted. */
+    bool tried;         /* `writers` works, or has failed and is NULL. */
     struct kmr_imagewatch *writers;
     uint64_t seen;    /* a base's stamp at the last check */
     unsigned changes; /* of that stamp, since the content was last right */
@@ -46,15 +47,33 @@ struct kmr_replica_watch {
     unsigned digest_serial; /* when digests last caused an inspection */
 };
 
-/* Returns the path of the watched image `name`, such as "vda", or "". */
-static const char *watched_path(const struct kmr_vm *vm, const char *name)
+/* Returns the watched image `name`, such as "vda", or NULL. */
+static const struct image *find_image(const struct kmr_vm *vm, const char *name)
 {
     for (size_t i = 0; i < vm->replica_watch->count; i++) {
         if (strcmp(vm->replica_watch->images[i].name, name) == 0) {
-            return vm->replica_watch->images[i].path;
+            return &vm->replica_watch->images[i];
         }
     }
-    return "";
+    return NULL;
+}
+
+static const char *watched_path(const struct kmr_vm *vm, const char *name)
+{
+    const struct image *image = find_image(vm, name);
+
+    return image ? image->path : "";
+}
+
+uint64_t kmr_replica_watch_allocation(const char *target, const void *vm)
+{
+    const struct image *image = find_image(vm, target);
+    struct kmr_imagestat status = { 0 };
+
+    if (image) {
+        status = kmr_filepoll_status(image->poll);
+    }
+    return status.device ? 0 : status.bytes;
 }
 
 bool kmr_replica_watch_has_disks(const struct kmr_vm *vm,
@@ -64,7 +83,7 @@ bool kmr_replica_watch_has_disks(const struct kmr_vm *vm,
     const xmlNode *disk = NULL;
     char target[64];
 
-    /* The invitation would block, because it has each image's allocation. */
+    /* A resync could not read such an image. */
     for (size_t i = 0; i < vm->replica_watch->count; i++) {
         const struct image *image = &vm->replica_watch->images[i];
 
@@ -124,7 +143,7 @@ static void poll_now(const struct kmr_replica_watch *watch)
     start_polls(watch);
     for (size_t i = 0; i < watch->count; i++) {
         if (!watch->images[i].remote) {
-            kmr_filepoll_wait(watch->images[i].poll);
+            kmr_filepoll_wait(watch->images[i].poll, KMR_JOB_WAIT_MS);
         }
     }
 }
@@ -132,7 +151,7 @@ static void poll_now(const struct kmr_replica_watch *watch)
 /*
  * Starts an fanotify watch on an image that QEMU has open, or on a block
  * device. A closed regular file needs none, because its mtime shows any write.
- * On a file server, the watch could block, and would miss the other clients.
+ * On a file server, the watch would miss the other clients.
  */
 static void watch_writers(struct kmr_vm *vm, struct image *image)
 {
@@ -144,18 +163,16 @@ static void watch_writers(struct kmr_vm *vm, struct image *image)
         status.id == 0 || !(vm->replica_watch->instance || status.device)) {
         return;
     }
-    /* After an examination, the kernel finds the path in its cache. */
-    if (!kmr_filepoll_wait(image->poll)) {
-        return;
-    }
-    image->tried = true;
     if (image->id == 0) {
         image->id = status.id; /* libvirt has created the nvram file. */
     }
-    err = image->base
-              ? kmr_imagewatch_new_for_data(image->path, &image->writers)
-              : kmr_imagewatch_new(image->path, &image->writers);
-    if (err) {
+    if (!image->writers) {
+        image->writers = kmr_imagewatch_new(image->path, image->base);
+    }
+    err = kmr_imagewatch_error(image->writers);
+    image->tried = err != -EINPROGRESS;
+    if (err && image->tried) {
+        g_clear_pointer(&image->writers, kmr_imagewatch_free);
         qb_log(LOG_WARNING,
                "pair %s: cannot detect other processes writing to %s: "
                "fanotify: %s",
@@ -210,7 +227,7 @@ static bool base_is_right(struct kmr_vm *vm, struct image *image,
         image->changes = 0;
         return true;
     }
-    return (status.id != image->id || image->writers ||
+    return (status.id != image->id || (image->tried && image->writers) ||
             !vm->replica_watch->instance) &&
            (!then || (*then && !now)) && image->changes <= BASE_CHANGES_MAX &&
            vm->pair.disks.damage == KMR_DAMAGE_NONE;
@@ -340,12 +357,10 @@ static void unwatch_images(struct kmr_vm *vm)
 {
     struct kmr_replica_watch *watch = vm->replica_watch;
 
-    start_polls(watch);
     for (size_t i = 0; i < watch->count; i++) {
         struct image *image = &watch->images[i];
 
-        kmr_imagewatch_free(image->writers,
-                            image->writers && kmr_filepoll_wait(image->poll));
+        kmr_imagewatch_free(image->writers);
         kmr_filepoll_free(image->poll);
         g_free(image->name);
         g_free(image->path);

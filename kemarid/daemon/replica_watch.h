@@ -48,6 +48,9 @@ bool kmr_replica_watch_has_disks(const struct kmr_vm *vm,
                                  const struct kmr_domxml *live,
                                  char *ret_reason);
 
+/* This kmr_disk_allocation_fn answers from the last check of the `vm`. */
+uint64_t kmr_replica_watch_allocation(const char *target, const void *vm);
+
 /* Records `vm->proc` as the only process that may write to the images. */
 void kmr_replica_watch_set_writer(struct kmr_vm *vm);
 

@@ -77,7 +77,7 @@ static char *describe_domain(const struct kmr_vm *vm)
                                   vm->pair.consensus.record.replicated
                                       ? kmr_local_replica_sizes(vm)
                                       : NULL,
-                                  &text);
+                                  kmr_replica_watch_allocation, vm, &text);
     }
     return text;
 }

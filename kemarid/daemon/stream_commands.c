@@ -75,7 +75,8 @@ static int append_keys(struct kmr_vm *vm, const char *listener,
                        const char **ret_kind)
 {
     char dir[KMR_CONFIG_TEXT_MAX];
-    int err = kmr_stream_setup_tls(vm, listener, ret_kind, dir, sizeof(dir));
+    int err = kmr_stream_setup_tls(vm, listener, &sequence->key_job, ret_kind,
+                                   dir, sizeof(dir));
 
     if (err || !*ret_kind) {
         return err;

@@ -18,7 +18,8 @@ struct kmr_sequence {
     unsigned count, current;
     unsigned may_fail; /* Bit n is set if QEMU may reject text[n]. */
     enum kmr_command command;
-    uint32_t tag; /* identifies the command in KMR_EVENT_DONE */
+    uint32_t tag;            /* identifies the command in KMR_EVENT_DONE */
+    struct kmr_job *key_job; /* The commands wait for it; see stream_setup.h. */
 };
 
 /* What this node knows about the listening end, which may be its own. */

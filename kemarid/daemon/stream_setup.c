@@ -5,12 +5,20 @@
 #include <errno.h>
 #include <string.h>
 
-#include <qb/qblog.h>
+#include <glib.h>
 
 #include "cluster/cpg.h"
 #include "core/text.h"
 #include "hypervisor/stream_address.h"
 #include "hypervisor/streamkey.h"
+
+#define KEY_TIMEOUT_MS 5000u
+
+struct key_file {
+    uint8_t key[KMR_STREAMKEY_BYTES];
+    char directory[KMR_CONFIG_TEXT_MAX];
+    int err;
+};
 
 int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host)
 {
@@ -33,15 +41,43 @@ int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host)
     return -EADDRINUSE;
 }
 
+static void write_key(void *data)
+{
+    struct key_file *file = data;
+
+    file->err = kmr_streamkey_write(file->directory, file->key);
+    explicit_bzero(file->key, sizeof(file->key));
+}
+
+int kmr_stream_setup_finish_key(struct kmr_job **key_job)
+{
+    const struct key_file *file;
+    int err;
+
+    if (!*key_job) {
+        return 0;
+    }
+    file = kmr_job_data(*key_job);
+    if (!file) {
+        return kmr_job_running_ms(*key_job) < KEY_TIMEOUT_MS ? -EINPROGRESS
+                                                             : -ETIMEDOUT;
+    }
+    err = file->err;
+    g_clear_pointer(key_job, kmr_job_free);
+    return err;
+}
+
 int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
-                         const char **ret_kind, char *ret_dir, size_t size)
+                         struct kmr_job **key_job, const char **ret_kind,
+                         char *ret_dir, size_t size)
 {
     const struct kmr_config *config = &vm->daemon->config;
-    uint8_t key[KMR_STREAMKEY_BYTES];
+    static const struct kmr_job_ops ops = { .run = write_key };
+    struct key_file *file;
     int err;
 
     *ret_kind = NULL;
-    if (config->tls == KMR_TLS_NO) {
+    if (!kmr_stream_setup_has_tls(vm)) {
         return 0;
     }
     if (config->tls != KMR_TLS_AUTO) {
@@ -49,20 +85,22 @@ int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
         kmr_text_set(ret_dir, size, config->tls_dir);
         return 0;
     }
-    if (!kmr_cpg_stream_key(vm->daemon->cpg, instance, key)) {
-        return 0; /* Corosync has no key, which was logged earlier. */
+    /* A late write of the previous key would replace the new one. */
+    if (*key_job && !kmr_job_data(*key_job)) {
+        return -EBUSY;
+    }
+    if ((err = kmr_streamkey_find_dir(NULL, vm->pair.vm, ret_dir, size))) {
+        return err;
     }
     *ret_kind = kmr_tls_text(KMR_TLS_PSK);
-    err = kmr_streamkey_write(NULL, vm->pair.vm, key, ret_dir, size);
-    explicit_bzero(key, sizeof(key));
-    if (err) {
-        qb_log(LOG_ERR,
-               "pair %s: cannot write the TLS key to libvirt's domain "
-               "directory: %s; to replicate unencrypted, set "
-               "[replication] tls = no",
-               vm->pair.vm, strerror(-err));
-    }
-    return err;
+    kmr_job_free(*key_job);
+    *key_job = kmr_job_new(&ops, sizeof(*file), NULL);
+    file = kmr_job_data(*key_job);
+    kmr_cpg_stream_key(vm->daemon->cpg, instance, file->key);
+    kmr_text_set(file->directory, sizeof(file->directory), ret_dir);
+    file->err = -EAGAIN;
+    kmr_job_start(*key_job);
+    return 0;
 }
 
 bool kmr_stream_setup_has_tls(const struct kmr_vm *vm)

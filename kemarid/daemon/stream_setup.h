@@ -6,6 +6,7 @@
 
 #include <stddef.h>
 
+#include "common/job.h"
 #include "daemon/vm.h"
 
 /*
@@ -17,10 +18,18 @@ int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host);
 /*
  * Selects the TLS credentials for the stream to the standby `instance`. Sets
  * `ret_kind` to "psk", "x509", or NULL for no TLS, and `ret_dir` to the
- * directory with the keys. Returns 0 or -errno.
+ * directory with the keys. If a key has to be written there, a new `*key_job`
+ * does that. Returns 0, -EBUSY if the previous job still runs, or -errno.
  */
 int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
-                         const char **ret_kind, char *ret_dir, size_t size);
+                         struct kmr_job **key_job, const char **ret_kind,
+                         char *ret_dir, size_t size);
+
+/*
+ * Returns -EINPROGRESS while the job runs, or -ETIMEDOUT if it hangs. Then it
+ * frees the job, and returns its result. Without a job, it returns 0.
+ */
+int kmr_stream_setup_finish_key(struct kmr_job **key_job);
 
 /* Returns true if this node's streams use TLS. */
 bool kmr_stream_setup_has_tls(const struct kmr_vm *vm);

@@ -49,7 +49,6 @@ static struct kmr_vm *allocate_slot(struct kmr_daemon *daemon)
                    "pair %s: stopped VM evicted from kemarid's full VM table "
                    "to make room for another",
                    vm->pair.vm);
-            g_hash_table_add(daemon->stored_vms, g_strdup(vm->pair.vm));
             memset(vm, 0, sizeof(*vm));
             return vm;
         }
@@ -76,8 +75,6 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
         return NULL;
     }
     vm->daemon = daemon;
-    vm->is_new =
-        daemon->loaded && !g_hash_table_contains(daemon->stored_vms, name);
     vm->active_ms = kmr_now_ms();
     kmr_pair_init(&vm->pair, name, daemon->config.node_name, daemon->boot);
     kmr_vm_configure(vm);
@@ -113,6 +110,7 @@ int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
     }
     kmr_text_set(daemon->forgotten, sizeof(daemon->forgotten), name);
     kmr_statefile_write(daemon->state_writer, file, NULL);
+    g_datalist_remove_data(&daemon->file_texts, file);
     return 0;
 }
 

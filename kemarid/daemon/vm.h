@@ -35,7 +35,6 @@ struct kmr_vm {
     struct kmr_vm_config config;  /* see kmr_vm_configure() */
     uint32_t guest_mib;           /* the guest's memory, or 0 if unknown */
     uint32_t huge_mib;            /* the part of it in huge pages */
-    bool is_new; /* It had no files, so a hung disk is not asked for them. */
 
     /* Each of these strings is empty while its value is unknown. */
     char xml_path[256];              /* the resource's `config` parameter */

@@ -3,12 +3,10 @@
 #include "hypervisor/domxml_disks.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include <glib.h>
 
@@ -59,20 +57,13 @@ static void annotate_block_devices(const xmlNode *node, const char *target,
 /*
  * Adds an image's allocated size. The element's name is part of the protocol.
  */
-static void annotate_allocation(const xmlNode *disk, const char *target,
+static void annotate_allocation(const char *target, uint64_t allocated,
                                 xmlNode *list)
 {
-    char path[PATH_MAX_XML], bytes[32];
-    struct statx status = { 0 };
+    char bytes[32];
     xmlNode *item;
 
-    /* A device is listed with 0 bytes. */
-    if (kmr_xml_prop(kmr_xml_child(disk, "source"), "file", path,
-                     sizeof(path))) {
-        statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_BLOCKS, &status);
-    }
-    snprintf(bytes, sizeof(bytes), "%llu",
-             (unsigned long long)status.stx_blocks * 512);
+    snprintf(bytes, sizeof(bytes), "%" PRIu64, allocated);
     item = xmlNewChild(list, list->ns, BAD_CAST "room", NULL);
     xmlSetProp(item, BAD_CAST "target", BAD_CAST target);
     xmlSetProp(item, BAD_CAST "bytes", BAD_CAST bytes);
@@ -98,7 +89,9 @@ char *kmr_domxml_allocations(const struct kmr_domxml *dom)
 }
 
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
-                              const char *sizes, char **ret_text)
+                              const char *sizes,
+                              kmr_disk_allocation_fn allocation,
+                              const void *user, char **ret_text)
 {
     struct kmr_domxml *dom;
     xmlNode *root, *meta, *devices, *list;
@@ -131,7 +124,7 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
                          sizeof(target));
             annotate_block_devices(n, target, list, find);
             if (sizes && kmr_domxml_is_writable(n)) {
-                annotate_allocation(n, target, list);
+                annotate_allocation(target, allocation(target, user), list);
             }
         }
     }

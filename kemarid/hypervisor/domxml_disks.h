@@ -27,14 +27,20 @@
 typedef int (*kmr_disk_find_fn)(const char *path, const char *sys,
                                 struct kmr_shareddisk *ret_disk);
 
+/* Returns the bytes that the file of a disk occupies, or 0 for a device. */
+typedef uint64_t (*kmr_disk_allocation_fn)(const char *target,
+                                           const void *user);
+
 /*
  * Adds the identifier and size of each block device to the metadata of a live
- * XML. For replicated disks it also adds each writable image's allocated size,
+ * XML. For replicated disks it also adds each writable image's `allocation`,
  * and the text `sizes` (kemarictl/disk/image_size.h), which is otherwise NULL.
  * Returns 0 or -errno. The caller must free() `*ret_text`.
  */
 int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
-                              const char *sizes, char **ret_text);
+                              const char *sizes,
+                              kmr_disk_allocation_fn allocation,
+                              const void *user, char **ret_text);
 
 /* Returns those allocated sizes as ",vda=BYTES,vdb=BYTES", followed by
  * `sizes`. Free the result with g_free(). */

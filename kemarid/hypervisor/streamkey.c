@@ -15,8 +15,7 @@
 
 #define FILE_NAME "keys.psk"
 
-/* Reads the domain's private directory from libvirt's status XML. */
-static int find_domain_dir(const char *rundir, const char *domain,
+int kmr_streamkey_find_dir(const char *rundir, const char *domain,
                            char *ret_dir, size_t size)
 {
     char path[512];
@@ -80,17 +79,12 @@ static int write_file(int dir, const uint8_t key[KMR_STREAMKEY_BYTES])
     return err;
 }
 
-int kmr_streamkey_write(const char *rundir, const char *domain,
-                        const uint8_t key[KMR_STREAMKEY_BYTES], char *ret_dir,
-                        size_t size)
+int kmr_streamkey_write(const char *directory,
+                        const uint8_t key[KMR_STREAMKEY_BYTES])
 {
-    int err = find_domain_dir(rundir, domain, ret_dir, size);
-    int dir;
+    int dir = open(directory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    int err;
 
-    if (err) {
-        return err;
-    }
-    dir = open(ret_dir, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (dir < 0) {
         return -errno;
     }

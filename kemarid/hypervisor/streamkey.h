@@ -19,13 +19,15 @@
 #define KMR_STREAMKEY_BYTES 32u
 
 /*
- * Writes the key, and returns its directory in `ret_dir`. The directory is
- * found in libvirt's status file RUNDIR/NAME.xml; a NULL `rundir` means
- * /run/libvirt/qemu. Returns 0, -ENOENT if the domain is not running, -EBADMSG
- * if the status file names no directory, or another -errno.
+ * Finds the key's directory in libvirt's status file RUNDIR/NAME.xml; a NULL
+ * `rundir` means /run/libvirt/qemu. Returns 0, -ENOENT if the domain is not
+ * running, -EBADMSG if the status file names no directory, or another -errno.
  */
-int kmr_streamkey_write(const char *rundir, const char *domain,
-                        const uint8_t key[KMR_STREAMKEY_BYTES], char *ret_dir,
-                        size_t size);
+int kmr_streamkey_find_dir(const char *rundir, const char *domain,
+                           char *ret_dir, size_t size);
+
+/* Writes the key there, which may block. Returns 0 or -errno. */
+int kmr_streamkey_write(const char *directory,
+                        const uint8_t key[KMR_STREAMKEY_BYTES]);
 
 #endif

@@ -88,9 +88,9 @@ void kmr_filepoll_next(struct kmr_filepoll *poll)
     }
 }
 
-bool kmr_filepoll_wait(struct kmr_filepoll *poll)
+bool kmr_filepoll_wait(struct kmr_filepoll *poll, uint32_t timeout_ms)
 {
-    return kmr_job_wait(poll->job);
+    return kmr_job_wait(poll->job, timeout_ms) && collect(poll);
 }
 
 struct kmr_imagestat kmr_filepoll_status(struct kmr_filepoll *poll)

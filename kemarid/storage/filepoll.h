@@ -24,8 +24,8 @@ void kmr_filepoll_free(struct kmr_filepoll *poll);
 /* Starts an examination, unless one runs. */
 void kmr_filepoll_next(struct kmr_filepoll *poll);
 
-/* Waits briefly for it (common/job.h), and returns true if it has ended. */
-bool kmr_filepoll_wait(struct kmr_filepoll *poll);
+/* Waits for it as kmr_job_wait() does, and returns true if it has ended. */
+bool kmr_filepoll_wait(struct kmr_filepoll *poll, uint32_t timeout_ms);
 
 /* Returns the latest status at once. */
 struct kmr_imagestat kmr_filepoll_status(struct kmr_filepoll *poll);

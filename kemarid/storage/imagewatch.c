@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <sys/fanotify.h>
 #include <sys/stat.h>
@@ -13,6 +14,7 @@
 
 #include <glib.h>
 
+#include "common/job.h"
 #include "core/text.h"
 #include "storage/shareddisk.h"
 
@@ -26,17 +28,22 @@
  * kind reports truncations, but not every file system has handles. */
 enum naming { BY_HANDLE, BY_DESCRIPTOR, NAMINGS };
 
+/* This is the buffer of the job that adds the mark, and later removes it. */
 struct kmr_imagewatch {
-    char *path;
-    enum naming naming;
-    uint64_t key;     /* a hash of the file's handle or inode */
+    struct kmr_job *job;
+    _Atomic enum naming naming;
+    _Atomic uint64_t key; /* a hash of the file's handle or inode */
+    atomic_int err;
     unsigned writers; /* 0, 1, or 2 for more than one */
     pid_t writer;     /* the first writer */
+    char path[];
 };
 
 /* All watches share these groups, because a user may have only 128. */
-static int groups[NAMINGS] = { -1, -1 };
+static atomic_int groups[NAMINGS] = { -1, -1 }; /* or -errno */
+/* Only the main thread changes the list, so it reads it without the lock. */
 static GList *watches;
+static GMutex watches_lock;
 
 static uint64_t nanoseconds(struct statx_timestamp time)
 {
@@ -144,7 +151,7 @@ static size_t handle_event(const char *at)
 
         key = handle_key(&fid->fsid, (const void *)fid->handle);
     }
-    for (GList *item = watches; item; item = item->next) {
+    for (GList *item = watches; key != 0 && item; item = item->next) {
         struct kmr_imagewatch *watch = item->data;
 
         if (watch->key == key && watch->writers == 0) {
@@ -175,53 +182,110 @@ static void drain(enum naming naming)
     }
 }
 
-static int add_fanotify_mark(enum naming naming, const char *path)
+static int open_group(enum naming naming)
 {
-    if (groups[naming] < 0) {
-        groups[naming] = fanotify_init(
-            /* FAN_UNLIMITED_MARKS makes this fail for an unprivileged caller,
-             * whose events would lack the pid. */
-            FAN_CLASS_NOTIF | FAN_CLOEXEC | FAN_NONBLOCK | FAN_UNLIMITED_MARKS |
-                (naming == BY_HANDLE ? FAN_REPORT_FID : 0),
-            O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    int fd = fanotify_init(
+        /* FAN_UNLIMITED_MARKS makes this fail for an unprivileged caller,
+         * whose events would lack the pid. */
+        FAN_CLASS_NOTIF | FAN_CLOEXEC | FAN_NONBLOCK | FAN_UNLIMITED_MARKS |
+            (naming == BY_HANDLE ? FAN_REPORT_FID : 0),
+        O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+
+    return fd < 0 ? -errno : fd;
+}
+
+static int change_mark(const struct kmr_imagewatch *watch, unsigned action)
+{
+    int group = groups[watch->naming];
+
+    if (group < 0) {
+        return group;
     }
-    if (groups[naming] < 0) {
-        return -errno;
-    }
-    drain(naming); /* Earlier writes must not count for the new watch. */
-    return fanotify_mark(groups[naming], FAN_MARK_ADD, FAN_MODIFY, AT_FDCWD,
-                         path) == 0
+    return fanotify_mark(group, action, FAN_MODIFY, AT_FDCWD, watch->path) == 0
                ? 0
                : -errno;
 }
 
-static int add_watch(enum naming naming, const char *path,
-                     struct kmr_imagewatch **ret_watch)
+static int add_mark(struct kmr_imagewatch *watch)
 {
-    struct kmr_imagewatch watch = { .naming = naming,
-                                    .key = path_key(naming, path) };
-    int err = watch.key == 0 ? -ENOTSUP : add_fanotify_mark(naming, path);
+    int err;
 
-    if (err) {
-        return err;
+    watch->key = path_key(watch->naming, watch->path);
+    err = watch->key == 0 ? -ENOTSUP : change_mark(watch, FAN_MARK_ADD);
+    if (err && watch->naming == BY_HANDLE) {
+        watch->naming = BY_DESCRIPTOR;
+        return add_mark(watch);
     }
-    watch.path = g_strdup(path);
-    *ret_watch = g_memdup2(&watch, sizeof(watch));
-    watches = g_list_prepend(watches, *ret_watch);
-    return 0;
+    return err;
 }
 
-int kmr_imagewatch_new_for_data(const char *path,
-                                struct kmr_imagewatch **ret_watch)
+static bool is_watched(uint64_t key)
 {
-    return add_watch(BY_DESCRIPTOR, path, ret_watch);
+    bool found = false;
+
+    g_mutex_lock(&watches_lock);
+    for (GList *item = watches; item; item = item->next) {
+        found |= ((const struct kmr_imagewatch *)item->data)->key == key;
+    }
+    g_mutex_unlock(&watches_lock);
+    return found;
 }
 
-int kmr_imagewatch_new(const char *path, struct kmr_imagewatch **ret_watch)
+/* If the image was moved, its mark stays until its inode is freed. */
+static void remove_mark(const struct kmr_imagewatch *watch)
 {
-    return add_watch(BY_HANDLE, path, ret_watch) == 0
-               ? 0
-               : add_watch(BY_DESCRIPTOR, path, ret_watch);
+    uint64_t key = path_key(watch->naming, watch->path);
+
+    if (is_watched(key)) {
+        return;
+    }
+    change_mark(watch, FAN_MARK_REMOVE);
+    /* The thread of a new watch may have overtaken this one. */
+    if (is_watched(key)) {
+        change_mark(watch, FAN_MARK_ADD);
+    }
+}
+
+static void toggle_mark(void *data)
+{
+    struct kmr_imagewatch *watch = data;
+
+    if (watch->err == 0) {
+        remove_mark(watch);
+    } else {
+        watch->err = add_mark(watch);
+    }
+}
+
+struct kmr_imagewatch *kmr_imagewatch_new(const char *path, bool data_only)
+{
+    static const struct kmr_job_ops ops = { .run = toggle_mark };
+    struct kmr_job *job =
+        kmr_job_new(&ops, sizeof(struct kmr_imagewatch) + strlen(path) + 1,
+                    NULL);
+    struct kmr_imagewatch *watch = kmr_job_data(job);
+
+    watch->job = job;
+    watch->naming = data_only ? BY_DESCRIPTOR : BY_HANDLE;
+    watch->err = -EINPROGRESS;
+    strcpy(watch->path, path);
+    for (enum naming naming = watch->naming; naming < NAMINGS; naming++) {
+        if (groups[naming] < 0) {
+            groups[naming] = open_group(naming);
+        }
+        drain(naming); /* Earlier writes must not count for the new watch. */
+    }
+    g_mutex_lock(&watches_lock);
+    watches = g_list_prepend(watches, watch);
+    g_mutex_unlock(&watches_lock);
+    kmr_job_start(job);
+    kmr_job_wait(job, KMR_JOB_WAIT_MS);
+    return watch;
+}
+
+int kmr_imagewatch_error(const struct kmr_imagewatch *watch)
+{
+    return watch->err;
 }
 
 bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner)
@@ -235,34 +299,19 @@ bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner)
     return written;
 }
 
-static void remove_fanotify_mark(const struct kmr_imagewatch *watch)
-{
-    uint64_t key = path_key(watch->naming, watch->path);
-    bool still_watched = false;
-
-    for (GList *item = watches; item; item = item->next) {
-        still_watched |=
-            ((const struct kmr_imagewatch *)item->data)->key == key;
-    }
-    /*
-     * If the image was moved, its fanotify mark stays until its inode is freed.
-     */
-    if (!still_watched) {
-        fanotify_mark(groups[watch->naming], FAN_MARK_REMOVE, FAN_MODIFY,
-                      AT_FDCWD, watch->path);
-    }
-}
-
-void kmr_imagewatch_free(struct kmr_imagewatch *watch, bool unmark)
+void kmr_imagewatch_free(struct kmr_imagewatch *watch)
 {
     if (!watch) {
         return;
     }
+    g_mutex_lock(&watches_lock);
     watches = g_list_remove(watches, watch);
-    if (unmark) {
-        remove_fanotify_mark(watch);
+    g_mutex_unlock(&watches_lock);
+    /* A mark that is still being added stays, and its events are ignored. */
+    if (kmr_job_data(watch->job) && watch->err == 0) {
+        kmr_job_start(watch->job);
+        kmr_job_wait(watch->job, KMR_JOB_WAIT_MS);
     }
     drain(watch->naming); /* An unread event keeps its file system busy. */
-    g_free(watch->path);
-    g_free(watch);
+    kmr_job_free(watch->job);
 }

@@ -32,14 +32,17 @@ struct kmr_imagestat kmr_imagewatch_stat(const char *path);
 struct kmr_imagewatch;
 
 /*
- * Begins to collect the processes that write to the image at `path`. Returns 0,
- * -EPERM without CAP_SYS_ADMIN, or another -errno.
+ * Begins to collect the processes that write to the image at `path`. With
+ * `data_only`, a new mtime or size alone does not count as a write. A thread
+ * looks the path up, and the call waits only briefly for it (common/job.h).
  */
-int kmr_imagewatch_new(const char *path, struct kmr_imagewatch **ret_watch);
+struct kmr_imagewatch *kmr_imagewatch_new(const char *path, bool data_only);
 
-/* Likewise, but a new mtime or size alone does not count as a write. */
-int kmr_imagewatch_new_for_data(const char *path,
-                                struct kmr_imagewatch **ret_watch);
+/*
+ * Returns 0 if the watch works, -EINPROGRESS during the lookup, -EPERM without
+ * CAP_SYS_ADMIN, or another -errno.
+ */
+int kmr_imagewatch_error(const struct kmr_imagewatch *watch);
 
 /*
  * Returns true if a process other than `owner` has written since the last call.
@@ -48,10 +51,7 @@ int kmr_imagewatch_new_for_data(const char *path,
  */
 bool kmr_imagewatch_written(struct kmr_imagewatch *watch, pid_t owner);
 
-/*
- * Stops and frees the watch. NULL is allowed. If the file system hangs, clear
- * `unmark`: the kernel then keeps sending events, which are ignored.
- */
-void kmr_imagewatch_free(struct kmr_imagewatch *watch, bool unmark);
+/* Stops and frees the watch, and also waits only briefly. NULL is allowed. */
+void kmr_imagewatch_free(struct kmr_imagewatch *watch);
 
 #endif

@@ -375,8 +375,8 @@ static void test_disks(void **state)
     char *annotated, *again;
 
     (void)state;
-    assert_int_equal(kmr_domxml_annotate_disks(xml, find_on_primary, NULL,
-                                               &annotated),
+    assert_int_equal(kmr_domxml_annotate_disks(xml, find_on_primary, NULL, NULL,
+                                               NULL, &annotated),
                      0);
     find_on_primary("/dev/sdc", NULL, &standby_sdc);
     compare(annotated, NULL);
@@ -390,7 +390,7 @@ static void test_disks(void **state)
     compare(xml, NULL); /* Without annotations, nothing is compared. */
     /* A promoted standby replaces the annotations with its own. */
     assert_int_equal(kmr_domxml_annotate_disks(annotated, find_on_primary, NULL,
-                                               &again),
+                                               NULL, NULL, &again),
                      0);
     assert_string_equal(annotated, again);
     free(annotated);

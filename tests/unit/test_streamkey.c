@@ -21,6 +21,14 @@ static const uint8_t key[KMR_STREAMKEY_BYTES] = { 0x4b, 0xff };
 static const char line[] = "kemari:4bff000000000000000000000000000000000000"
                            "000000000000000000000000\n";
 
+static int find_and_write(const char *run_dir, const char *domain,
+                          const uint8_t *secret, char *ret_dir, size_t size)
+{
+    int err = kmr_streamkey_find_dir(run_dir, domain, ret_dir, size);
+
+    return err ? err : kmr_streamkey_write(ret_dir, secret);
+}
+
 static void write_status_file(const char *content)
 {
     char path[128];
@@ -58,7 +66,7 @@ static void written(void **state)
              "<libDir path='%s'/></domstatus>",
              top);
     write_status_file(status_xml);
-    assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)), 0);
+    assert_int_equal(find_and_write(top, "vm0", key, dir, sizeof(dir)), 0);
     assert_string_equal(dir, top);
     snprintf(path, sizeof(path), "%s/keys.psk", top);
     assert_key(path);
@@ -70,7 +78,7 @@ static void written(void **state)
     fclose(file);
     assert_int_equal(unlink(path), 0);
     assert_int_equal(symlink(victim, path), 0);
-    assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)), 0);
+    assert_int_equal(find_and_write(top, "vm0", key, dir, sizeof(dir)), 0);
     assert_key(path);
     file = fopen(victim, "r");
     assert_non_null(file);
@@ -94,11 +102,11 @@ static void refused(void **state)
     char dir[128];
 
     (void)state;
-    assert_int_equal(kmr_streamkey_write(top, "vm1", key, dir, sizeof(dir)),
+    assert_int_equal(find_and_write(top, "vm1", key, dir, sizeof(dir)),
                      -ENOENT);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         write_status_file(cases[i].status_xml);
-        assert_int_equal(kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir)),
+        assert_int_equal(find_and_write(top, "vm0", key, dir, sizeof(dir)),
                          cases[i].err);
     }
 }
@@ -131,7 +139,7 @@ static void short_write(void **state)
     write_status_file(text);
     assert_int_equal(getrlimit(RLIMIT_FSIZE, &old), 0);
     setrlimit(RLIMIT_FSIZE, &(struct rlimit){ 8, old.rlim_max });
-    err = kmr_streamkey_write(top, "vm0", key, dir, sizeof(dir));
+    err = find_and_write(top, "vm0", key, dir, sizeof(dir));
     setrlimit(RLIMIT_FSIZE, &old);
     snprintf(text, sizeof(text), "%s/keys.psk", top);
     unlink(text);

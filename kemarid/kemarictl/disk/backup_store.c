@@ -28,8 +28,8 @@
 #define BEGAN "began" /* The time in a name can be too late. */
 #define DIGEST_LENGTH 64
 #define PROGRESS_US (5 * G_USEC_PER_SEC)
-#define HUNG_MAX_S \
-    180u /* A file server may fail over or reboot in this time. */
+/* A file server may fail over or reboot in this time. */
+#define HUNG_MAX_S 180u
 
 static bool matches(const char *pattern, const char *text)
 {

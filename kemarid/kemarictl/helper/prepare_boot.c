@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Refuses a boot that could damage the VM's disks. The output is the target of
- * a disk that the boot must leave out, if any.
+ * Refuses a boot that could damage the VM's disks. The output is the path of a
+ * saved state to restore, or the target of a disk to leave out, if any.
  */
 #include <stdio.h>
 
@@ -25,7 +25,10 @@ static int prepare_boot_main(const struct kmr_ctl_args *args)
         kmr_ctl_site_record_check_boot(vm, &error);
     }
     if (!error && kmr_saved_state_exists(vm)) {
+        g_autofree char *path = kmr_saved_state_path(vm);
+
         kmr_ctl_transfer_save_prepare(vm, node, &error);
+        fputs(path, stdout);
     } else if (!error) {
         g_autofree char *target = kmr_ctl_device_change_unfilled(vm, node);
 

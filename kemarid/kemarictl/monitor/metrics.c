@@ -9,7 +9,6 @@
  */
 #include <stdio.h>
 
-#include "common/file.h"
 #include "kemarictl/monitor/hosts.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/command.h"
@@ -20,6 +19,9 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/unfinished.h"
+#include "storage/filepoll.h"
+
+#define USAGE_TIMEOUT_MS 2000u
 
 /* core/vm_state.h explains these states. */
 static const char *const states[] = { "protected", "syncing",     "degraded",
@@ -325,6 +327,25 @@ static void print_flag(const char *name, const json_t *status, const char *key,
     printf("%s %d\n", name, json_is_true(json_object_get(status, key)));
 }
 
+static void print_state_usage(void)
+{
+    const char *name = "kemari_state_filesystem_used_ratio";
+    struct kmr_filepoll *poll =
+        kmr_filepoll_new(KMR_LOCALSTATEDIR "/lib/kemari",
+                         (struct kmr_imagestat){ 0 });
+    uint64_t free_bytes;
+
+    print_family(name, "gauge",
+                 "Usage of the file system with kemarid's state.");
+    kmr_filepoll_next(poll);
+    if (kmr_filepoll_wait(poll, USAGE_TIMEOUT_MS) &&
+        !kmr_filepoll_is_unreachable(poll)) {
+        printf("%s %g\n", name,
+               kmr_filepoll_used_percent(poll, &free_bytes) / 100.0);
+    }
+    kmr_filepoll_free(poll);
+}
+
 static int metrics_main(const struct kmr_ctl_args *args)
 {
     json_auto_t *status =
@@ -351,11 +372,7 @@ static int metrics_main(const struct kmr_ctl_args *args)
             print_flag("kemari_libvirt_up", status, "libvirt",
                        "Whether libvirtd responds on this node.");
         }
-        print_family("kemari_state_filesystem_used_ratio", "gauge",
-                     "Usage of the file system with kemarid's state.");
-        printf("kemari_state_filesystem_used_ratio %g\n",
-               kmr_file_used_percent(KMR_LOCALSTATEDIR "/lib/kemari", NULL) /
-                   100.0);
+        print_state_usage();
         kmr_ctl_hosts_mark_critical(status, votes);
         print_vms(pairs);
         print_sites(kmr_ctl_site_record_cached());

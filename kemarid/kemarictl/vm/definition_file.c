@@ -11,18 +11,12 @@
 #include <glib.h>
 
 #include "common/file.h"
-#include "common/loop.h"
+#include "common/job.h"
 #include "kemarictl/util/error.h"
 
-#define PROBE_US (2 * G_USEC_PER_SEC)
+#define PROBE_MS 2000u
 /* Many files may be on one hung server, and their timeouts would add up. */
-#define PROBE_AFTER_HANG_US (G_USEC_PER_SEC / 10)
-
-/* The thread has a reference of its own, because it may never end. */
-struct probe {
-    GAsyncQueue *done;
-    char *path;
-};
+#define PROBE_AFTER_HANG_MS 100u
 
 /* Returns why the open file is refused, or NULL. */
 static const char *find_objection(int fd)
@@ -74,30 +68,22 @@ int kmr_ctl_definition_file_read(const char *path, char **ret_text,
     return 0;
 }
 
-static void *run_probe(void *data)
+static void probe(void *path)
 {
-    g_autofree struct probe *probe = data;
-
-    kmr_ctl_definition_file_read(probe->path, NULL, NULL, NULL);
-    g_async_queue_push(probe->done, GINT_TO_POINTER(true));
-    g_async_queue_unref(probe->done);
-    g_free(probe->path);
-    return NULL;
+    kmr_ctl_definition_file_read(path, NULL, NULL, NULL);
 }
 
 bool kmr_ctl_definition_file_responds(const char *path)
 {
-    static uint64_t timeout_us = PROBE_US;
-    g_autoptr(GAsyncQueue) done = g_async_queue_new();
-    struct probe *probe = g_new(struct probe, 1);
+    static const struct kmr_job_ops ops = { .run = probe };
+    static bool any_hung;
+    struct kmr_job *job = kmr_job_new(&ops, strlen(path) + 1, NULL);
+    bool responds;
 
-    *probe = (struct probe){ g_async_queue_ref(done), g_strdup(path) };
-    if (kmr_loop_thread(run_probe, probe) != 0) {
-        run_probe(probe);
-    }
-    if (g_async_queue_timeout_pop(done, timeout_us)) {
-        return true;
-    }
-    timeout_us = PROBE_AFTER_HANG_US;
-    return false;
+    strcpy(kmr_job_data(job), path);
+    kmr_job_start(job);
+    responds = kmr_job_wait(job, any_hung ? PROBE_AFTER_HANG_MS : PROBE_MS);
+    any_hung |= !responds;
+    kmr_job_free(job);
+    return responds;
 }

@@ -24,6 +24,8 @@ import socket
 udp = socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_UDP)
 while b"KMRB" not in udp.recv(100):
     pass"""
+TRACE = """read -r pid _ </run/lab/kemarid
+strace -e trace=%file -o /run/calls -p $pid & cat; kill $!; wait"""
 
 
 @contextlib.contextmanager
@@ -55,6 +57,44 @@ def test_hung_replica_is_named(guest):
         wait_reason(guest, "standby-storage")
         assert_kemarictl("node2", f"status {guest.name}", 1, "cannot reach")
     wait_reason(guest, "other")
+    guest.write()
+
+
+def test_metrics_outlast_a_hung_state_directory(guest):
+    guest.deploy()
+    usage = "\nkemari_state_filesystem_used_ratio "
+    assert_kemarictl("node1", "metrics", 0, usage)
+    with hung("node1", "/var/lib/kemari"):
+        metrics = pair.shell("node1", "timeout 30 kemarictl metrics")
+    assert guest.name in metrics and usage not in metrics
+
+
+def test_main_loop_looks_up_no_image_and_no_state_file(guest):
+    """Their file system could begin to hang just before any such call."""
+    pair.shell("node1", f"echo {{}} >/var/lib/kemari/{guest.name}.mismatches")
+    faults.systemctl("node1", "restart", "kemarid")
+    wait_for("kemarid", lambda: pair.kemarictl("node1", "status"), 60)
+    with cluster.spawn("node1", "sh", "-c", TRACE) as strace:
+        assert "attached" in strace.stdout.readline()
+        guest.deploy()
+        guest.kemarictl("node1", "handover")
+        guest.write()
+        guest.stop()
+    calls = pair.on("node1", "cat", "/run/calls")
+    assert guest.name in calls
+    lookups = re.findall('(?m)^[^"\n]*"/var/.*', calls)
+    assert not lookups, "\n".join(lookups)
+
+
+def test_hung_key_directory_only_delays_the_standby(guest):
+    guest.deploy()
+    directory, = pair.shell(
+        "node1", f"ls -d /var/lib/libvirt/qemu/domain-*-{guest.name}").split()
+    logs = kemarid.Logs()
+    with hung("node1", directory):
+        guest.kill("node2")
+        logs.wait("node1", "cannot write the TLS key")
+        assert guest.status()["primary"]["node"] == "node1"
     guest.write()
 
 
