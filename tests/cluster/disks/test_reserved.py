@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.lab import (base, cluster, disks, faults, net, pacemaker, pair,
-                         plain, power)
+from kmrtest.lab import (admin, backups, base, cluster, disks, faults, net,
+                         pacemaker, pair, plain, power)
 from kmrtest.lab.client import Client
 from kmrtest.lab.protected import create_command
 from kmrtest.wait import wait_for
@@ -116,4 +116,35 @@ def test_adoption_and_release(lab):
     assert "not reserved" in pair.shell("node1", show)
     client.wait_for_answers()
     client.verify()
+    assert not disks.refused_writes()
+
+
+@pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+def test_backup_and_restore(vm):
+    def marker(verb, byte):
+        """The workload does not write at this offset."""
+        base.run(["qemu-io", "-f", "raw", "-c", f"{verb} -P {byte} 40M 1M",
+                  image])
+
+    image = f"{base.DATA}/reserved/vm0"
+    admin.wait_for_prediction({vm.primary: "takeover",
+                               vm.standby: "loses-standby"})
+    marker("write", 1)
+    first = backups.Backup(vm.primary, "vm0")
+    marker("write", 2)
+    faults.signal_qemu(vm.primary)
+    vm.assert_recovers(on=vm.standby)
+    second = backups.Backup(vm.standby, "vm0")
+    backups.restore(vm.standby, "vm0", status=1, text="on the storage server")
+    vm.verify()
+
+    pacemaker.disable()
+    admin.wait_stopped()
+    marker("write", 3)
+    backups.assert_same(backups.Backup(vm.third, "vm0").image, image)
+    for byte, backup in (2, second), (1, first):
+        base.run(["qemu-img", "convert", "-n", backup.image, image])
+        marker("read", byte)
+    pacemaker.enable()
+    vm.start_client()
     assert not disks.refused_writes()

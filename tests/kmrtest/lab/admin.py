@@ -35,6 +35,22 @@ def wait_for_reason(*words, timeout=60):
     wait_for(f"a status whose reason contains {words}", found, timeout, 0.2)
 
 
+def wait_for_prediction(effects):
+    """Waits until the overview has these effects for the loss of each node."""
+    def matches():
+        now = pair.kemarictl(pair.powered_nodes()[0], "overview")
+        print(now and predicted_effects(now))
+        return now and predicted_effects(now) == effects
+
+    wait_for(f"the prediction {effects}", matches, 60, 1)
+
+
+def predicted_effects(overview):
+    """Maps each node whose loss would affect the VM to that effect."""
+    return {host["name"]: vm["effect"] for host in overview["hosts"]
+            if host["loss"] for vm in host["loss"]["vms"]}
+
+
 def wait_stopped(vm="vm0"):
     wait_for(f"each QEMU of {vm} to exit", lambda: not any(
         pair.shell(node, f"grep -s ^pid= /run/kemari/{vm}.pid || :")
