@@ -1,18 +1,24 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """All nodes lose their power under a client, and come back one by one.
 
-The nodes share the machine's page cache, so a missing flush does not show
-here. The engine's tests of disk faults find that.
+The nodes share the machine's page cache, so a missing flush shows only in the
+test that gives them drives of their own.
 """
 
+import contextlib
 import itertools
+import os
+import signal
 import struct
+import subprocess
 import time
 
 import pytest
 
-from kmrtest.lab import base, cluster, disks, faults, pacemaker, pair
+from kmrtest.lab import (backups, base, cluster, disks, faults, net, pacemaker,
+                         pair)
 from kmrtest.lab.protected import ProtectedVM
+from kmrtest.lab.site_scenario import at_each_boot
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -37,7 +43,7 @@ def vm_class():
 
 
 def records_on(node):
-    with open(disks.host_path(node, disks.image(node)), "rb") as file:
+    with open(disks.live_path(node, disks.image(node)), "rb") as file:
         return set(map(RECORD.unpack_from, iter(lambda: file.read(BLOCK), b"")))
 
 
@@ -68,9 +74,10 @@ def runs_guest(node):
     ids="-".join)
 def test_booted_replica_has_all_acknowledged_writes(vm, order):
     first, second, last = (getattr(vm, role) for role in order)
+    stale = records_on(vm.third)
     faults.blackout(vm.primary, vm.standby, vm.third)
     acknowledged = kill_client(vm)
-    assert acknowledged - records_on(vm.third), "no replica is stale"
+    assert acknowledged - stale, "no replica is stale"
 
     boot(first)
     since_us = now_us()
@@ -98,3 +105,70 @@ def test_resync_after_a_blackout_follows_the_bitmap_files(vm):
             ] == ["used"]
     vm.start_client()
     assert not disks.difference(vm.client, nodes)
+
+
+class Drive:
+    """Holds a node's images and state, on ext4 and behind a write cache."""
+
+    def __init__(self, node, directory, stack):
+        self.stack = stack
+        self.medium = directory / node
+        self.link = directory / f"{node}.device"
+        served, ready = directory / f"{node}.served", directory / f"{node}.pid"
+        base.run(["mke2fs", "-t", "ext4", "-b", "4096", self.medium, "160M"])
+        served.touch()
+        self.server = stack.enter_context(subprocess.Popen(
+            ["nbdfuse", "-P", ready, served, "--command", "nbdkit", "-s",
+             "--filter=cache", "file", self.medium, "cache-min-block-size=4K"],
+            start_new_session=True))
+        stack.callback(os.killpg, self.server.pid, signal.SIGKILL)
+        wait_for("the drive", ready.exists, 30)
+        stack.callback(base.run, ["umount", "--lazy", served])
+        self.attach(served)
+        at_each_boot(node, f"""
+            mount --mkdir {base.SHARED}/{self.link.name} /run/drive
+            for path in /var/lib/kemari {disks.IMAGE_DIR}; do
+                mkdir -p /run/drive$path; mount --bind /run/drive$path $path
+            done""")
+
+    def attach(self, path):
+        self.link.unlink(missing_ok=True)
+        self.link.symlink_to(self.stack.enter_context(disks.loop_device(path)))
+
+    def keep_only_the_medium(self):
+        """The next boot gets a copy, because the node's end unmounts ext4."""
+        copy = self.medium.with_suffix(".copy")
+        base.run(["cp", self.medium, copy])
+        self.attach(copy)
+
+
+@pytest.mark.disks("shared")  # Other markers give the test a new cluster.
+def test_blackout_loses_the_caches(lab):
+    lab.discard()
+    unsynced = "/run/drive/unsynced"
+    with contextlib.ExitStack() as stack:
+        drives = [Drive(node, backups.outside(base.SHARED), stack)
+                  for node in base.nodes()]
+        vm = RawVM()
+        for node in base.nodes():
+            pair.on(node, "sync", "--file-system", "/run/drive")
+        vm.start_client()
+        disks.live_path(vm.primary, unsynced).write_text("cached")
+        for drive in drives:
+            os.killpg(drive.server.pid, signal.SIGSTOP)
+        for node in base.nodes():
+            net.silence(node)
+        for drive in drives:
+            drive.keep_only_the_medium()
+            os.killpg(drive.server.pid, signal.SIGCONT)
+        faults.blackout(*base.nodes())
+        acknowledged = kill_client(vm)
+
+        faults.repair()
+        pair.wait_protected()
+        assert "cached" not in pair.output(vm.primary, f"cat {unsynced}")
+        for node in pair.sides():
+            assert acknowledged and not acknowledged - records_on(node)
+        vm.start_client()
+        assert not disks.difference(vm.client, pair.sides())
+        vm.verify()
