@@ -2,104 +2,24 @@
 """A guest keeps its TPM, whichever way it enters or leaves the cluster."""
 
 import base64
-import contextlib
 import json
-import re
-import socket
 
 import pytest
 
-from kmrtest.engine import qtest, tpm
+from kmrtest.engine import tpm
 from kmrtest.lab import (admin, backups, base, configure, intruder, kemarid,
-                         ledger, pacemaker, pair, plain, spares)
+                         ledger, pacemaker, pair, spares)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.lab.tpm_vm import TpmVM
 from kmrtest.wait import now_us
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
 
-TPM = """<tpm model='tpm-crb'><backend type='emulator'/></tpm></devices>
-<commandline xmlns='http://libvirt.org/schemas/domain/qemu/1.0'>
-<arg value='-qtest'/><arg value='unix:/run/{}.qtest,server=on,wait=off'/>
-<arg value='-qtest-log'/><arg value='none'/></commandline>"""
 NBD_DISK = """<disk type='network'><source protocol='nbd' name='{}'>
 <host name='10.77.3.100' port='10809'/></source>
 <target dev='{}' bus='virtio'/></disk>"""
-
-
-class ClientBus(qtest.Bus):
-    """Connects to a QEMU that libvirt has started."""
-
-    def __init__(self, path):
-        self._socket = socket.socket(socket.AF_UNIX)
-        self._socket.connect(str(path))
-        self._file = self._socket.makefile("rw")
-
-
-class TpmVM:
-    """Gives a LedgerVM a TPM, whose counter the test steps through qtest."""
-
-    def __init__(self, guest):
-        self.guest = guest
-        self.name = guest.name
-        self.image = f"{guest.directory}/{guest.name}.tpm"
-        self.counter = 0
-        self.driver = tpm.Crb
-        guest.define()
-        guest.install("node1")
-        xml = self.edit("</devices>", TPM.format(self.name))
-        self.cache = ("/var/lib/libvirt/swtpm/"
-                      + re.search("<uuid>(.*)</uuid>", xml)[1])
-
-    def edit(self, pattern, replacement):
-        for node in ledger.NODES:
-            path = live_path(node, self.guest.xml)
-            path.write_text(re.sub(pattern, replacement, path.read_text()))
-        return path.read_text()
-
-    @contextlib.contextmanager
-    def device(self, node):
-        path = live_path(node, f"/run/{self.name}.qtest")
-        with contextlib.closing(ClientBus(path)) as bus:
-            yield self.driver(bus)
-
-    def step(self, node):
-        """Asserts that the counter has its last value, and increments it."""
-        self.guest.wait(f"to run on {node}", lambda: (
-            self.name in plain.domains(node, "--state-running")
-            and self.guest.written(node) >= 0))
-        with self.device(node) as device:
-            device.create_counter()
-            self.counter += 1
-            assert device.counter() == self.counter
-
-    def start_in_libvirt(self):
-        pair.shell("node1", f"virsh define {self.guest.xml}; "
-                   f"virsh start {self.name}")
-        self.step("node1")
-
-    def leave_libvirt(self):
-        pair.shell("node1", f"virsh destroy {self.name}; "
-                   f"virsh undefine --keep-tpm {self.name}")
-
-    def deploy(self):
-        """Protects the VM from a file on each node."""
-        self.guest.create_image("node2")
-        self.guest.create()
-        self.step(self.guest.wait_protected()[0])
-
-    def run(self, command, status=0, text="", node="node1"):
-        verb, _, rest = command.partition(" ")
-        return assert_kemarictl(node, f"{verb} {self.name} {rest}", status,
-                                text)
-
-    def pci_devices(self):
-        return re.findall(".* device .*",
-                          self.guest.monitor("node1", "info pci"))
-
-    def swtpms(self, node):
-        return pair.output(node, f"pgrep -f [d]ir={self.cache}/").split()
 
 
 @pytest.fixture
@@ -249,6 +169,46 @@ def test_first_boot_on_another_node_with_shared_disks(machine, guest):
     machine.step(standby)
     base.run(["cmp", "-n", str(tpm.IMAGE_BYTES), path, "/dev/zero"])
     pair.on(standby, "virsh", "destroy", guest.name)
+
+
+def assert_survives_takeover_and_boot(machine, guest):
+    def committed():
+        return pair.qmp(standby, "query-kemari", guest.name)["checkpoint"]
+
+    primary, standby = guest.wait_protected()
+    machine.step(primary)
+    # qtest sees the response as the guest does, before any checkpoint has it.
+    last = pair.qmp(primary, "query-kemari", guest.name)["checkpoint"]
+    guest.wait("to commit that", lambda: committed() > last + 5)
+    guest.kill(primary)
+    machine.step(standby)
+    guest.wait_protected()
+    guest.stop()
+    pacemaker.ban(guest.resource, standby)
+    guest.start()
+    machine.step(guest.wait_protected()[0])
+
+
+def test_shared_files(machine, guest):
+    image = f"{base.SHARED}/{guest.name}.qcow2"
+    base.run(["cp", guest.file("node1"), backups.outside(image)])
+    machine.edit(guest.image("node1"), image)
+    machine.start_in_libvirt()
+    machine.leave_libvirt()
+    # `adopt` and `define` would take the lab's directory for a local one.
+    admin.pcs(f"resource create {guest.name} ocf:kemari:vm config={guest.xml} "
+              "promotable")
+    assert_survives_takeover_and_boot(machine, guest)
+    assert backups.outside(image).with_suffix(".tpm").exists()
+
+
+def test_replicated_block_devices(guest):
+    guest.formats = dict.fromkeys(ledger.NODES, "raw")
+    machine = TpmVM(guest)
+    with guest.block_devices():
+        machine.start_in_libvirt()
+        machine.run("adopt")
+        assert_survives_takeover_and_boot(machine, guest)
 
 
 def test_restore_brings_the_tpm_back(machine, guest):

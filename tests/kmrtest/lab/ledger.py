@@ -5,6 +5,7 @@ The guest boots at once, and appends each key press to a ledger on its disk.
 """
 
 import base64
+import contextlib
 import hashlib
 import random
 import re
@@ -106,6 +107,22 @@ class LedgerVM:
         self.create_image(node)
         self.qemu_io(node, f"write -s {BOOT_SECTOR} 0 512")
         self.ledger = ""
+
+    @contextlib.contextmanager
+    def block_devices(self):
+        """Puts a loop device between the VM and each raw image of disk 0."""
+        link = f"{self.directory}/device"
+        with contextlib.ExitStack() as stack:
+            for node in NODES:
+                if not self.file(node).exists():
+                    self.create_image(node)
+                live_path(node, link).symlink_to(
+                    stack.enter_context(disks.loop_device(self.file(node))))
+                xml = live_path(node, self.xml)
+                xml.write_text(
+                    xml.read_text().replace("'file'", "'block'", 1).replace(
+                        f"file='{self.image(node)}'", f"dev='{link}'"))
+            yield
 
     def ledger_on(self, node):
         dump = self.qemu_io(node, f"read -v {LEDGER_OFFSET} 512", "-rU")
