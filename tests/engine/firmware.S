@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The firmware of test_kvm.py, which defines the names in capitals.
+ * The firmware of two_vcpus.py, which defines the names in capitals.
  *
  * The boot processor polls COMMAND_PORT, and counts the commands it has done.
  * A command is CMD_WRITE, CMD_COALESCED, or bits 8 to 15 of an IPI for the

@@ -3,15 +3,12 @@
 
 import pytest
 
-from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, synchronize
+from kmrtest.engine.qtest import FLOOD, INCOMING, QTEST, TIMEOUT_S, synchronize
 from kmrtest.engine.tls import Keys
 
 pytestmark = pytest.mark.parallel
 
 MACHINE = (*QTEST, "-m", "8")
-# Like a flooded NIC, this monitor has input in each iteration of the main loop.
-FLOOD = ("-chardev", "file,id=flood,path=/dev/null,input-path=/dev/zero",
-         "-mon", "flood")
 
 
 @pytest.fixture

@@ -8,25 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import bare_metal, nested, qtest
+from kmrtest.engine import nested, qtest, two_vcpus
 from kmrtest.engine.kept import KeepingNode, KeepingVm, keep_for, open_ram
 from kmrtest.engine.machine import PAGE, assert_same_memory, dirty_ring_sizes
 from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, synchronize
+from kmrtest.engine.two_vcpus import (CMD_COALESCED, CMD_INIT, CMD_SIPI,
+                                      CMD_SMI, CMD_WRITE, COMMAND_PORT,
+                                      COUNTERS, EVENT_S, WRITER_MIB, assemble)
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.nested_kvm
 
-EVENT_S = 30  # An event that takes longer is lost.
-# The firmware's interface. The ports are spare registers of the DMA controller.
-COUNTERS = {"COMMANDS": 0x1000, "STARTS": 0x1004, "SMIS": 0x1008,
-            "WRITES": 0x100c}
-COMMAND_PORT, STAY_IN_SMM_PORT = 0x81, 0x82
-CMD_WRITE, CMD_SMI, CMD_INIT, CMD_SIPI = 1, 0x42, 0x45, 0x46
-CMD_COALESCED = 0x40  # It is also the index of a spare CMOS register.
-RTC_INDEX_PORT, RTC_DATA_PORT = 0x70, 0x71
-E1000_BAR, E1000_RDT = 0xe0000000, 0xe0002818
-WRITER_MIB = 32
 KVM_GET_REGS, IOC_WRITE = 0x8090ae81, 1  # from <linux/kvm.h> and <asm/ioctl.h>
 # With chunks of 256 KiB, a small guest has as many as a large one.
 SMALL_CHUNKS = ("-global", "migration.x-clear-bitmap-shift=6")
@@ -34,49 +27,12 @@ RING = ("-global", "kvm-accel.dirty-ring-size=1024")  # as kemarid writes it
 STAGING, BURST_MIB = 64 << 20, 80
 
 
-def assemble(directory, writer_mib):
-    return bare_metal.assemble(
-        Path(__file__).with_name("firmware.S"), directory / "firmware",
-        bare_metal.ROM, COMMAND_PORT=COMMAND_PORT,
-        STAY_IN_SMM_PORT=STAY_IN_SMM_PORT, CMD_WRITE=CMD_WRITE,
-        CMD_COALESCED=CMD_COALESCED, RTC_INDEX_PORT=RTC_INDEX_PORT,
-        E1000_RDT=E1000_RDT, WRITER_MIB=writer_mib, **COUNTERS)
-
-
 @pytest.fixture(scope="module")
 def firmware(tmp_path_factory):
     return assemble(tmp_path_factory.mktemp("kvm"), WRITER_MIB)
 
 
-class Guest:
-    """The firmware on two vCPUs. `first` are arguments of the first QEMU."""
-
-    def __init__(self, qemu, firmware, *more, mib=4, first=()):
-        self.qemu = qemu
-        self.mib = mib
-        self.arguments = ("-accel", "kvm", "-bios", firmware, "-M", "pc",
-                          "-smp", "2", "-m", str(mib),
-                          "-global", "apic-common.vapic=off", *more)
-        self.primary, self.standby = qemu.start(*self.arguments, *first), None
-        self.expect("COMMANDS", 1)
-
-    def count(self, name):
-        return int.from_bytes(self.primary.memory(4, COUNTERS[name]), "little")
-
-    def expect(self, name, wanted):
-        wait_for(f"the guest's count of {name} to reach {wanted}",
-                 lambda: self.count(name) >= wanted, EVENT_S, 0.02)
-        assert self.count(name) == wanted
-
-    def out(self, port, value, size="b"):
-        self.primary.hmp(f"o /{size} {port:#x} {value:#x}")
-
-    def send(self, *ipis):
-        for ipi in ipis:
-            done = self.count("COMMANDS")
-            self.out(COMMAND_PORT, ipi)
-            self.expect("COMMANDS", done + 1)
-
+class Guest(two_vcpus.Guest):
     def protect(self, *more, **settings):
         self.standby = self.qemu.start(*self.arguments, *more, *INCOMING)
         synchronize(self.qemu, self.primary, self.standby, **settings)
@@ -310,13 +266,8 @@ def test_huge_pages(qemu, firmware, cells, log):
 @pytest.mark.parametrize("way", ["takeover", "stopped", "handover", "postcopy"])
 def test_coalesced_writes(qemu, firmware, way):
     """KVM has completed two writes, and no later access flushes its ring."""
-    guest = Guest(qemu, firmware, "-device", "e1000,addr=5,romfile=")
-    for register, value in (0x10, E1000_BAR), (0x04, 2):  # Map the e1000.
-        guest.out(0xcf8, 0x80002800 | register, "w")
-        guest.out(0xcfc, value, "w")
-    for index in CMD_COALESCED, CMD_COALESCED + 1:
-        guest.out(RTC_INDEX_PORT, index)
-        guest.out(RTC_DATA_PORT, index)
+    guest = Guest(qemu, firmware, *two_vcpus.E1000)
+    guest.prepare_coalesced_writes()
     if way == "postcopy":
         guest.start_postcopy()
     else:
@@ -332,8 +283,7 @@ def test_coalesced_writes(qemu, firmware, way):
         guest.primary.wait_checkpoints(2)
         guest.take_over()
 
-    assert [int(guest.primary.hmp(read).split()[-1], 16) for read in (
-        f"i /b {RTC_DATA_PORT}", f"xp /wx {E1000_RDT}")] == [CMD_COALESCED] * 2
+    guest.assert_coalesced_writes()
 
 
 @pytest.fixture
@@ -389,20 +339,10 @@ def test_init_in_checkpoint(guest):
 
 def test_latched_init(guest):
     """An INIT that is latched in SMM survives checkpoints and a takeover."""
-    guest.out(STAY_IN_SMM_PORT, 1)
-    guest.send(CMD_SMI)
-    guest.expect("SMIS", 1)
-    guest.send(CMD_INIT)
+    guest.latch_init()
     guest.primary.wait_checkpoints(3)
     guest.take_over()
-    guest.out(STAY_IN_SMM_PORT, 0)
-
-    def starts():
-        guest.send(CMD_SIPI)  # It is ignored until the vCPU has left SMM.
-        return guest.count("STARTS") > 1
-
-    wait_for("the second vCPU to start again", starts, EVENT_S)
-    assert guest.count("STARTS") == 2
+    guest.expect_latched_init()
 
 
 def test_smi_before_sipi(guest):
@@ -415,18 +355,3 @@ def test_smi_before_sipi(guest):
     guest.send(CMD_SIPI)
     guest.expect("SMIS", 1)
     guest.expect("STARTS", 2)
-
-
-def test_paused_smi(qemu, firmware):
-    """A paused vCPU keeps a device's SMI when its registers are read."""
-    guest = Guest(qemu, firmware)
-    guest.out(0xcf8, 0x80000b58, "w")  # DEVACTB of the PIIX4
-    guest.out(0xcff, 2)  # A write to the APM port raises an SMI.
-    guest.out(0xb2, 0)
-    guest.expect("SMIS", 1)
-    guest.primary.command("stop")
-    guest.out(0xb2, 0)
-    guest.primary.hmp("info registers")
-    guest.primary.command("cont")
-    guest.send(CMD_INIT)  # The vCPU has left SMM when this is done.
-    guest.expect("SMIS", 2)

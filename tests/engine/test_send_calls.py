@@ -4,8 +4,6 @@
 Each record costs a header, a tag and a call of the cipher.
 """
 
-import struct
-
 import pytest
 
 from kmrtest import build
@@ -14,25 +12,16 @@ from kmrtest.engine.replicated import BLOCK, KIB, MIB, OUT, Vm, two_nodes
 
 pytestmark = [pytest.mark.parallel, pytest.mark.ci]
 
-HEADER = struct.Struct(">3xH")  # RFC 8446, section 5.1
-
 
 def protect(qemu, vm, node):
     """Returns a function that counts the records which were sent so far."""
-    def count():
-        stream, at, records = bytes(recorder.stream), 0, 0
-        while at + HEADER.size <= len(stream):
-            at += HEADER.size + HEADER.unpack_from(stream, at)[0]
-            records += 1
-        return records
-
     recorder, keys = recording.Recorder(), tls.Keys("psk", qemu.path("keys"))
     vm.prepare(node, interval_ms=20)
     keys.use(node.machine, "server")
     keys.use(vm.primary.machine, "client")
     recorder.connect(vm.primary.machine, node.machine)
     vm.confirm()
-    return count
+    return lambda: tls.count_records(bytes(recorder.stream))
 
 
 def test_memory_is_copied_in_full_records(qemu, record_property):

@@ -1,22 +1,32 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Bugs that only KVM shows."""
 
+import contextlib
 import ctypes
 import os
+import struct
 import time
 
 import pytest
 
+from kmrtest import build
+from kmrtest.engine import bare_metal, two_vcpus
 from kmrtest.engine.bare_metal import counters, wait_progress
-from kmrtest.engine.qtest import TIMEOUT_S
+from kmrtest.engine.machine import PAGE
+from kmrtest.engine.migration import (migrate, save, switchover, wait_migrated,
+                                      wait_status)
+from kmrtest.engine.qtest import INCOMING, TIMEOUT_S
+from kmrtest.engine.two_vcpus import CMD_COALESCED, CMD_INIT, CMD_SIPI, CMD_SMI
 from kmrtest.qmp import QemuError
-from kmrtest.wait import wait_for
+from kmrtest.wait import Timeout, wait_for
 
 pytestmark = pytest.mark.nested_kvm
 
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # With __WALL, waitpid() also waits for threads.
 PAUSE_ONCE, PAUSE_REPEATEDLY = "o/b 0x81 1", "o/b 0x81 2"  # See pause.S.
+# With a kvmclock, the command cont waits for the thread of each vCPU.
+NO_KVMCLOCK = "-M", "pc-i440fx-5.1", "-cpu", "host,kvm=off"
 
 
 @pytest.fixture
@@ -88,3 +98,186 @@ def test_watchdog_nmi(boot, bug):
         deadline = time.monotonic() + 30
         while time.monotonic() < deadline:
             wait_progress(machine, 20)
+
+
+@pytest.fixture(scope="module")
+def firmware(tmp_path_factory):
+    return two_vcpus.assemble(tmp_path_factory.mktemp("kvm"),
+                              two_vcpus.WRITER_MIB)
+
+
+class Guest(two_vcpus.Guest):
+    """Its second vCPU has started once."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.send(CMD_INIT, CMD_SIPI)
+        self.expect("STARTS", 1)
+
+    def start_target(self):
+        return self.qemu.start(*self.arguments, *INCOMING)
+
+    def move(self):
+        self.primary.command("stop")
+        source, self.primary = self.primary, self.start_target()
+        migrate(self.qemu, source, self.primary)
+        wait_migrated(source, self.primary)
+        self.primary.command("cont")
+
+    @contextlib.contextmanager
+    def second_vcpu_late(self):
+        """Reads the registers. Only the first vCPU runs again in the body."""
+        self.primary.command("stop")
+        self.primary.hmp("info registers -a")
+        thread = self.primary.command("query-cpus-fast")[1]["thread-id"]
+        time.sleep(1)  # The thread must be asleep, and not hold a lock.
+        suspend(thread)
+        try:
+            self.primary.command("cont")
+            yield
+        finally:
+            ptrace(PTRACE_DETACH, thread)
+
+
+def test_overwritten_init(qemu, firmware, bug):
+    """Writing the registers back discards an INIT that came after the read."""
+    guest = Guest(qemu, firmware, *NO_KVMCLOCK)
+    with guest.second_vcpu_late():
+        guest.send(CMD_INIT, CMD_SIPI)
+    with bug(Timeout):
+        guest.expect("STARTS", 2)
+
+
+def test_stale_vcpu(qemu, firmware, bug):
+    """A vCPU that has not run since the last read is saved without its INIT."""
+    guest = Guest(qemu, firmware, *NO_KVMCLOCK)
+    with guest.second_vcpu_late():
+        guest.send(CMD_INIT, CMD_SIPI)
+        guest.primary.send("stop")
+        time.sleep(2)  # The main thread now waits for the late vCPU.
+    guest.primary.receive("stop")
+    assert guest.count("STARTS") == 1
+    guest.move()
+    with bug(Timeout):
+        guest.expect("STARTS", 2)
+
+
+def test_init_in_smm(qemu, firmware, bug):
+    """A migration loses an INIT that is latched in SMM."""
+    guest = Guest(qemu, firmware)
+    guest.latch_init()
+    guest.move()
+    with bug(Timeout, "to start again"):
+        guest.expect_latched_init()
+
+
+def test_paused_smi(qemu, firmware, bug):
+    """A paused vCPU loses a device's SMI when its registers are read."""
+    guest = Guest(qemu, firmware)
+    guest.out(0xcf8, 0x80000b58, "w")  # DEVACTB of the PIIX4
+    guest.out(0xcff, 2)  # A write to the APM port raises an SMI.
+    guest.out(0xb2, 0)
+    guest.expect("SMIS", 1)
+    guest.primary.command("stop")
+    guest.out(0xb2, 0)
+    guest.primary.hmp("info registers")
+    guest.primary.command("cont")
+    guest.send(CMD_INIT)  # The vCPU has left SMM when this is done.
+    with bug(Timeout):
+        guest.expect("SMIS", 2)
+
+
+def test_parked_smi(qemu, firmware, bug):
+    """The target exits if a vCPU has a pending SMI and waits for a SIPI."""
+    guest = Guest(qemu, firmware)
+    guest.send(CMD_INIT)
+    time.sleep(1)  # The vCPU takes the INIT.
+    guest.send(CMD_SMI)
+    with bug(match="Failed to set MP state"):
+        with contextlib.suppress(QemuError):
+            guest.move()
+        errors = guest.primary.stderr_text()
+        assert "Failed" not in errors, errors
+        guest.send(CMD_SIPI)
+        guest.expect("SMIS", 1)
+
+
+def test_unflushed_ring(qemu, firmware, workdir, bug):
+    """A migration loses the writes in KVM's coalesced MMIO ring."""
+    (workdir / "data").write_bytes(b"x" * (1 << 20))
+    guest = Guest(qemu, firmware, *two_vcpus.E1000, "-device",
+                  f"loader,file={workdir}/data,addr={1 << 20},force-raw=on")
+    guest.prepare_coalesced_writes()
+    source, target = guest.primary, guest.start_target()
+    # The start of a migration flushes the ring, so the writes must come later.
+    # The data does not fit into the socket of a frozen target.
+    uri = "unix:" + qemu.path("stream")
+    target.command("migrate-incoming", uri=uri)
+    target.freeze()
+    source.command("migrate-set-parameters", downtime_limit=0)
+    source.command("migrate", uri=uri)
+    wait_status(source, "active")
+    guest.send(CMD_COALESCED)
+    target.thaw()
+    wait_migrated(source, target)
+    guest.primary = target
+    with bug():
+        guest.assert_coalesced_writes()
+
+
+def test_resaved_kvmclock(qemu, firmware, bug):
+    """A paused guest loses its kvmclock in its second migration."""
+    def saved_clock(machine, name):
+        section = save(machine, qemu.path(name)).partition(b"\x08kvmclock")[2]
+        return struct.unpack_from(">8xQ", section)[0]
+
+    guest = Guest(qemu, firmware)
+    guest.primary.command("stop")
+    first, target = saved_clock(guest.primary, "first"), guest.start_target()
+    target.command("migrate-incoming", uri="file:" + qemu.path("first"))
+    wait_status(target, "completed")
+    second = saved_clock(target, "second")
+    with bug():
+        assert second == first
+
+
+def test_remapped_ram(qemu, firmware, bug, record_property):
+    """A migration sends all memory again when the BIOS area is remapped."""
+    def pages_sent():
+        ram = source.command("query-migrate")["ram"]
+        return ram["duplicate"] + ram["normal"]
+
+    guest = two_vcpus.Guest(qemu, firmware, mib=32)
+    source = guest.primary
+    source.command("stop")
+    source.command("migrate-set-parameters", downtime_limit=0)
+    with switchover(qemu, source, qemu.start(*guest.arguments, *INCOMING)):
+        before = pages_sent()
+        guest.out(0xcf8, 0x80000058, "w")
+        guest.out(0xcfd, 0x30)  # PAM0 of the i440FX maps RAM at 0xf0000.
+    again = pages_sent() - before
+    record_property("pages", again)
+    with bug():
+        assert again * PAGE < (guest.mib << 20) / 4
+
+
+def test_reset_synic(qemu, bug):
+    """The dirty log misses that a reset clears the SynIC's pages."""
+    address = 0x1000
+    firmware = bare_metal.assemble(
+        build.TESTS / "engine/hyperv.S", qemu.path("firmware"), bare_metal.ROM,
+        COUNTERS=address)
+    arguments = ("-accel", "kvm", "-m", "4", "-bios", firmware, "-cpu",
+                 "host,hv-time,hv-vapic,hv-vpindex,hv-synic,hv-stimer",
+                 "-global", "apic-common.vapic=off")
+    target, source = qemu.start(*arguments, *INCOMING), qemu.start(*arguments)
+    bare_metal.assert_iterates(source, 2, address)
+    source.command("stop")
+    source.command("migrate-set-parameters", downtime_limit=0)
+    with switchover(qemu, source, target):
+        source.command("system_reset")
+        wait_for("the reset", lambda: source.run_state()
+                 and "RESET" in source.event_names, TIMEOUT_S)
+    target.command("cont")
+    with bug(match="the error 3"):  # This is WRONG_EVENT_PAGE.
+        bare_metal.assert_iterates(target, 2, address)

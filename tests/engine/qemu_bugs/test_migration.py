@@ -1,31 +1,30 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Bugs that an ordinary live migration shows."""
+"""Bugs that an ordinary live migration or a snapshot shows."""
 
+import contextlib
+import re
 import struct
+import subprocess
 from pathlib import Path
 
 import pytest
 
+from kmrtest import build
+from kmrtest.engine import bare_metal, tpm
 from kmrtest.engine.machine import PAGE
+from kmrtest.engine.migration import (migrate, save, status, switchover,
+                                      wait_migrated)
 from kmrtest.engine.qtest import (INCOMING, PORT, PORT_QUEUE, QTEST, TIMEOUT_S,
                                   AhciCdrom, SerialPort, submit)
 from kmrtest.engine.replicated import GIB, MIB, differing
+from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.parallel
 
 BAR = 0xe0000000
-
-
-def migrate(qemu, source, target, bandwidth):
-    uri = "unix:" + qemu.path("stream")
-    target.command("migrate-incoming", uri=uri)
-    source.command("migrate-set-parameters", max_bandwidth=bandwidth)
-    source.command("migrate", uri=uri)
-
-
-def status(machine):
-    return machine.command("query-migrate").get("status")
+LOADS = 20
+PAUSED_PC = "-accel", "tcg", "-M", "pc", "-m", "2", "-S"
 
 
 def passes(source):
@@ -33,23 +32,12 @@ def passes(source):
     return ram.get("dirty-sync-count", 0)
 
 
-def wait_migrated(source, target):
-    wait_for("the migration to complete",
-             lambda: status(source) == status(target) == "completed", TIMEOUT_S)
-
-
 def migrate_around(qemu, source, bus, target, action):
     """Migrates, and calls `action` after the first 16 MiB have been copied."""
-    source.command("migrate-set-capabilities", capabilities=[
-        {"capability": "pause-before-switchover", "state": True}])
     # These pages take so long that all below them are sent before the pause.
     bus("memset", 16 * MIB, 16 * MIB, 0x5a)
-    migrate(qemu, source, target, 8 * MIB)
-    wait_for("the migration to pause",
-             lambda: status(source) == "pre-switchover", TIMEOUT_S)
-    action()
-    source.command("migrate-continue", state="pre-switchover")
-    wait_migrated(source, target)
+    with switchover(qemu, source, target, 8 * MIB):
+        action()
 
 
 def test_lost_pages(qemu, kernel, bug):
@@ -224,10 +212,8 @@ def test_stalled_ehci(qemu, bug):
     bus.write_config(5, 0, {0x10: BAR, 0x04: 6})
     bus("writel", BAR + 0x38, async_list)
     bus("writel", BAR + 0x20, 0x11)  # Run the periodic schedule.
-    source.command("migrate", uri=f"file:{state}")
-    wait_for("the state", lambda: status(source) == "completed", TIMEOUT_S)
     # That moment is too short to hit, so mark the saved timer as expired.
-    data = bytearray(state.read_bytes())
+    data = bytearray(save(source, state))
     struct.pack_into(">q", data,
                      data.rindex(struct.pack(">I", async_list)) + 32, -1)
     state.write_bytes(data)
@@ -237,3 +223,96 @@ def test_stalled_ehci(qemu, bug):
         target_bus("clock_step", 10**8)
     with bug():
         assert target_bus("readl", BAR + 0x2c), "FRINDEX does not advance"
+
+
+def test_lost_sse_flags(qemu, bug):
+    """TCG does not save the exception flags that the guest has not read."""
+    arguments = "-accel", "tcg", "-m", "16", "-bios", bare_metal.assemble(
+        build.TESTS / "engine/sse.S", qemu.path("firmware"), bare_metal.ROM,
+        COUNTERS=bare_metal.COUNTERS)
+    source, target = qemu.start(*arguments), qemu.start(*arguments, *INCOMING)
+    bare_metal.wait_progress(source)
+    migrate(qemu, source, target)
+    wait_migrated(source, target)
+    mxcsr = re.search(r"MXCSR=(\w+)", target.hmp("info registers"))[1]
+    with bug():
+        assert mxcsr == "00001f81"
+
+
+@pytest.fixture
+def start_with_tpm(qemu, workdir):
+    def start(*more):
+        swtpm, bus = tpm.Swtpm(workdir), qemu.bus()
+        stack.callback(swtpm.close)
+        return qemu.start(*bus.arguments[len(QTEST):], *PAUSED_PC,
+                          *swtpm.arguments("pc"), *more), bus
+
+    with contextlib.ExitStack() as stack:
+        yield start
+
+
+def test_lost_ppi_request(qemu, start_with_tpm, bug):
+    """The dirty log misses a write to a TPM's PPI memory."""
+    source, bus = start_with_tpm()
+    target, target_bus = start_with_tpm(*INCOMING)
+    bus("writeb", tpm.WIPE_FLAG, 0)
+    source.command("migrate-set-parameters", downtime_limit=0)
+    with switchover(qemu, source, target):
+        bus("writeb", tpm.WIPE_FLAG, 1)
+    with bug():
+        assert target_bus("readb", tpm.WIPE_FLAG) == 1
+
+
+def test_uninitialized_ppi(start_with_tpm, monkeypatch, bug):
+    """The PPI memory shows QEMU's heap to the guest."""
+    monkeypatch.setenv("MALLOC_PERTURB_", "1")  # glibc fills each allocation.
+    _, bus = start_with_tpm()
+    with bug():
+        assert bus("readb", tpm.WIPE_FLAG) == 0
+
+
+def load_repeatedly(qemu, count, interface, *more):
+    """Returns a paused machine that has loaded a snapshot `count` times."""
+    image = qemu.image("snapshots", 64 << 10, "qcow2")
+    machine = qemu.start(*PAUSED_PC, *more,
+                         "-drive", f"if={interface},file={image}")
+    for command in ["savevm"] + ["loadvm"] * count:
+        assert machine.hmp(f"{command} state", TIMEOUT_S) == ""
+    return machine
+
+
+def test_reloaded_flash(qemu, bug):
+    """A VM with pflash crashes if it resumes after two loads."""
+    machine = load_repeatedly(qemu, 2, "pflash")
+    with bug(QemuError, "monitor closed"):
+        machine.command("cont")
+
+
+@pytest.fixture
+def assert_loads_leak_nothing(qemu, monkeypatch, bug):
+    def leaks(*devices):
+        machine = load_repeatedly(qemu, LOADS, "none", *devices)
+        machine.process.terminate()
+        machine.process.wait(TIMEOUT_S)
+        return sum(map(int, re.findall(r"Direct leak .* in (\d+) object",
+                                       machine.stderr_text())))
+
+    def check(*devices):
+        leaked = leaks(*devices) - leaks()  # loadvm has a leak of its own.
+        with bug():
+            assert leaked < LOADS / 2
+
+    monkeypatch.setenv("LD_PRELOAD", subprocess.check_output(
+        ["gcc", "-print-file-name=liblsan.so"], text=True).strip())
+    return check
+
+
+def test_reloaded_port(assert_loads_leak_nothing):
+    """virtio-serial leaks memory if it is loaded again before it has run."""
+    assert_loads_leak_nothing("-device", "virtio-serial-pci",
+                              "-device", "virtserialport")
+
+
+def test_reloaded_vmxnet3(assert_loads_leak_nothing):
+    """An inactive vmxnet3 leaks memory at each load."""
+    assert_loads_leak_nothing("-device", "vmxnet3,romfile=")

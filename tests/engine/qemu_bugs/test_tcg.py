@@ -39,6 +39,25 @@ def test_busy_tss(qemu, kernel, bug):
         assert exit_code == SVM_EXIT_VMMCALL & 0x7f
 
 
+def test_unlocked_cr8(qemu, kernel, bug):
+    """QEMU aborts when a nested guest unmasks a virtual interrupt by CR8."""
+    machine = qemu.start(*MACHINE, *DEBUG_EXIT, "-S", "-kernel", kernel("cr8"),
+                         "-cpu", "qemu64,+svm,+cr8legacy")
+    machine.send("cont")
+    exit_code = machine.process.wait(TIMEOUT_S) >> 1
+    with bug(match="bql_locked"):
+        assert exit_code == SVM_EXIT_VMMCALL & 0x7f, machine.stderr_text()
+
+
+def test_ignored_global(qemu, bug):
+    """-global does not set a property of the accelerator."""
+    machine = qemu.start(*MACHINE, "-S",
+                         "-global", "tcg-accel.one-insn-per-tb=on")
+    with bug(match="invalid class name"):
+        assert "one-insn-per-tb: on" in machine.hmp("info jit"), \
+            machine.stderr_text()
+
+
 def test_resume_flag(qemu, kernel, bug):
     """An external interrupt sets EFLAGS.RF, as only a fault should."""
     machine = qemu.start(*MACHINE, *DEBUG_EXIT, "-S",

@@ -16,6 +16,9 @@ from kmrtest.wait import wait_for
 QTEST = ("-accel", "qtest")
 INCOMING = ("-incoming", "defer")
 FIRMWARE = ("-L", "/usr/share/seabios", "-L", "/usr/share/qemu")
+# Like a flooded NIC, this monitor has input in each iteration of the main loop.
+FLOOD = ("-chardev", "file,id=flood,path=/dev/null,input-path=/dev/zero",
+         "-mon", "flood")
 TIMEOUT_S = 120
 BIOS_TICKS = 0x46c  # The BIOS counts its timer interrupts here.
 NEXT, WRITE = 1, 2  # the flags of a virtio descriptor

@@ -3,6 +3,7 @@
 
 import os
 import secrets
+import struct
 import subprocess
 
 USER = "kemari"
@@ -11,6 +12,15 @@ NAME = "127.0.0.1"
 PSK_PRIORITY = "NORMAL:-CHACHA20-POLY1305"
 KINDS = ("psk", "x509")
 NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
+RECORD_HEADER = struct.Struct(">3xH")  # RFC 8446, section 5.1
+
+
+def count_records(stream):
+    at = records = 0
+    while at + RECORD_HEADER.size <= len(stream):
+        at += RECORD_HEADER.size + RECORD_HEADER.unpack_from(stream, at)[0]
+        records += 1
+    return records
 
 
 def openssl(directory, *arguments):
