@@ -49,6 +49,28 @@ def test_series_lists_each_patch():
             f"{file.name} creates a file, which belongs in src/"
 
 
+def functions_in(directory):
+    return {name for path in directory.rglob("test_*.py")
+            for name in re.findall(r"def test_(\w+)", path.read_text())}
+
+
+@pytest.mark.quick
+def test_each_fix_names_a_reproducer():
+    """A patch that says that it fixes no bug may name any test instead."""
+    reproducers = {f"'{name}[stock]'"
+                   for name in functions_in(build.TESTS / "engine/qemu_bugs")}
+    tests = functions_in(build.TESTS)
+    for patch in series.DIRECTORY.glob("fixes/*"):
+        message = patch.read_text().partition("\n---\n")[0]
+        names = re.findall(r"\./quickstart test (\S+)", message)
+        assert names, f"{patch.name} names no reproducer"
+        for name in names:
+            assert name in reproducers or (
+                "This fixes no bug" in message
+                and re.search(r"\w+", name)[0] in tests
+            ), f"{patch.name}: {name} is no reproducer"
+
+
 @pytest.mark.ci
 def test_unpack_and_export_reproduce_the_series(copy, tmp_path):
     tree = series.run_build("--unpack", tmp_path / "tree")
