@@ -7,6 +7,7 @@ import pytest
 
 from kmrtest import schema
 from kmrtest.lab import admin, cluster, faults, pair
+from kmrtest.lab.admin import predicted_effects as effects
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import wait_for
 
@@ -32,12 +33,6 @@ def wait_overview(node, condition, user=""):
 def states(overview):
     return {each["name"]: each["state"]
             for each in overview["hosts"] + overview["pairs"]}
-
-
-def effects(overview):
-    """Maps each node whose loss would affect the VM to that effect."""
-    return {host["name"]: vm["effect"] for host in overview["hosts"]
-            if host["loss"] for vm in host["loss"]["vms"]}
 
 
 def test_healthy_cluster(vm):
@@ -155,3 +150,16 @@ def test_loss_of_quorum_is_predicted(vm):
     assert pair.status(nodes=[vm.primary])["state"] == "holding"
     faults.repair()
     pair.wait_protected()
+
+
+@pytest.mark.lab(why="the cluster has no third vote", nodes=2)
+def test_prediction_for_two_nodes(vm):
+    hosts = vm.primary, vm.standby
+    admin.wait_for_prediction(dict.fromkeys(hosts, "waits"))
+    for node in hosts:
+        pair.on(node, "sed", "-i", "/provider:/a two_node: 1",
+                "/etc/corosync/corosync.conf")
+    admin.run("corosync-cfgtool -R")
+    admin.wait_for_prediction(dict.fromkeys(hosts, "waits-for-fencing"))
+    faults.power_off(vm.primary)
+    vm.assert_fenced_before_takeover()
