@@ -171,8 +171,13 @@ void kmr_log_reopen(void)
 
 void kmr_log_flush(void)
 {
+    kmr_log_flush_within(FLUSH_MS);
+}
+
+void kmr_log_flush_within(int timeout_ms)
+{
     for (int ms = 0;
-         ms < FLUSH_MS &&
+         ms < timeout_ms &&
          (syslog_sink.pending || stderr_sink.pending || file_sink.pending);
          ms++) {
         poll(NULL, 0, 1);

@@ -29,6 +29,9 @@ void kmr_log_reopen(void);
  */
 void kmr_log_flush(void);
 
+/* The same, with another timeout. */
+void kmr_log_flush_within(int timeout_ms);
+
 /* Closes all log targets. */
 void kmr_log_fini(void);
 

@@ -21,6 +21,7 @@
 #include "common/child.h"
 #include "common/clock.h"
 #include "common/file.h"
+#include "common/log.h"
 #include "common/loop.h"
 #include "common/proc.h"
 #include "core/nodefence.h"
@@ -33,6 +34,8 @@
 
 #define MARKER_FILE "fenced" /* in KMR_RUN_DIR, which a reboot clears */
 #define COMMAND_TIMEOUT_MS 60000u
+/* The last messages explain the reset, but a hung log must not delay it. */
+#define LOG_TIMEOUT_MS 100
 
 struct kmr_self_fence {
     struct kmr_fenced state;
@@ -126,6 +129,7 @@ static void reset_node(const struct kmr_daemon *daemon)
 
     qb_log(LOG_CRIT, "fence: self-fencing this node now (%s)",
            kmr_fence_action_text(action));
+    kmr_log_flush_within(LOG_TIMEOUT_MS);
     if (reboot(action == KMR_FENCE_ACTION_OFF ? RB_POWER_OFF : RB_AUTOBOOT) !=
         0) {
         qb_log(LOG_CRIT, "fence: reboot(2) failed: %s", strerror(errno));
@@ -175,6 +179,7 @@ static void shut_down_node(void *data)
         reset_node(daemon);
         return;
     }
+    kmr_log_flush_within(LOG_TIMEOUT_MS);
     err = kmr_child_start(&spec, on_command_done, daemon, NULL);
     if (err) {
         qb_log(LOG_CRIT, "fence: cannot run self_fence_command: %s",

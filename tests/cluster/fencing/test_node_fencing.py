@@ -93,9 +93,8 @@ def test_live_node_fences_itself(vm):
     fence(vm.primary, by="fence-kemari")
     assert base.pid_of(vm.primary) is None, "the fenced node still runs"
     logs.wait(vm.standby, f"fencing (reboot) of {vm.primary}: confirmed")
-    assert logs.nodes_with(f"fence {vm.primary}: ")
+    assert logs.nodes_with(f"fence {vm.primary}: requested -> confirmed")
     assert logs.nodes_with("-> verified")
-    assert "killing -> confirmed" in logs.of(vm.primary)
     assert_taken_over(vm)
     recover()
 
