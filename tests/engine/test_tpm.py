@@ -3,6 +3,7 @@
 
 import contextlib
 import hashlib
+import os
 import shutil
 import signal
 import uuid
@@ -203,6 +204,21 @@ def test_trial_load_finds_a_hung_swtpm(qemu, start):
     primary.command("confirm")
     standby.swtpm.process.send_signal(signal.SIGSTOP)
     primary.qemu.wait_state("holding")
+
+
+def test_takeover_gives_up_on_a_hung_file_system_of_swtpm(qemu, start):
+    primary, standby = start(*SHORT_TIMEOUT), start(*INCOMING, *SHORT_TIMEOUT)
+    synchronize(qemu, primary.qemu, standby.qemu)
+    primary.command("confirm")
+    primary.tpm.create_counter()
+    # swtpm has read the request when it blocks in open().
+    os.mkfifo(standby.swtpm.directory / "TMP2-00.permall")
+    primary.qemu.kill()
+    standby.qemu.wait_state("primary-lost")
+    with contextlib.suppress(QemuError):
+        standby.command("takeover")
+    assert standby.qemu.process.wait(TIMEOUT_S) == 1
+    assert "swtpm has not answered" in standby.qemu.stderr_text()
 
 
 def test_long_hold_pauses_the_guest(primary, standby):

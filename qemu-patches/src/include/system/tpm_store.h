@@ -63,7 +63,17 @@ void tpm_store_finish_sync(void);
 /* Returns false if the machine has a TPM that no store manages. */
 bool tpm_store_covers_machine(void);
 
+/*
+ * Disconnect swtpm if the watchdog stays armed for x-timeout seconds.  The
+ * thread that talks to swtpm calls this, with or without the BQL.
+ */
+void tpm_store_set_watchdog(bool armed);
+
 #else
+
+static inline void tpm_store_set_watchdog(bool armed)
+{
+}
 
 static inline bool tpm_store_covers_machine(void)
 {

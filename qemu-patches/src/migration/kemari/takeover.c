@@ -28,6 +28,7 @@
 #include "qemu/main-loop.h"
 #include "system/cpus.h"
 #include "system/runstate.h"
+#include "system/tpm_store.h"
 #include "activate.h"
 #include "backup.h"
 #include "compat.h"
@@ -74,11 +75,13 @@ bool kemari_takeover_load_devices(Error **errp)
     kemari_kept_memory_unstamp();
     migration_set_in_checkpoint(true);
     cpu_synchronize_all_pre_loadvm();
+    tpm_store_set_watchdog(true);
 #ifdef KEMARI_QEMU_10_0
     ret = qemu_load_device_state(f);
 #else
     ret = qemu_load_device_state(f, &err);
 #endif
+    tpm_store_set_watchdog(false);
     if (ret < 0) {
         migration_checkpoint_refused("cannot load the device state%s%s",
                                      err ? ": " : "",

@@ -217,6 +217,13 @@ static bool is_in_failure_mode(TPMBackend *tb, uint8_t locality)
     return tpm_cmd_get_errcode(response) == TPM2_RC_FAILURE;
 }
 
+void tpm_store_set_watchdog(bool armed)
+{
+    if (store && qatomic_read(&store->call_sequence) % 2 != armed) {
+        qatomic_inc(&store->call_sequence);
+    }
+}
+
 static bool has_unread_request(void)
 {
     int bytes;
@@ -288,9 +295,9 @@ static int execute(void *opaque)
 {
     int ret;
 
-    qatomic_inc(&store->call_sequence);
+    tpm_store_set_watchdog(true);
     ret = run_command(opaque);
-    qatomic_inc(&store->call_sequence);
+    tpm_store_set_watchdog(false);
     return ret;
 }
 
@@ -384,8 +391,12 @@ static gboolean swtpm_exited(QIOChannel *ioc, GIOCondition cond, void *opaque)
 static bool load_image(void)
 {
     TPMBlobBuffers *blobs = tpm_emulator_saved_blobs(store->backend);
-    int ret = kemari_tpm_image_read(store->conf.blk, &store->slot);
+    int ret;
 
+    /* Slow storage is no fault of swtpm. */
+    tpm_store_set_watchdog(false);
+    ret = kemari_tpm_image_read(store->conf.blk, &store->slot);
+    tpm_store_set_watchdog(true);
     if (ret < 0) {
         error_report("cannot load the TPM state image: %s",
                      ret == -EILSEQ ? "it is damaged; restore it from the "
@@ -430,9 +441,9 @@ int tpm_store_startup_tpm(TPMBackend *tb, size_t buffersize)
 {
     int ret;
 
-    qatomic_inc(&store->call_sequence);
+    tpm_store_set_watchdog(true);
     ret = start_tpm(tb, buffersize);
-    qatomic_inc(&store->call_sequence);
+    tpm_store_set_watchdog(false);
     return ret;
 }
 
