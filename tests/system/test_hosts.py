@@ -6,13 +6,16 @@ Only these tests run Kemari under systemd and AppArmor, with IPMI fencing.
 
 import os
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
 from kmrtest import debian
-from kmrtest.hosts import install, machines, role, ssh, state
+from kmrtest.browser import Browser
+from kmrtest.engine import network
+from kmrtest.hosts import install, machines, role, ssh, state, units, windows
 from kmrtest.hosts.machines import HOSTS
-from kmrtest.lab import base, cluster, detector
+from kmrtest.lab import base, cluster, cockpit, detector
 from kmrtest.lab.client import Client
 from kmrtest.plugin.failures import log_directory
 from kmrtest.wait import now_us
@@ -25,7 +28,17 @@ BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 LEFTOVERS = ("find /etc /run /var -name '*kemari-qualify-*' 2>/dev/null; "
              "ls /etc/apparmor.d/libvirt /sys/class/net")
 BACKUPS = "/var/backups/kemari"
+METRICS = "/var/lib/prometheus/node-exporter"
 DISKS = {"replicated": install.REPLICA, "shared": "nbd://10.77.3.100/vm0"}
+
+
+def start_client():
+    # Each request causes checkpoints, which are expensive here.
+    client = Client(
+        host=install.GUEST_ADDRESS, exec_prefix=machines.in_switch(),
+        connections=2, interval_ms=1000, first_s=900, last_s=120)
+    client.start()
+    return client
 
 
 class VM:
@@ -36,15 +49,20 @@ class VM:
         self.primary, self.standby = state.wait_protected()
         self.third, = set(HOSTS) - {self.primary, self.standby}
         self.since_us = now_us()
-        # Each request causes checkpoints, which are expensive here.
-        self.client = Client(
-            host=install.GUEST_ADDRESS, exec_prefix=machines.in_switch(),
-            connections=2, interval_ms=1000, first_s=900, last_s=120)
+        self.client = start_client()
 
     def wait_for_takeover(self):
         state.wait_for(f"{self.standby} to become the primary",
                        lambda: state.primary(self.standby) == self.standby)
         self.client.wait_for_answers(timeout=state.TIMEOUT)
+
+    def reboot_primary(self):
+        old_boot = ssh.run(self.primary, BOOT_ID)
+        ssh.query(self.primary, "systemctl reboot")  # It may close the session.
+        ssh.disconnect(self.primary)
+        self.wait_for_takeover()
+        state.wait_for(f"{self.primary} to reboot", lambda: ssh.query(
+            self.primary, BOOT_ID) not in ("", old_boot))
 
     def assert_recovers(self, on):
         """Asserts a whole cluster, a VM protected `on` a host, and no loss."""
@@ -78,6 +96,14 @@ def running_emulator(host):
     return ssh.run(host, f"readlink /proc/{QEMU_PID}/exe")
 
 
+def assert_confined():
+    for host in state.wait_protected():
+        profile = ssh.run(host, f"cat /proc/{QEMU_PID}/attr/current")
+        assert profile.startswith("libvirt-") and "(enforce)" in profile
+        pid = ssh.run(host, "systemctl show -P MainPID kemarid")
+        assert "Seccomp:\t2" in ssh.run(host, f"cat /proc/{pid}/status")
+
+
 def assert_no_apparmor_denial():
     # journalctl exits with 1 if nothing matches.
     denials = ssh.on_each(
@@ -100,9 +126,10 @@ def installation(request):
     release = request.cls.release
     try:
         if not cluster.is_up():
-            machines.up(release, request.getfixturevalue("packages"))
+            machines.up(release, request.getfixturevalue("packages"),
+                        request.cls.saved_hosts)
         assert base.settings()["release"] == release
-        return request.cls.install(request)
+        request.cls.install(request)
     except Exception:
         logs = log_directory(request.config, request.node.nodeid)
         print(state.save_logs(logs), f"\nlogs of the hosts: {logs}")
@@ -113,39 +140,36 @@ def installation(request):
 def hosts(installation, on_failure, final_check):
     on_failure(state.save_logs)
     final_check(assert_no_apparmor_denial)
+    yield
+    base.end("client-vm0")
 
 
 @pytest.fixture
 def vm(request, hosts):
-    vm = VM(request.cls.disks)
-    request.addfinalizer(lambda: base.end("client-vm0"))
-    vm.client.start()
-    return vm
+    return VM(request.cls.disks)
 
 
 @pytest.mark.parametrize("disks, most", [("shared", 8), ("replicated", 7)])
 def test_installation_has_few_commands(disks, most):
-    assert 0 < len(install.commands(disks)) <= most
+    assert 0 < len(install.cluster_commands()
+                   + install.vm_commands(disks)) <= most
 
 
 class CommonTests:
     """These tests run on both installations by hand."""
 
+    saved_hosts = install.saved_name()
+
     @classmethod
     def install(cls, request):
-        return install.install(cls.disks)
+        install.install(cls.disks)
 
-    def test_installation(self, installation, vm, record_property):
+    def test_installation(self, vm, record_property):
         record_property("packages", ssh.run("node1", "echo *.deb"))
-        record_property("installation_s", sum(installation.values()))
         vm.client.verify()
 
     def test_processes_are_confined(self, hosts):
-        for host in state.wait_protected():
-            profile = ssh.run(host, f"cat /proc/{QEMU_PID}/attr/current")
-            assert profile.startswith("libvirt-") and "(enforce)" in profile
-            pid = ssh.run(host, "systemctl show -P MainPID kemarid")
-            assert "Seccomp:\t2" in ssh.run(host, f"cat /proc/{pid}/status")
+        assert_confined()
 
     def test_backup(self, vm):
         """The timer's service makes a full backup, and then an increment."""
@@ -192,12 +216,7 @@ class CommonTests:
         vm.assert_recovers(on=vm.standby)
 
     def test_reboot(self, vm):
-        old_boot = ssh.run(vm.primary, BOOT_ID)
-        ssh.query(vm.primary, "systemctl reboot")  # It may close the session.
-        ssh.disconnect(vm.primary)
-        vm.wait_for_takeover()
-        state.wait_for(f"{vm.primary} to reboot", lambda: ssh.query(
-            vm.primary, BOOT_ID) not in ("", old_boot))
+        vm.reboot_primary()
         vm.assert_recovers(on=vm.standby)
 
 
@@ -259,13 +278,129 @@ class TestDebian13Shared(CommonTests):
         vm.assert_recovers(on=vm.standby)
 
 
-class TestAnsible:
-    release = "bookworm"
-    disks = "replicated"
+class TestWindows11Machine:
+    """The machine has a TPM, Secure Boot, SATA and Hyper-V's enlightenments."""
+
+    release = "trixie"
+    saved_hosts = install.saved_name()
 
     @staticmethod
     def install(request):
-        role.run(request.getfixturevalue("packages"))
+        install.install_cluster()
+
+    def test_from_adoption_to_release(self, hosts, packages):
+        state.once("virt-install", windows.create, "node1")
+        key = state.once("reading the TPM", windows.endorsement_key, "node1")
+        state.once("adoption", self.adopt)
+        backup_host = state.once("timers", self.run_timers)
+        state.once("Cockpit", self.use_cockpit,
+                   next(packages[0].parent.glob("cockpit-kemari_*.deb")))
+        assert units.shipped("node1") <= set().union(
+            *ssh.on_each(HOSTS, units.started))
+        state.once("power cut", self.cut_power)
+        state.once("drain", self.drain)
+        state.once("restore", self.restore, backup_host)
+        state.once("reboot", self.reboot_in_maintenance_mode)
+        host = state.once("release", self.give_back)
+        assert windows.endorsement_key(host) == key
+
+    def adopt(self):
+        client = start_client()
+        assert windows.secure_boots("node1") == 1
+        install.run(install.vm_commands("replicated"))
+        client.wait_for_answers(timeout=state.TIMEOUT)
+        client.verify()
+        xml = ssh.run("node1", "kemarictl dumpxml vm0")
+        for word in "kvm", "tpm-crb", "sata", "<hyperv", "<smm":
+            assert word in xml
+        assert_confined()
+
+    def run_timers(self):
+        host, _ = state.wait_protected()
+        ssh.run(host, f"mkdir -p {BACKUPS} {METRICS}")
+        assert "vm0: backed up to" in units.fire_timer(host, "kemari-backup")
+        assert "vm0" in units.fire_timer(host, "kemari-verify")
+        units.fire_timer(host, "kemari-site")
+        units.fire_timer(host, "kemari-metrics")
+        assert '"vm0"' in ssh.run(host, f"cat {METRICS}/kemari.prom")
+        return host
+
+    def use_cockpit(self, package):
+        """A user without privileges depends on kemari-overview.service."""
+        host, = set(HOSTS) - set(state.wait_protected())
+        server = SimpleNamespace(url="http://127.0.0.1:9090", password="SECRET")
+        ssh.copy(host, [package], "/tmp")
+        ssh.run(host, f"dpkg --install /tmp/{package.name}")
+        ssh.run(host, f"useradd -m {cockpit.VIEWER}; chpasswd",
+                f"{cockpit.VIEWER}:{server.password}")
+        ssh.forward(host, 9090)
+        with network.namespace(base.pid_of("switch")):
+            browser = Browser()
+            with browser.driver:
+                browser.log_in(server, "kemari", cockpit.VIEWER)
+                browser.wait("[data-vm=vm0] .state", "Protected", 300)
+        ssh.run(host, "systemctl stop cockpit kemari-overview")
+
+    def cut_power(self):
+        vm = VM("replicated")
+        machines.power_off(vm.primary)  # Fencing powers it on again.
+        vm.wait_for_takeover()
+        vm.assert_recovers(on=vm.standby)
+
+    def drain(self):
+        vm = VM("replicated")
+        ssh.run(vm.standby, "crm_resource --wait")  # A host has just returned.
+        ssh.run(vm.third, f"kemarictl drain {vm.primary}")
+        sides = state.wait_protected()
+        assert vm.primary not in sides
+        vm.assert_recovers(on=sides[0])
+        ssh.run(vm.third, f"kemarictl drain {vm.primary} --cancel")
+
+    def restore(self, backup_host):
+        compare = (f"qemu-img compare -U {install.REPLICA} "
+                   f"{BACKUPS}/vm0/*-full/sd?.qcow2")
+        host, _ = state.wait_protected()
+        ssh.run(host, "base64 -d | tar -xP",
+                ssh.run(backup_host, f"tar -cP {BACKUPS} | base64"))
+        assert "mismatch" in ssh.query(host, compare)
+        boots = windows.secure_boots(host)
+
+        ssh.run(host, f"kemarictl restore vm0 {BACKUPS} --accept-data-loss")
+
+        ssh.on_each(state.wait_protected(), ssh.run, compare)
+        VM("replicated").assert_recovers(on=host)
+        assert windows.secure_boots(host) == boots + 1
+
+    def reboot_in_maintenance_mode(self):
+        """Only the ExecStop of kemarid.service moves the guest."""
+        vm = VM("replicated")
+        ssh.run(vm.third, "crm_attribute --name maintenance-mode --update true")
+        vm.reboot_primary()
+        state.wait_all_online(vm.standby)
+        ssh.run(vm.third, "crm_attribute --name maintenance-mode --delete")
+        vm.assert_recovers(on=vm.standby)
+        assert "HANDING_OVER" in ssh.run(
+            vm.primary, "journalctl --boot=-1 --unit=kemarid --lines=30")
+
+    def give_back(self):
+        vm = VM("replicated")
+        ssh.run(vm.primary, "kemarictl release vm0")
+        vm.client.wait_for_answers(timeout=state.TIMEOUT)
+        vm.client.verify()
+        assert ssh.run(vm.primary, "virsh list --persistent --name") == "vm0"
+        assert "vm0" not in ssh.run(vm.primary, "cibadmin -Q -o resources")
+        return vm.primary
+
+
+class TestAnsible:
+    release = "bookworm"
+    disks = "replicated"
+    saved_hosts = None
+
+    @staticmethod
+    def install(request):
+        state.once("playing site.yml", role.run,
+                   request.getfixturevalue("packages"))
 
     def test_package_accepts_debians_placeholder_cluster(self, hosts):
         assert "fix its configuration" not in ssh.run(

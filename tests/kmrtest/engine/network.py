@@ -34,10 +34,17 @@ def call_libc(name, *arguments):
 
 
 @contextlib.contextmanager
-def namespace():
-    """Moves this thread and its future children to a new network namespace."""
+def namespace(pid=None):
+    """Moves this thread and its future children to another network namespace.
+
+    It is that of the process `pid`, or else a new one.
+    """
     with open("/proc/thread-self/ns/net") as original:
-        call_libc("unshare", CLONE_NEWNET)
+        if pid:
+            with open(f"/proc/{pid}/ns/net") as other:
+                call_libc("setns", other.fileno(), CLONE_NEWNET)
+        else:
+            call_libc("unshare", CLONE_NEWNET)
         try:
             ip("link set lo up")
             yield

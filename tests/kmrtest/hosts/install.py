@@ -1,16 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Installs Kemari on the hosts, by the commands in its documentation."""
 
-import itertools
-import json
+import hashlib
 import re
-import time
 from pathlib import Path
 
 from kmrtest import build
-from kmrtest.hosts import ssh, state
+from kmrtest.hosts import machines, ssh, state
 from kmrtest.hosts.machines import HOSTS
-from kmrtest.lab import base
 
 GUEST_ADDRESS = "10.77.3.50"
 EMULATOR = "/usr/libexec/kemari/qemu-system-x86_64-10.0"
@@ -81,6 +78,8 @@ until cibadmin --query --xpath "//primitive[@id='vm0']"; do sleep 2; done
 # libvirt's first probe of an emulator could outlast the checks of `adopt`.
 PROBE_EMULATORS = ("virsh capabilities && "
                    f"virsh domcapabilities --emulatorbin {EMULATOR}")
+# Saved hosts have the packages of an earlier build.
+UPDATE_PACKAGES = "dpkg --install --skip-same-version --force-confold *.deb"
 # Nothing needs pcsd after the setup, and its start is half of a reboot.
 STOP_PCSD = "systemctl mask --now --no-reload pcsd pcsd-ruby"
 
@@ -106,15 +105,17 @@ def documented_commands(page, heading):
             yield hosts, line
 
 
-def commands(disks):
-    """Returns the installation for "shared" or "replicated" disks."""
-    readme = documented_commands("README.md", "Install")
+def cluster_commands():
+    *steps, _adoption = documented_commands("README.md", "Install")
+    return steps
+
+
+def vm_commands(disks):
+    """Returns the rest of the installation, for "shared" or "replicated"."""
     if disks == "replicated":
-        return list(readme)
-    cluster = itertools.takewhile(
-        lambda step: not step[1].startswith("kemarictl adopt"), readme)
-    return [*cluster, *documented_commands("docs/install/shared-disks.md",
-                                           "Creating the resource")]
+        return list(documented_commands("README.md", "Install"))[-1:]
+    return list(documented_commands("docs/install/shared-disks.md",
+                                    "Creating the resource"))
 
 
 def domain_xml(disks):
@@ -142,16 +143,13 @@ def copy_guest(host):
              IMAGES)
 
 
-def prepare_host(host, disks):
-    """Adds the administrator's VM, and the settings for a slow host."""
+def create_vm(host, disks):
     copy_guest(host)
     if disks == "shared":
         ssh.run(host, "cat >/etc/kemari/vm0.xml", domain_xml(disks))
     elif host == "node1":
         ssh.run(host, f"qemu-img create -f qcow2 {REPLICA} {REPLICA_SIZE}")
         ssh.run(host, "virsh define /dev/stdin", domain_xml(disks))
-    ssh.run(host, "cat >>/etc/kemari/kemari.conf", KEMARI_CONF)
-    ssh.run(host, "sh -e", TUNE_PCS)
 
 
 def prepare_adoption():
@@ -169,36 +167,52 @@ def before(command):
     prepare_adoption()
 
 
-def after(command, disks):
+def after(command):
     """Does what the test has to add after a documented command."""
     if command.startswith("apt install"):
-        ssh.on_each(HOSTS, prepare_host, disks)
+        ssh.on_each(HOSTS, ssh.run, "cat >>/etc/kemari/kemari.conf",
+                    KEMARI_CONF)
+        ssh.on_each(HOSTS, ssh.run, "sh -e", TUNE_PCS)
     elif command.startswith("pcs cluster setup"):
         ssh.on_each(HOSTS, ssh.run, TUNE_TOKEN)
         ssh.run("node1", f"corosync-cfgtool -R && {HOLD_RESOURCES}")
         ssh.on_each(HOSTS, ssh.run, STOP_PCSD)
     elif "pcs stonith create" in command:
         ssh.run("node1", TUNE_FENCING)
+        ssh.on_each(HOSTS, ssh.run, PROBE_EMULATORS)
     elif command.startswith("pcs resource create"):
         ssh.run("node1", TUNE_OPERATIONS)
         ssh.run("node1", RELEASE_RESOURCES)
 
 
-def install(disks):
-    """Runs the commands that these hosts have not run yet.
-
-    Returns the seconds that each command took.
-    """
-    progress = Path(base.RUN, "installation.json")
-    seconds = json.loads(progress.read_text()) if progress.exists() else {}
-    for hosts, command in commands(disks):
-        if command in seconds:
-            continue
-        state.log(f"{' '.join(hosts)}: {command}")
+def run(commands):
+    def run_one(hosts, command):
         before(command)
-        began = time.monotonic()
         ssh.on_each(hosts, ssh.run, command)
-        after(command, disks)
-        seconds[command] = round(time.monotonic() - began)
-        progress.write_text(json.dumps(seconds))
-    return seconds
+        after(command)
+
+    for hosts, command in commands:
+        state.once(command, run_one, hosts, command)
+
+
+def saved_name():
+    """Returns a hash of all that a mere update of the packages would skip."""
+    digest = hashlib.sha256(repr(cluster_commands()).encode())
+    for path in (Path(__file__),
+                 *sorted(build.TOP.glob("packaging/**/debian/*inst"))):
+        digest.update(path.read_bytes())
+    return digest.hexdigest()[:16]
+
+
+def install_cluster():
+    """Installs and saves a cluster without a VM, or updates a saved one."""
+    run(cluster_commands())
+    state.once("saving the hosts", machines.save, saved_name())
+    ssh.on_each(HOSTS, ssh.run, UPDATE_PACKAGES)
+    state.wait_all_online("node1")
+
+
+def install(disks):
+    install_cluster()
+    state.once("creating the VM", ssh.on_each, HOSTS, create_vm, disks)
+    run(vm_commands(disks))

@@ -17,6 +17,7 @@ from kmrtest.wait import wait_for
 HOSTS = ("node1", "node2", "node3")
 BOOT_TIMEOUT = 1500
 SLOW_CLOCK = DATA + "/slow-clock.so"
+STEPS = Path(DATA, "steps.json")  # See state.once().
 SLOWDOWN = int(os.environ.get("KEMARI_HOST_SLOWDOWN", 4))
 # This model has SVM for the guest, and lacks what TCG emulates slowly:
 # five-level paging, SMAP and "fast" string instructions.
@@ -168,7 +169,27 @@ def wait_for_boot(host):
              in ("running", "degraded"), BOOT_TIMEOUT, 5)
 
 
-def up(release, packages):
+def save(name):
+    """Keeps the hosts' disks for up(), as after a power cut of all hosts."""
+    directory = Path(base.settings()["image"], "saved")
+    if (directory / name).exists():
+        return
+    shutil.rmtree(directory, ignore_errors=True)
+    (directory / "new").mkdir(parents=True)
+    ssh.on_each(HOSTS, ssh.run, "sync")
+    for host in HOSTS:
+        os.kill(base.pid_of(host), signal.SIGSTOP)
+    try:
+        for host in HOSTS:
+            shutil.copy(f"{DATA}/{host}.qcow2", directory / "new")
+    finally:
+        for host in HOSTS:
+            os.kill(base.pid_of(host), signal.SIGCONT)
+    shutil.copy(STEPS, directory / "new")
+    (directory / "new").rename(directory / name)
+
+
+def up(release, packages, saved=None):
     """Boots the hosts, and copies the packages to their /root."""
     cluster.check_free()
     image = subprocess.check_output(
@@ -193,9 +214,13 @@ def up(release, packages):
     for host in HOSTS:
         base.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw",
                   "-b", image + "/disk", f"{DATA}/{host}.qcow2"])
+    if saved and Path(image, "saved", saved).exists():
+        shutil.copytree(Path(image, "saved", saved), DATA, dirs_exist_ok=True)
+    for host in HOSTS:
         plug(host)
     for host in HOSTS:
         wait_for_boot(host)
+    ssh.on_each(HOSTS, ssh.run, "rm -f *.deb")
     ssh.on_each(HOSTS, ssh.copy, packages, "/root")
 
 

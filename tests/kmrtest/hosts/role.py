@@ -36,9 +36,6 @@ def project(packages):
 
 def run(packages):
     """Plays site.yml in two parts, and tunes the slow cluster between them."""
-    done = Path(base.RUN, "role-has-run")
-    if done.exists():
-        return
     play = project(packages).play
     # The hosts cannot reach Debian's mirror.
     ssh.on_each(HOSTS, ssh.run,
@@ -50,4 +47,3 @@ def run(packages):
     ssh.run("node1", install.HOLD_RESOURCES + TUNE_PACEMAKER)
     install.prepare_adoption()
     play("site.yml", "--tags=kemari_vms")
-    done.touch()

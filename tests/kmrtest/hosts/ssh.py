@@ -59,6 +59,12 @@ def copy(host, files, directory):
               f"root@{address(host)}:{directory}"])
 
 
+def forward(host, port):
+    """Connects a loopback port of the switch with the same one of a host."""
+    base.run(["ssh", "-S", _control_path(host), "-O", "forward",
+              "-L", f"127.0.0.1:{port}:127.0.0.1:{port}", host])
+
+
 def on_each(hosts, function, *arguments):
     """Calls function(host, *arguments) for all hosts at the same time."""
     with ThreadPoolExecutor() as pool:

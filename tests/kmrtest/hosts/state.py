@@ -17,6 +17,19 @@ def log(text):
     print(time.strftime("%T"), text, flush=True)
 
 
+def once(name, function, *arguments):
+    """Returns the result of a step, which kept or saved hosts do not repeat."""
+    def results():
+        path = machines.STEPS
+        return json.loads(path.read_text()) if path.exists() else {}
+
+    if name not in results():
+        log(name)
+        result = function(*arguments)
+        machines.STEPS.write_text(json.dumps({**results(), name: result}))
+    return results()[name]
+
+
 def wait_for(what, condition):
     """Polls rarely, because each poll takes the CPU of a host."""
     __tracebackhide__ = True

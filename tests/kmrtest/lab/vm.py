@@ -6,12 +6,12 @@ node, so faults and records work alike. A fifth link is for management.
 """
 
 import contextlib
-import ctypes
 import os
 import shlex
 import socket
 import threading
 
+from kmrtest.engine import network
 from kmrtest.lab import base
 from kmrtest.lab.base import DATA, HERE, LINKS, LOGS, RUN, LabError
 from kmrtest.qmp import Monitor, QemuError
@@ -21,7 +21,6 @@ MANAGEMENT = 9            # 10.77.9.0/24
 OUTSIDE = "10.77.9.1"
 PORT = 77
 SPARE_MIB = 64
-CLONE_NEWNET = 0x40000000
 
 
 def is_vm(node):
@@ -165,26 +164,9 @@ def start(node, env, switch, port_name):
 
 
 def pdu_socket():
-    """Returns a listening socket for the fence agents of VM nodes.
-
-    It enters the switch's namespace, so no other thread may exist yet.
-    """
-    libc = ctypes.CDLL(None, use_errno=True)
-
-    def enter(handle):
-        if libc.setns(handle, CLONE_NEWNET) != 0:
-            raise OSError(ctypes.get_errno(), "setns")
-    own = os.open("/proc/self/ns/net", os.O_RDONLY)
-    other = os.open(f"/proc/{base.pid_of('switch')}/ns/net", os.O_RDONLY)
-    try:
-        enter(other)
-        try:
-            return socket.create_server((OUTSIDE, PORT), backlog=32)
-        finally:
-            enter(own)
-    finally:
-        os.close(own)
-        os.close(other)
+    """Returns a listening socket for the fence agents of VM nodes."""
+    with network.namespace(base.pid_of("switch")):
+        return socket.create_server((OUTSIDE, PORT), backlog=32)
 
 
 def qmp(node, command, **arguments):
