@@ -17,12 +17,15 @@ pytestmark = pytest.mark.parallel
 HERE = Path(__file__).parent
 
 
+@pytest.mark.parametrize(
+    "accel", ["tcg", pytest.param("kvm", marks=pytest.mark.nested_kvm)])
 @pytest.mark.parametrize("side", [0, 1], ids=["primary", "standby"])
-def test_exit_during_checkpoints(qemu, workdir, monkeypatch, side, runs, seed):
+def test_exit_during_checkpoints(qemu, workdir, monkeypatch, side, accel, runs,
+                                 seed):
     rng, keys = random.Random(seed), Keys("psk", workdir / "keys")
     kernel = bare_metal.assemble(HERE / "qemu_bugs/dirty.S", workdir / "dirty",
                                  COUNTERS=bare_metal.COUNTERS)
-    arguments = ("-accel", "tcg", "-m", "16", "-kernel", kernel,
+    arguments = ("-accel", accel, "-m", "16", "-kernel", kernel,
                  "-nic", "hubport,hubid=0,model=virtio-net-pci")
     monkeypatch.setenv("LD_PRELOAD",
                        build.shared_library(HERE / "slow_exit.c", workdir))

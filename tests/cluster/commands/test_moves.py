@@ -26,6 +26,23 @@ def test_pcs_resource_move(vm):
     vm.assert_recovers(on=vm.standby)
 
 
+def test_move_and_handover_keep_the_partner(vm):
+    """A standby on the third node would cost a full resync."""
+    test_pcs_resource_move(vm)
+    assert pair.sides() == (vm.standby, vm.primary)
+    admin.run("kemarictl handover vm0", vm.third)
+    vm.assert_recovers(on=vm.primary)
+    assert pair.sides() == (vm.primary, vm.standby)
+
+
+def test_returning_node_keeps_the_standby(vm):
+    for node in base.nodes():
+        configure.kemarid(node, "[timeouts]", "node_return_ms = 0")
+    faults.power_off(vm.standby)
+    vm.assert_recovers(on=vm.primary)
+    assert pair.sides() == (vm.primary, vm.standby)
+
+
 @pytest.mark.parametrize("command", ["handover", "takeover"])
 def test_kemarictl(vm, command):
     admin.run(f"kemarictl {command} vm0", vm.third)

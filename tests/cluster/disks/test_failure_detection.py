@@ -109,12 +109,7 @@ def test_guest_runs_while_fencing_fails(vm, runs, on_failure):
     assert pair.primary(nodes=[vm.standby]) == vm.standby
     pid = pair.qemu_pid(vm.standby)
     faults.wait_fencing_failed(vm.primary, vm.since_us)
-    for _ in range(runs or 1):
-        time.sleep(5)
-        vm.client.check_alive()
-        size = os.path.getsize(vm.client.log)
-        wait_for("further answers",
-                 lambda: os.path.getsize(vm.client.log) > size, 30)
+    vm.client.assert_served_for(5 * (runs or 1))
     assert pair.qemu_pid(vm.standby) == pid
 
     faults.power_on(vm.primary)

@@ -65,8 +65,11 @@ def test_handover_moves_reservation_and_loses_no_frame(vm):
 
 
 @pytest.mark.reuse_lab
-def test_late_write_of_unfenced_primary_is_refused(vm, lab):
-    """TCP delivers a write of the old primary only after the takeover."""
+def test_late_write_of_unfenced_primary_is_refused(vm, lab, runs):
+    """TCP delivers a write of the old primary only after the takeover.
+
+    Each of --runs is 5 s more without fencing.
+    """
     lab.discard()  # The server's log keeps the refusal.
     refused = disks.refused_writes()
     source = base.address("storage", 10 + base.number_of(vm.primary))
@@ -84,6 +87,7 @@ def test_late_write_of_unfenced_primary_is_refused(vm, lab):
     nft_on_storage("delete table ip late")
     wait_for("the storage to refuse the old primary's write",
              lambda: disks.refused_writes() > refused, 90)
+    vm.client.assert_served_for(5 * (runs or 0))
     faults.vanish(vm.primary)
     faults.repair()
     pair.wait_protected()

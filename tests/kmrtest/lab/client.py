@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 
 from kmrtest import build
 from kmrtest.lab import base, net, timeline
@@ -76,14 +77,22 @@ class Client:
     def answers_since(self, at_us):
         """Counts answers that are too late to have been in flight at_us."""
         self.check_alive()
-        return sum(time > at_us + 500_000
-                   for time in timeline.reply_times(self.log))
+        return sum(reply_us > at_us + 500_000
+                   for reply_us in timeline.reply_times(self.log))
 
     def wait_for_answers(self, since_us=None, timeout=90):
         """Waits until the guest has served requests after `since_us`."""
         since_us = since_us or now_us()
         wait_for(f"answers of {self.vm}",
                  lambda: self.answers_since(since_us) > 10, timeout, 0.2)
+
+    def assert_served_for(self, seconds):
+        for _ in range(0, seconds, 5):
+            time.sleep(5)
+            self.check_alive()
+            size = os.path.getsize(self.log)
+            wait_for("further answers",
+                     lambda: os.path.getsize(self.log) > size, 30)
 
     def longest_gap_ms(self, since_us=0):
         """Returns the longest time between two answers."""

@@ -20,6 +20,8 @@ def pytest_addoption(parser):
                     help="runs, faults or steps of each random test")
     group.addoption("--seed", type=int, default=1, metavar="N",
                     help="first seed of the random tests (default: 1)")
+    group.addoption("--repeat", type=int, metavar="N",
+                    help="run each test N times, to hunt a rare failure")
 
 
 @functools.cache
@@ -102,10 +104,13 @@ def pytest_collection_modifyitems(config, items):
 
 
 def pytest_generate_tests(metafunc):
-    """Makes one test per seed of a function with the `seeds` marker.
+    """Makes one test per repetition, and per seed of the `seeds` marker.
 
     Its name has its number, so that it is the same with other seeds.
     """
+    if count := metafunc.config.option.repeat:
+        metafunc.fixturenames.append("_repetition")
+        metafunc.parametrize("_repetition", range(count))
     marker = metafunc.definition.get_closest_marker("seeds")
     if not marker:
         return
