@@ -23,7 +23,7 @@ AC_CHECK_HEADERS([linux/if_tun.h sys/signalfd.h], [],
 # Libraries
 PKG_CHECK_MODULES([CPG], [libcpg >= 3.1])
 PKG_CHECK_MODULES([QUORUM], [libquorum >= 3.1])
-PKG_CHECK_MODULES([CMAP], [libcmap >= 3.1])
+PKG_CHECK_MODULES([CMAP], [libcmap >= 3.1 libcfg >= 3.1.1])
 PKG_CHECK_MODULES([QB], [libqb >= 2.0.3])
 PKG_CHECK_MODULES([GLIB], [glib-2.0 >= 2.68])
 PKG_CHECK_MODULES([LIBVIRT], [libvirt >= 9.0 libvirt-qemu >= 9.0])

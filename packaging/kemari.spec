@@ -14,6 +14,7 @@ BuildRequires:  make
 BuildRequires:  pkgconfig(glib-2.0)
 BuildRequires:  pkgconfig(gnutls)
 BuildRequires:  pkgconfig(jansson)
+BuildRequires:  pkgconfig(libcfg)
 BuildRequires:  pkgconfig(libcmap)
 BuildRequires:  pkgconfig(libcpg)
 BuildRequires:  pkgconfig(libnbd)

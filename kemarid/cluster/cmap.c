@@ -9,11 +9,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <corosync/cfg.h>
 #include <corosync/cmap.h>
 #include <corosync/corotypes.h>
 
 #define LINKS_MAX 8                      /* corosync's limit */
 #define KEY_FILE "/etc/corosync/authkey" /* corosync's own default */
+#define ADDRESS_FORMAT "%63[0-9a-fA-F.:]"
 
 unsigned kmr_cmap_count_nodes(void)
 {
@@ -85,13 +87,19 @@ static bool get_option(cmap_handle_t cmap, int position, const char *option,
     return position >= 0 && get_text(cmap, key, ret_text, size);
 }
 
-static bool get_local_option(cmap_handle_t cmap, const char *option,
-                             char *ret_text, size_t size)
+static uint32_t local_nodeid(cmap_handle_t cmap)
 {
     uint32_t nodeid = 0;
 
     cmap_get_uint32(cmap, "runtime.votequorum.this_node_id", &nodeid);
-    return get_option(cmap, find_node(cmap, nodeid), option, ret_text, size);
+    return nodeid;
+}
+
+static bool get_local_option(cmap_handle_t cmap, const char *option,
+                             char *ret_text, size_t size)
+{
+    return get_option(cmap, find_node(cmap, local_nodeid(cmap)), option,
+                      ret_text, size);
 }
 
 void kmr_cmap_member_name(uint32_t nodeid, char *ret_name, size_t size)
@@ -145,32 +153,63 @@ int kmr_cmap_node_addresses(char *ret_list, size_t size)
     return used ? 0 : -ENOENT;
 }
 
-/* Returns 0 if one of the addresses is a name, because DNS could block. */
-static unsigned listed_addresses(cmap_handle_t cmap, uint32_t nodeid,
-                                 char (*ret_addresses)[64], unsigned max)
+/* Returns a node of the list other than `self`, or else `self`. */
+static uint32_t any_peer(cmap_handle_t cmap, uint32_t self)
 {
-    int position = find_node(cmap, nodeid);
+    uint32_t nodeid = self;
+
+    cmap_get_uint32(cmap, "nodelist.node.0.nodeid", &nodeid);
+    if (nodeid == self) {
+        cmap_get_uint32(cmap, "nodelist.node.1.nodeid", &nodeid);
+    }
+    return nodeid;
+}
+
+/*
+ * Gets the addresses that knet uses now, and returns their number or -EIO.
+ * This node's are the near ends of its links to any peer.
+ */
+static int knet_addresses(cmap_handle_t cmap, uint32_t nodeid,
+                          char (*ret_addresses)[64], unsigned max)
+{
+    struct corosync_cfg_node_status_v1 status;
+    uint32_t self = local_nodeid(cmap);
+    uint32_t peer = nodeid == self ? any_peer(cmap, self) : nodeid;
+    corosync_cfg_handle_t cfg;
     unsigned count = 0;
+    cs_error_t err;
 
-    for (int link = 0; link < LINKS_MAX && count < max; link++) {
-        char key[32];
+    if (peer == self) {
+        return 0;
+    }
+    if (corosync_cfg_initialize(&cfg, NULL) != CS_OK) {
+        return -EIO;
+    }
+    err = corosync_cfg_node_status_get(cfg, peer, CFG_NODE_STATUS_V1, &status);
+    corosync_cfg_finalize(cfg);
+    if (err != CS_OK) {
+        return -EIO;
+    }
+    for (int i = 0; i < CFG_MAX_LINKS && count < max; i++) {
+        const struct corosync_knet_link_status_v1 *link =
+            &status.link_status[i];
 
-        snprintf(key, sizeof(key), "ring%d_addr", link);
-        if (get_option(cmap, position, key, ret_addresses[count],
-                       sizeof(*ret_addresses)) &&
-            !is_address(ret_addresses[count++])) {
-            return 0;
+        /* The other transports report no destination. */
+        if (link->enabled && link->dst_ipaddr[0]) {
+            count +=
+                sscanf(nodeid == self ? link->src_ipaddr : link->dst_ipaddr,
+                       ADDRESS_FORMAT, ret_addresses[count]) == 1;
         }
     }
-    return count;
+    return (int)count;
 }
 
 /*
  * corosync's value has the form "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1)". It is
- * not updated when a link is added or removed.
+ * not updated when a link is added or removed, which only knet allows.
  */
-static unsigned resolved_addresses(cmap_handle_t cmap, uint32_t nodeid,
-                                   char (*ret_addresses)[64], unsigned max)
+static unsigned initial_addresses(cmap_handle_t cmap, uint32_t nodeid,
+                                  char (*ret_addresses)[64], unsigned max)
 {
     char key[64], text[512] = "";
     const char *at = text;
@@ -180,7 +219,7 @@ static unsigned resolved_addresses(cmap_handle_t cmap, uint32_t nodeid,
     get_text(cmap, key, text, sizeof(text));
     while (count < max && (at = strstr(at, "ip("))) {
         at += strlen("ip(");
-        count += sscanf(at, "%63[0-9a-fA-F.:]", ret_addresses[count]) == 1;
+        count += sscanf(at, ADDRESS_FORMAT, ret_addresses[count]) == 1;
     }
     return count;
 }
@@ -189,17 +228,17 @@ unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
                                    unsigned max)
 {
     cmap_handle_t cmap;
-    unsigned count;
+    int count;
 
     if (cmap_initialize(&cmap) != CS_OK) {
         return 0;
     }
-    count = listed_addresses(cmap, nodeid, ret_addresses, max);
+    count = knet_addresses(cmap, nodeid, ret_addresses, max);
     if (count == 0) {
-        count = resolved_addresses(cmap, nodeid, ret_addresses, max);
+        count = (int)initial_addresses(cmap, nodeid, ret_addresses, max);
     }
     cmap_finalize(cmap);
-    return count;
+    return count < 0 ? 0 : (unsigned)count;
 }
 
 void kmr_cmap_key_file(char *ret_path, size_t size)

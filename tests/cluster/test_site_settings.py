@@ -55,14 +55,20 @@ def edit_corosync(script):
 
 
 def test_corosync_link_is_replaced(guest):
-    """Link 1 replaces link 0, and then link 0 replaces it again."""
+    """Link 1 replaces link 0, and then link 0 replaces it again.
+
+    The new links have host names, as pcs writes them.
+    """
     guest.deploy()
     logs, since_us = kemarid.Logs(), now_us()
     links = "cluster", "storage"
     for old, new in (0, 1), (1, 0):
-        subnet = base.address(links[new], "")
-        edit_corosync(rf"s/ring{old}_addr.*\.(.*)/&\nring{new}_addr: "
-                      rf"{subnet}\1/")
+        hosts = "".join(f"{base.address(links[new], 10 + n)} link{new}-{n}\n"
+                        for n in (1, 2, 3))
+        for node in base.nodes():
+            pair.shell(node, f"printf '{hosts}' >>/etc/hosts")
+        edit_corosync(rf"s/ring{old}_addr.*(.)/&\nring{new}_addr: "
+                      rf"link{new}-\1/")
         edit_corosync(f"/ring{old}_addr/d")
         net.cut("node1", links[old])
         assert_stays("heartbeats", lambda: not logs.nodes_with("no heartbeat"),
