@@ -54,6 +54,32 @@ def test_next_stream_starts_right_after_the_release(qemu, runs):
 
 
 @pytest.mark.ci
+def test_save_starts_right_after_the_release(qemu, runs):
+    """Unlike a new stream, `virsh save` sends no x-kemari-prepare."""
+    arguments = (*qtest.QTEST, "-m", "16")
+
+    def try_to_save():
+        for _ in range(20):
+            primary.send("migrate-set-capabilities", capabilities=[
+                {"capability": "x-kemari", "state": False}])
+            primary.send("migrate", uri="file:" + qemu.path("state"))
+        for _ in range(40):
+            with contextlib.suppress(QemuError):
+                primary.receive("the save")
+        return primary.run_state() == "postmigrate"
+
+    for _ in range(runs or 10):
+        primary = qemu.start(*arguments)
+        standby = qemu.start(*arguments, *qtest.INCOMING)
+        qtest.synchronize(qemu, primary, standby)
+        primary.command("x-kemari-release", instance=primary.instance,
+                        generation=2)
+        poll("the save", try_to_save)
+        for machine in primary, standby:
+            machine.kill()
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("memory", MEMORY)
 def test_either_survivor_sends_only_the_log(qemu, memory):
     vm = SpareVm(qemu, arguments=MEMORY[memory])

@@ -31,6 +31,16 @@
 #define KEMARI_FIRST_BYTE 'K'
 
 /**
+ * kemari_primary_wait_for_cleanup:
+ *
+ * Returns true if a new migration can start.  QEMU accepts one as soon as the
+ * last has failed, and then aborts in the cleanup of that.  So this waits for
+ * a migration that is ending, and drops the BQL meanwhile.  Called in the main
+ * loop.
+ */
+bool kemari_primary_wait_for_cleanup(void);
+
+/**
  * kemari_primary_start:
  *
  * Enter the state "syncing" when an outgoing migration starts.  Fails if this

@@ -94,16 +94,6 @@ extern KemariPrimary kemari_primary;
 bool kemari_primary_wait_for_flush(QIOChannel *ioc, Error **errp);
 
 /**
- * kemari_primary_wait_for_cleanup:
- *
- * Returns true if a new migration can start.  QEMU accepts one as soon as the
- * last has failed, and then aborts in the cleanup of that.  So this waits for
- * a migration that is ending, and drops the BQL meanwhile.  Called in the main
- * loop.
- */
-bool kemari_primary_wait_for_cleanup(void);
-
-/**
  * kemari_primary_confirm:
  *
  * Enter the state "protected", and release the output that is already
