@@ -159,8 +159,10 @@ def test_resync_writes_are_marked_on_the_target(qemu):
     write_alone(vm, 9)
     b.flag("hang").touch()
     vm.start_sync(b)
-    assert_stays("the target is unchanged",
-                 lambda: b.read(9 * REGION, 8) == bytes(8), 1)
+    # QEMU gives up a file after 3 s, and b.read() can take that long.
+    with open(b.path, "rb") as image:
+        assert_stays("the target is unchanged", lambda: not any(
+            os.pread(image.fileno(), BLOCK, 9 * REGION)), 1)
     b.flag("hang").unlink()
     vm.confirm()
     assert 9 in b.marks()

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Several checkpoints in flight, with a shared disk and a long round trip."""
 
-import os
 import signal
 import socket
 import struct
@@ -106,8 +105,7 @@ def test_standby_that_does_not_read_is_kept_while_it_sends_heartbeats(qemu):
     vm = RelayedVm(a)
     vm.protect(b, max_in_flight=4, timeout_ms=STREAM_MS, interval_ms=10000,
                busy_timeout_ms=60000, staging=1024 * MIB)
-    for offset in range(32 * MIB, 64 * MIB, MIB):
-        a.bus.write(offset, os.urandom(MIB))
+    a.bus("memset", 32 * MIB, 32 * MIB, 1)
     b.machine.process.send_signal(signal.SIGSTOP)
     a.machine.command("stop")  # Its checkpoint exceeds the sockets' buffers.
 

@@ -2,10 +2,11 @@
 """`kemarictl adopt` copies the guest's memory by a live migration."""
 
 import json
+import re
 
 import pytest
 
-from kmrtest.lab import admin, cluster, configure, ledger, pair, plain
+from kmrtest.lab import admin, cluster, configure, faults, ledger, pair, plain
 from kmrtest.lab.adoption import Domain, install_wrappers
 from kmrtest.lab.client import Client
 from kmrtest.lab.disks import live_path
@@ -62,13 +63,15 @@ def test_split_state_is_private_and_needs_its_ram(domain, guest):
     transfer = live_path("node1", f"/var/lib/kemari/{domain.name}.transfer")
     assert not transfer.stat().st_mode & 0o77
     split = json.loads(transfer.read_text())["evidence"]["split"]
-    pair.on("node1", "pkill", "-TERM", "--exact", "kemari-ram")
+    holder = re.search(r"pid=(\d+)", pair.on("node1", "ss", "-xlp", "src",
+                                             split["path"]))[1]
+    pair.on("node1", "kill", "-TERM", holder)
     for secret, count in (split["secret"], 1), (split["secret"][::-1], 0):
         assert count == int(pair.on("node1", "python3", "-c", FETCH,
                                     split["path"], secret))
     assert cluster.in_node("node1", "virsh", "restore", domain.saved).returncode
 
-    pair.on("node1", "pkill", "-KILL", "--exact", "kemari-ram")
+    pair.on("node1", "kill", "-KILL", holder)
     for command in "adopt", "release":
         domain.run(command, 1, "the process that held its RAM has ended")
     assert not guest.qemu_nodes()
@@ -99,13 +102,17 @@ def test_live_change_during_the_copy_is_noticed(domain):
 
 def test_guest_does_not_wait_for_pacemaker(domain, guest):
     """Pacemaker begins a long action while the memory is copied."""
+    for node in ledger.NODES:
+        faults.install_wrapper(node, "sleep", """#!/bin/sh
+            [ "$1" != 987 ] || echo $$ >/run/slow.pid
+            exec /bin/sleep "$@" """)
     live_path("node1", "/run/slow.sh").write_text("""
         cibadmin --create --scope resources --xml-text "<primitive id='slow'
             class='ocf' provider='pacemaker' type='Dummy'><instance_attributes
             id='slow-a'><nvpair id='slow-b' name='op_sleep' value='987'/>
             </instance_attributes><operations><op id='slow-c' name='monitor'
             interval='0' timeout='999s'/></operations></primitive>"
-        until pgrep -fx 'sleep 987'; do sleep 0.2; done""")
+        until [ -s /run/slow.pid ]; do sleep 0.2; done""")
     with cluster.spawn("node1", "sh", "-c", "PATH=/var/wrappers:$PATH "
                        "LAST_STEP='virsh*getfd*' ACTION='sh /run/slow.sh' "
                        f"kemarictl adopt {domain.name}") as adopt:
@@ -113,7 +120,7 @@ def test_guest_does_not_wait_for_pacemaker(domain, guest):
         domain.write()
         admin.run("crm_resource --resource slow --delete-parameter op_sleep")
         for node in ledger.NODES:
-            pair.on(node, "pkill", "-fx", "sleep 987")
+            pair.shell(node, "kill $(cat /run/slow.pid)")
         assert "is protected" in adopt.stdout.read()
     domain.assert_runs()
 
