@@ -71,7 +71,6 @@ def test_each_fix_names_a_reproducer():
             ), f"{patch.name}: {name} is no reproducer"
 
 
-@pytest.mark.ci
 def test_unpack_and_export_reproduce_the_series(copy, tmp_path):
     tree = series.run_build("--unpack", tmp_path / "tree")
     commits = subprocess.check_output(
@@ -88,7 +87,6 @@ def test_unpack_and_export_reproduce_the_series(copy, tmp_path):
     assert contents(copy) == contents(series.DIRECTORY)
 
 
-@pytest.mark.ci
 def test_build_names_the_patch_that_does_not_apply(copy):
     candidates = series.patches(copy)
     broken = candidates[len(candidates) // 2]

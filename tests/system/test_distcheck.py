@@ -28,7 +28,6 @@ def distcheck(source, *variables):
         env={**ccache, "TMPDIR": source.parent, "HOME": source, "XZ_OPT": "-0"})
 
 
-@pytest.mark.ci
 def test_tarball_builds_and_installs(workdir):
     distcheck(workdir, "TESTS=")
     with tarfile.open(*workdir.glob("kemari-*.tar.xz")) as tarball:

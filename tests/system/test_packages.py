@@ -16,7 +16,7 @@ import pytest
 
 from kmrtest import build, debian
 
-pytestmark = [pytest.mark.ci, pytest.mark.parallel, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1800)]
 
 APT = "apt-get -qy --no-install-recommends"
 STATUS = "dpkg-query -W -f '${db:Status-Status}' kemari"

@@ -13,7 +13,7 @@ import pytest
 from kmrtest import build
 from kmrtest.lab import base, cluster, faults, pair
 
-pytestmark = [pytest.mark.ci, pytest.mark.parallel, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1200)]
 
 ADDR_NO_RANDOMIZE = 0x40000
 # GCC's UBSan ignores log_path. So it aborts, and ASan logs the stack.

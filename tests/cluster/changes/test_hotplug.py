@@ -63,7 +63,6 @@ def assert_survives_takeover_and_boot(vm):
     return expected
 
 
-@pytest.mark.ci
 @pytest.mark.disks("replicated")
 def test_added_devices_survive_takeover_and_boot(vm):
     change(vm, "grow vm0 vda 96M")

@@ -64,7 +64,6 @@ def wait_outdated(node):
     pair.wait_for_output(node, "kemarictl status", "1 on an old emulator", 30)
 
 
-@pytest.mark.ci
 def test_security_update(vm):
     assert_unchanged_by(vm.third, "upgrade vm0", 0, "vm0 is up to date")
     emulators.install(build.emulator())
@@ -78,7 +77,6 @@ def test_security_update(vm):
     assert "old emulator" not in pair.output(vm.third, "kemarictl status")
 
 
-@pytest.mark.ci
 def test_failed_update_falls_back_to_the_previous_build(vm, tmp_path):
     # The second faulty update must not displace the working build.
     for _ in range(2):
@@ -99,7 +97,6 @@ def test_failed_update_falls_back_to_the_previous_build(vm, tmp_path):
     assert_upgrades(vm.primary)
 
 
-@pytest.mark.ci
 def test_release_in_use_is_not_removed(vm):
     assert "in use by: vm0" in pair.output(
         vm.third, "dpkg --remove kemari-qemu-10.0")
@@ -110,7 +107,6 @@ def test_release_in_use_is_not_removed(vm):
         pair.on(node, "test", "-x", OLD)
 
 
-@pytest.mark.ci
 def test_bad_input_is_refused(vm):
     for arguments, status, text in [
             ("", 2, "either a VM or --all"),
@@ -124,7 +120,6 @@ def test_bad_input_is_refused(vm):
     pair.on(vm.third, "dpkg", "--remove", "kemari-qemu-10.2")
 
 
-@pytest.mark.ci
 def test_release_of_a_plain_domain_is_not_removed(vm):
     domain, remove = "/etc/libvirt/qemu/a.xml", "dpkg --remove kemari-qemu-10.2"
     emulators.install("/bin/false", "10.2", [vm.third])

@@ -49,7 +49,6 @@ def guest_state(node):
             /machine/peripheral/virtio-disk0/virtio-backend 0""")
 
 
-@pytest.mark.ci
 @either_side
 def test_stalled_kemarid_moves_nothing(vm, side):
     faults.signal_service(getattr(vm, side), "kemarid", signal.SIGSTOP)
@@ -58,7 +57,6 @@ def test_stalled_kemarid_moves_nothing(vm, side):
     assert_guest_stayed(vm)
 
 
-@pytest.mark.ci
 @either_side
 def test_cut_cluster_link_moves_nothing(vm, side):
     node = getattr(vm, side)
@@ -74,7 +72,6 @@ def test_cut_cluster_link_moves_nothing(vm, side):
     wait_for_both_links(node)
 
 
-@pytest.mark.ci
 @either_side
 def test_cut_replication_link_moves_nothing(vm, side):
     node = getattr(vm, side)

@@ -29,8 +29,8 @@ result of each test, its revision, and a hash of its inputs. A test is
 include setup. Their sum exceeds the duration of a run, because some tests run
 side by side.
 
-The figures are single measurements under emulation, with coverage counters in
-Kemari's programs. A figure's name ends with its unit.
+The figures are single measurements under emulation. With `--full`, Kemari's
+programs have coverage counters. A figure's name ends with its unit.
 """
 
 
