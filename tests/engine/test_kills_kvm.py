@@ -34,6 +34,7 @@ def test_scenario(boot_guest, run_scenario, scenario):
 @pytest.mark.parametrize("changes", [
     pytest.param({"accel": "kvm,dirty-ring-size=1024"}, id="dirty_ring"),
     pytest.param({"accel": "kvm,kernel-irqchip=split"}, id="split_irqchip"),
+    pytest.param({"board": "pc", "disks": ("ata",)}, id="ide"),
     pytest.param({"vcpus": 2}, id="two_vcpus")])
 def test_variant(boot_guest, run_scenario, changes):
     run_scenario(boot_guest(dataclasses.replace(GUEST, **changes)), kills.kill)
@@ -54,11 +55,13 @@ def test_postcopy_migration(serving_guest):
     source.kill()
 
 
-def test_host_memory_error(boot_guest, run_scenario):
+@pytest.mark.parametrize("settings", [{}, {"interval_ms": 10000}],
+                         ids=["default", "long_interval"])
+def test_host_memory_error(boot_guest, run_scenario, settings):
     """A primary that has lost a page of the guest takes no more checkpoints."""
     def poison_page(run, pair):
         primary = pair.primary
-        run.protect()
+        run.protect(**settings)
         run.work()
         frame = primary.random_frame(pair.config.memory_mib << 20, run.rng)
         run.mark_fault()

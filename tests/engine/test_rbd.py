@@ -101,6 +101,35 @@ def test_frozen_primary_cannot_write_after_it_wakes(qemu, ceph, start,
     assert f" {OLD:02x}" * 16 in standby.stderr_text()
 
 
+class TestThreeCephNodes:
+    @pytest.fixture
+    def ceph(self, tmp_path):
+        unpack()
+        with network.namespace(), Cluster(tmp_path, size=3) as ceph:
+            yield ceph
+
+    def test_primary_fails_with_a_monitor_and_an_osd(self, qemu, ceph, start):
+        """Each remaining OSD must refuse the old primary's writes."""
+        offsets = range(0, 6 * OBJECT_MIB, OBJECT_MIB)
+        image = ceph.create_image(offsets.stop, *NO_LOCK)
+        primary, standby = protect(qemu, start, image)
+        for mib in offsets:
+            write(primary, OLD, mib)
+        primary.freeze()
+        for name in "mon.0", "osd.0":
+            ceph.daemons[name].kill()
+        start_takeover(standby)
+        standby.wait_state("running", timeout=180)
+        for mib in offsets:
+            write(standby, NEW, mib)
+
+        primary.thaw()
+        for mib in offsets:
+            write(primary, LATE, mib)
+
+        assert {stored(ceph, image, mib) for mib in offsets} == {NEW}
+
+
 @FEATURES
 def test_without_fencing_it_can(ceph, start, features):
     image = ceph.create_image(16, *features)

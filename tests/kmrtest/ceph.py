@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs Debian's Ceph, with cephx: one monitor, and one OSD in memory."""
+"""Runs Debian's Ceph, with cephx: its OSDs keep their data in memory."""
 
 import base64
 import contextlib
@@ -22,7 +22,8 @@ KEY = base64.b64encode(struct.pack("<HQH", 1, 0, 16) + os.urandom(16)).decode()
 USERS = {
     "mon.": {"mon": "allow *"},
     "client.admin": {"mon": "allow *", "osd": "allow *"},
-    "osd.0": {"mon": "allow profile osd", "osd": "allow *"},
+    **{f"osd.{number}": {"mon": "allow profile osd", "osd": "allow *"}
+       for number in range(3)},
     "client.libvirt": {"mon": "profile rbd", "osd": f"profile rbd pool={POOL}"},
     "client.weak": {"mon": "allow r", "osd": f"profile rbd pool={POOL}"}}
 # These are arguments of QEMU.
@@ -40,11 +41,16 @@ def unpack():
 
 
 class Cluster(contextlib.ExitStack):
-    """Listens at `address`. Each program runs through the command `wrapper`."""
+    """Listens at `address`. Each program runs through the command `wrapper`.
 
-    def __init__(self, logs, address="127.0.0.1", wrapper=()):
+    It has `size` monitors, OSDs and copies of each object; at most three.
+    """
+
+    def __init__(self, logs, address="127.0.0.1", wrapper=(), size=1):
         super().__init__()
         self.address = address
+        self.daemons = {}  # The keys are names such as "osd.0".
+        self._numbers = range(size)
         self._logs = Path(logs)
         self._images = itertools.count()
         self._data = Path(self.enter_context(tempfile.TemporaryDirectory()))
@@ -62,42 +68,54 @@ class Cluster(contextlib.ExitStack):
             self.close()
             raise
 
+    def _monitor_address(self, number):
+        return (f"[v2:{self.address}:{3300 + number},"
+                f"v1:{self.address}:{PORT + number}]")
+
     def _configure(self):
-        data, address = self._data, self.address
+        data, fsid = self._data, uuid.uuid4()
         settings = dict(
-            fsid=uuid.uuid4(), public_addr=address,
-            mon_host=f"[v2:{address}:3300,v1:{address}:{PORT}]",
+            fsid=fsid, public_addr=self.address,
+            mon_host=",".join(map(self._monitor_address, self._numbers)),
             keyring=data / "keyring", run_dir=data, crash_dir=data,
-            mon_data=data / "mon", osd_data=data / "osd", log_to_file=False,
+            mon_data=data / "$name", osd_data=data / "$name", log_to_file=False,
             mon_cluster_log_to_file=False, mon_data_avail_crit=0,
             plugin_dir=self._libraries / "ceph",
             erasure_code_dir=self._libraries / "ceph/erasure-code",
             osd_class_dir=self._libraries / "rados-classes",
             osd_objectstore="memstore", memstore_device_bytes=4 << 30,
-            osd_pool_default_size=1, osd_crush_chooseleaf_type=0)
+            osd_pool_default_size=len(self._numbers),
+            osd_crush_chooseleaf_type=0)
         (data / "ceph.conf").write_text("[global]\n" + "".join(
             f"{name} = {value}\n" for name, value in settings.items()))
         (data / "keyring").write_text("".join(
             f"[{user}]\nkey = {KEY}\n" + "".join(
                 f'caps {name} = "{value}"\n' for name, value in caps.items())
             for user, caps in USERS.items()))
+        self.run("monmaptool", "--create", "--fsid", fsid, *(
+            word for number in self._numbers
+            for word in ("--addv", number, self._monitor_address(number))),
+            data / "monmap")
 
-    def _start(self, daemon, name, *mkfs_options):
-        (self._data / daemon).mkdir()
-        command = f"ceph-{daemon}", "--id", name
+    def _start(self, daemon, number, *mkfs_options):
+        name = f"{daemon}.{number}"
+        (self._data / name).mkdir()
+        command = f"ceph-{daemon}", "--id", str(number)
         self.run(*command, "--mkfs", *mkfs_options)
-        with open(self._logs / f"ceph-{daemon}.log", "w") as log:
+        with open(self._logs / f"ceph-{name}.log", "w") as log:
             process = self.enter_context(subprocess.Popen(
                 [*self._prefix, *command, "-d"], stdin=subprocess.DEVNULL,
                 stdout=log, stderr=log))
         self.callback(process.kill)
-        return process
+        self.daemons[name] = process
 
     def _boot(self):
-        self._monitor = self._start("mon", "a")
-        osd = str(uuid.uuid4())
-        self.run("ceph", "osd", "create", osd)
-        self._start("osd", "0", "--osd-uuid", osd)
+        for number in self._numbers:
+            self._start("mon", number, "--monmap", self._data / "monmap")
+        for number in self._numbers:
+            osd = str(uuid.uuid4())
+            self.run("ceph", "osd", "create", osd)
+            self._start("osd", number, "--osd-uuid", osd)
         self.run("ceph", "osd", "pool", "create", POOL, 4)
 
     def run(self, *command, **options):
@@ -116,11 +134,11 @@ class Cluster(contextlib.ExitStack):
 
     @contextlib.contextmanager
     def frozen_monitor(self):
-        self._monitor.send_signal(signal.SIGSTOP)
+        self.daemons["mon.0"].send_signal(signal.SIGSTOP)
         try:
             yield
         finally:
-            self._monitor.send_signal(signal.SIGCONT)
+            self.daemons["mon.0"].send_signal(signal.SIGCONT)
 
     def node(self, name, image, user="libvirt"):
         """Returns the options of QEMU's -blockdev, which also need SECRET."""

@@ -369,3 +369,14 @@ def test_no_quorum_and_then_no_host(browser, server, lab):
     faults.vanish(NODE)
     browser.driver.switch_to.default_content()
     browser.wait("body", "Disconnected")
+
+
+@pytest.mark.lab(why="the page's node has no hypervisor", vote_only=NODE)
+def test_page_on_a_vote_only_node(lab, guest, npm, browser):
+    pair.shell(NODE, f"pcs constraint location add voter 'regexp%.*' {NODE} "
+               "-- -INFINITY resource-discovery=never")
+    guest.deploy()
+    browser.log_in(lab.once(cockpit.Cockpit, NODE), "kemari")
+    browser.wait(f"[data-vm={guest.name}] .state", "Protected")
+    browser.wait("#hosts dd", "Only votes")
+    assert len(browser.find_all("#hosts button", "Drain")) == 2

@@ -13,7 +13,9 @@ from pathlib import Path
 import pytest
 
 from kmrtest import ansible, build, debian
-from kmrtest.lab import base, configure, disks, emulators, faults, pair, power
+from kmrtest.component import unpacked_packages
+from kmrtest.lab import (base, configure, disks, emulators, faults, ledger,
+                         pair, power)
 from kmrtest.lab.protected import ProtectedVM
 
 pytestmark = [
@@ -59,16 +61,18 @@ def versions():
     return on_all("dpkg-query --show kemari")
 
 
-def shell(node):
+def shell(node, user):
     variables = map("=".join, power.exec_environment(node).items())
-    return ["env", "-i", *variables, *power.exec_prefix(node), "sh", "-c"]
+    return ["env", "-i", *variables, *power.exec_prefix(node), "setpriv",
+            f"--reuid={user}", "sh", "-c"]
 
 
-def new_project(**variables):
+def new_project(user="root", **variables):
     on_all(ISOLATE_APT)
     return ansible.Project(
         Path(base.DATA, "ansible"),
-        {node: shell(node) for node in base.nodes()}, **variables)
+        {node: shell(node, user) for node in base.nodes()}, ansible_user=user,
+        **variables)
 
 
 def install(package, nodes):
@@ -137,6 +141,30 @@ def test_installation(fresh_project):
     # The second run does not upgrade, and its most verbose log has no secret.
     fresh_project.use_packages([kemari_package()])
     assert play("site.yml", "-vvvv") == 0
+
+
+def test_several_vms_are_adopted_with_sudo(lab):
+    on_all(f"""
+        cp -an {unpacked_packages("sudo")}/{{etc,usr}} /
+        useradd deploy
+        echo 'deploy ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/deploy
+        install -d -o deploy /var/cache/ansible""")
+    project = new_project("deploy", kemari_cluster_name="kemari",
+                          kemari_fence_agent="", kemari_settings={})
+    install(kemari_package(), base.nodes())
+    emulators.install(build.emulator())
+    ledger.assemble()
+    guests = {node: ledger.LedgerVM(f"on-{node}") for node in base.nodes()[:2]}
+    for node, guest in guests.items():
+        guest.define()
+        guest.install(node)
+        pair.shell(node, f"virsh define {guest.xml}; virsh start {guest.name}")
+    vms = [{"name": guest.name, "node": node} for node, guest in guests.items()]
+
+    assert project.play("site.yml", kemari_vms=vms) == len(vms)
+
+    for guest in guests.values():
+        guest.write()
 
 
 @pytest.mark.reuse_lab

@@ -71,6 +71,9 @@ def test_late_write_of_unfenced_primary_is_refused(vm, lab, runs):
     Each of --runs is 5 s more without fencing.
     """
     lab.discard()  # The server's log keeps the refusal.
+    if runs:  # A slower client lets a long run share the machine.
+        vm.verify()
+        vm.start_client(connections=2, interval_ms=500)
     refused = disks.refused_writes()
     source = base.address("storage", 10 + base.number_of(vm.primary))
     power.command(f"unreachable {vm.primary}")

@@ -4,9 +4,10 @@
 import pytest
 
 from kmrtest.lab import admin, cluster, faults, net, pacemaker, pair
+from kmrtest.lab.two_hosts import HOSTS, assert_standby_waits
 
 pytestmark = [
-    pytest.mark.reuse_lab, pytest.mark.disks("replicated"),
+    pytest.mark.parallel, pytest.mark.reuse_lab,
     pytest.mark.lab(**cluster.RELAXED_TIMEOUTS),
     pytest.mark.lab(why="the site has two hosts", nodes=2, qdevice=True)]
 
@@ -14,7 +15,7 @@ DOCTOR = "kemarictl doctor --here"
 
 
 def wait_for_votes():
-    for node in "node1", "node2":
+    for node in HOSTS:
         pair.wait_for_output(node, DOCTOR, "two nodes and a quorum device")
 
 
@@ -24,10 +25,16 @@ def voting_quorum_device(vm):
     wait_for_votes()
 
 
+def predicted_effects():
+    return admin.predicted_effects(pair.kemarictl("node1", "overview"))
+
+
 def test_quorum_device_is_lost(vm):
-    for node in "node1", "node2":
+    assert predicted_effects() == dict.fromkeys(HOSTS, "waits-for-fencing")
+    for node in HOSTS:
         net.cut(node, "storage")
     pair.wait_for_output("node1", DOCTOR, "the quorum device does not vote")
+    assert predicted_effects() == dict.fromkeys(HOSTS, "waits")
     vm.assert_recovers(on=vm.primary)
     admin.assert_never_entered(vm.since_us, "HOLDING", "TAKING_OVER")
     wait_for_votes()
@@ -35,6 +42,17 @@ def test_quorum_device_is_lost(vm):
 
 def test_primary_loses_power(vm):
     faults.power_off(vm.primary)
+    vm.assert_fenced_before_takeover()
+    vm.assert_recovers(on=vm.standby)
+
+
+def test_primary_fails_while_the_device_is_down(vm):
+    for node in HOSTS:
+        net.cut(node, "storage")
+    pair.wait_for_output(vm.standby, DOCTOR, "the quorum device does not vote")
+    faults.power_off(vm.primary)
+    assert_standby_waits(vm)
+    net.heal(vm.standby, "storage")
     vm.assert_fenced_before_takeover()
     vm.assert_recovers(on=vm.standby)
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from kmrtest import build
+from kmrtest.component import unpacked_packages
 from kmrtest.lab import admin, cluster, iscsi, ledger, nested, pair
 from kmrtest.wait import wait_for
 
@@ -21,6 +22,7 @@ A, B, C = DISKS = "/dev/sda", "/dev/sdb", "/dev/sdc"
 M, N = "/dev/disk/m", "/dev/disk/n"
 PATHS = {M: ["/dev/sdd", "/dev/sde"], N: ["/dev/sdf", "/dev/sdg"]}
 RESERVE = "/usr/sbin/kemari-reserve"
+ALUA_ACTIVE, ALUA_STANDBY = 0, 2
 BLOCK = 4096
 SECTORS = 8192
 # The LUN's first two parts map to the same blocks, and writes to the second
@@ -326,6 +328,22 @@ def test_multipath_path_returns_after_a_preemption(multipath):
     assert writing_paths() == PATHS[N]
 
 
+def test_multipath_standby_port_becomes_active(multipath):
+    """With ALUA, a port in the standby state refuses most commands."""
+    group = f"{iscsi.STORE}/alua/first"
+    shell(f"""
+        mkdir {group}
+        echo 1 >{group}/tg_pt_gp_id
+        echo first >{iscsi.GROUP}1/lun/lun_0/alua_tg_pt_gp
+        echo {ALUA_STANDBY} >{group}/alua_access_state""")
+    reserve(f"take 1 {M}")
+    reserve(f"preempt 2 {N}")
+    assert writing_paths() == PATHS[N][1:]
+    shell(f"echo {ALUA_ACTIVE} >{group}/alua_access_state")
+    reserve(f"renew 2 {N}")
+    assert writing_paths() == PATHS[N]
+
+
 def test_multipath_preemption_waits_for_the_second_path(multipath):
     reserve(f"take 1 {M}")
     with cluster.spawn(NODE, "bash", "-c",
@@ -363,3 +381,37 @@ def test_multipath_guest_continues_on_a_late_path(lab, multipath):
     guest.write(protected=False)
     assert guest.ledger_on(NODE) == guest.ledger
     assert "retrying the request" in shell("cat /var/log/kemarid.out")
+
+
+def test_multipathd_manages_the_paths(lab):
+    """It rebuilds N's map, and reinstates a path that must stay read-only."""
+    def set_state(state, shown):
+        shell(f"echo {state} >/sys/block/{name}/device/state")
+        pair.wait_for_output(NODE, "multipathd show paths raw format '%d %t'",
+                             f"{name} {shown}")
+
+    lab.once(create_multipath_devices)
+    lab.discard()
+    name = Path(PATHS[N][0]).name
+    tools = unpacked_packages("multipath-tools", "liburcu8", "udev")
+    shell(f"""
+        cp -an {tools}/usr/* {tools}/{{bin,lib,sbin}} /usr
+        dmsetup remove --noudevsync node5
+        printf 'blacklist {{\\ndevnode "!^sd[fg]"\\n}}\\n' >/etc/multipath.conf
+        printf 'defaults {{\\nfind_multipaths no\\n}}\\n' >>/etc/multipath.conf
+        /lib/systemd/systemd-udevd --daemon &>/dev/null
+        udevadm trigger --settle {" ".join(PATHS[N])}
+        setsid -f multipathd -d &>/var/log/multipathd.log""")
+    set_state("running", "active")
+    shell(f"ln -sf /dev/$(ls /sys/block/{name}/holders) {N}")
+    reserve(f"take 1 {N}")
+    set_state("offline", "failed")
+    assert writers([C, N]) == [N]
+    # multipathd has removed M, so C preempts as kemari-reserve would.
+    shell(f"""
+        sg_persist --out --register-ignore --param-sark=0x4b4d000000000002 {C}
+        sg_persist --out --preempt-abort --param-rk=0x4b4d000000000002 \\
+            --param-sark=0x4b4d000000000001 --prout-type=5 {C}""")
+    set_state("running", "active")
+    assert_refused(f"renew 1 {N}", "reserved under generation 2")
+    assert writing_paths() == [C]

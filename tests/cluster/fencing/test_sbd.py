@@ -6,8 +6,7 @@ SBD resets its machine, so it runs only on node1, which is a VM node.
 
 import pytest
 
-from kmrtest.lab import (admin, base, disks, faults, ledger, nested, net, pair,
-                         vm)
+from kmrtest.lab import admin, base, disks, ledger, nested, net, pair, vm
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.lab(
@@ -17,24 +16,33 @@ pytestmark = [pytest.mark.timeout(1200), pytest.mark.lab(
     settings=nested.SETTINGS)]
 
 
-class Guest(ledger.VMNodeLedgerVM):
-    def deploy(self):
-        disks.live_path("node2", self.xml).write_text(
-            self.install_on(base.nodes()))
-        admin.run(f"kemarictl define {self.xml} --disks=replicated "
-                  "--origin=node1", "node2")
-        admin.pcs(f"resource create {self.name} ocf:kemari:vm op promote "
-                  "timeout=300s op notify timeout=90s op monitor interval=0s "
-                  "timeout=90s promotable", "node2")
-        pair.wait_protected(300, self.name, ["node2"])
-        self.write()
-
-
-def test_isolated_primary_resets_before_the_takeover(lab, record_property):
+@pytest.fixture
+def watchdog(lab):
     nested.use_watchdog(["node1"], "node2", 30)
-    faults.install_wrapper("node1", "attrd_updater",
-                           nested.SERIAL_ATTRD_UPDATER)
-    guest = Guest("ledger")
+
+
+@pytest.fixture
+def disk(lab):
+    """node2 only writes to the disk. It has no watchdog."""
+    with disks.loop_device(vm.spare_disk("node1")) as device:
+        pair.shell("node2", f"""
+            install {base.settings()["sbd"]} /usr/sbin/sbd
+            crm_resource --wait
+            pcs stonith update fence-lab pcmk_host_list=node2
+            pcs stonith create sbd fence_sbd devices={device} --disabled \\
+                pcmk_host_list=node1 power_timeout=60 pcmk_reboot_timeout=120
+            pcs constraint location sbd avoids node1
+            pcs stonith enable sbd --wait""")
+        yield
+
+
+@pytest.mark.parametrize("fencing", ["watchdog", pytest.param(
+    "disk", marks=pytest.mark.lab(why="SBD reads its messages from a disk",
+                                  environment=(("SBD_DEVICE", "/dev/vdb"),)))])
+def test_isolated_primary_resets_before_the_takeover(request, fencing,
+                                                     record_property):
+    request.getfixturevalue(fencing)
+    guest = ledger.VMNodeLedgerVM("ledger")
     guest.deploy()
     standby_pid = pair.qemu_pid("node2", guest.name)
     # The node stays off, so node2 sees the same as after a power cut.

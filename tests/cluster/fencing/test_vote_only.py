@@ -7,10 +7,10 @@ import pytest
 
 from kmrtest.lab import admin, cluster, configure, faults, pair, plain
 from kmrtest.lab.protected import ProtectedVM
-from kmrtest.lab.two_hosts import VOTER
+from kmrtest.lab.two_hosts import VOTER, assert_standby_waits
 
 pytestmark = [
-    pytest.mark.reuse_lab, pytest.mark.disks("replicated"),
+    pytest.mark.parallel, pytest.mark.reuse_lab,
     pytest.mark.lab(**cluster.RELAXED_TIMEOUTS),
     pytest.mark.lab(why="node3 has no hypervisor", vote_only=VOTER)]
 
@@ -52,3 +52,12 @@ def test_node_vanishes_with_its_fence_device(vm, role):
     vm.client.wait_for_answers()
     faults.power_on(getattr(vm, role))
     vm.assert_recovers(on=vm.standby if role == "primary" else vm.primary)
+
+
+def test_primary_fails_while_the_voter_is_down(vm):
+    faults.vanish(VOTER)
+    faults.wait_fencing_failed(VOTER, vm.since_us)
+    faults.power_off(vm.primary)
+    assert_standby_waits(vm)
+    faults.power_on(VOTER)
+    vm.assert_recovers(on=vm.standby)

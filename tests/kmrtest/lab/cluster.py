@@ -46,7 +46,7 @@ class Options:
     vote_only: str = ""
     # corosync has a quorum device, whose server is on the storage link.
     qdevice: bool = False
-    # Each VM node runs SBD, with a watchdog and without a disk.
+    # Each VM node runs SBD. It uses a disk if `environment` has SBD_DEVICE.
     sbd: bool = False
     # Each node starts kemari-mced.
     mced: bool = True

@@ -14,7 +14,7 @@ import string
 import uuid
 from pathlib import Path
 
-from kmrtest.lab import base, cluster, disks, faults, pacemaker, pair
+from kmrtest.lab import base, cluster, disks, faults, nested, pacemaker, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.protected import create_command
 from kmrtest.wait import wait_for
@@ -268,6 +268,20 @@ class VMNodeLedgerVM(LedgerVM):
         self.qemu_io("node1", "write -s /run/sector 0 512")
         disk = DISK.format(form="qcow2", target="vda", path=self.image("node1"))
         return DOMAIN.format(name=self.name, uuid=uuid.uuid4(), disks=disk)
+
+    def deploy(self, devices=""):
+        """Protects the VM on the VM node node1, and on node2."""
+        faults.install_wrapper("node1", "attrd_updater",
+                               nested.SERIAL_ATTRD_UPDATER)
+        live_path("node2", self.xml).write_text(self.install_on(
+            base.nodes()).replace("</devices>", devices + "</devices>"))
+        pair.shell("node2", f"""
+            kemarictl define {self.xml} --disks=replicated --origin=node1
+            pcs resource create {self.name} ocf:kemari:vm op promote \\
+                timeout=300s op notify timeout=90s op monitor interval=0s \\
+                timeout=90s promotable""")
+        pair.wait_protected(300, self.name, ["node2"])
+        self.write()
 
 
 class LinkedClone(LedgerVM):

@@ -2,18 +2,16 @@
 """Puts the guests' link of a node into the Open vSwitch bridge ovs0."""
 
 from kmrtest.component import unpacked_packages
-from kmrtest.lab import base, configure, net
-from kmrtest.lab.disks import live_path
+from kmrtest.lab import base, configure, net, pair, vm
 from kmrtest.lab.site_scenario import at_each_boot
 
-# The datapath is in user space, which needs no kernel module.
 START = """
 mkdir -p /run/openvswitch /etc/openvswitch
 [ -e /etc/openvswitch/conf.db ] || ovsdb-tool create
 ip link set guest nomaster
 ovsdb-server --remote=punix:/run/openvswitch/db.sock --detach 2>/dev/null
 /usr/lib/openvswitch-switch/ovs-vswitchd --detach 2>/dev/null
-ovs-vsctl --may-exist add-br ovs0 -- set bridge ovs0 datapath_type=netdev -- \\
+ovs-vsctl --may-exist add-br ovs0 -- set bridge ovs0 datapath_type={} -- \\
     --may-exist add-port ovs0 guest -- set port guest """
 # This is `ethtool -K guest tx off`.
 NO_CHECKSUM_OFFLOAD = """
@@ -31,8 +29,11 @@ def start(node, uplink):
     """`uplink` has the settings of the port that leads to the lab's switch."""
     tree = unpacked_packages("openvswitch-switch", "openvswitch-common",
                              "libxdp1")
-    base.run(["cp", "-an", tree / "usr", live_path(node, "/")])
-    at_each_boot(node, START + uplink)
+    pair.shell(node, f"cp -an {tree}/usr /")
+    # Only a VM node can load the kernel's datapath.
+    script = ("modprobe openvswitch" + START.format("system") if vm.is_vm(node)
+              else START.format("netdev"))
+    at_each_boot(node, script + uplink)
 
 
 def disable_checksum_offload():

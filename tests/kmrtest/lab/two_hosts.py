@@ -6,7 +6,7 @@ See docs/install/two-hosts.md.
 
 from kmrtest.lab import disks, pacemaker, pair
 from kmrtest.lab.protected import ProtectedVM
-from kmrtest.wait import wait_for
+from kmrtest.wait import assert_stays, wait_for
 
 HOSTS = ("node1", "node2")
 VOTER = "node3"
@@ -44,3 +44,10 @@ class TwoHostVM(ProtectedVM):
 
     def assert_in_sync(self):
         assert not disks.difference(self.client, pair.sides())
+
+
+def assert_standby_waits(vm):
+    """The standby's host is the last machine, so it must not take over."""
+    pair.wait_for_output(vm.standby, "crm_mon -1", "WITHOUT quorum")
+    assert_stays("no takeover",
+                 lambda: not pair.transitions(vm.since_us, "TAKING_OVER"), 5, 1)

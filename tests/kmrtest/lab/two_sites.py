@@ -31,7 +31,7 @@ pcs resource create booth-ip ocf:heartbeat:IPaddr2 ip={}.100 cidr_netmask=24 \\
 pcs resource create booth-site ocf:pacemaker:booth-site --group booth"""
 MODULES = ("backups", "base", "cluster", "disks", "evidence", "faults",
            "ledger", "net", "nfs", "pacemaker", "pair", "postgres",
-           "protected")
+           "protected", "tpm_vm")
 
 
 class Site:
