@@ -166,7 +166,7 @@ static void reconcile_in_sync(struct kmr_step *step)
 
 /*
  * Watches the standby. The first of these cases applies:
- * - The standby is dead or not in the record: give it up.
+ * - The standby is dead: give it up.
  * - The VM is non-promotable: its standby serves only a migration.
  * - The standby's heartbeats have stopped: poll the engine, from whose reply
  *   owner_engine.c decides whether to give the standby up.
@@ -185,14 +185,6 @@ static void reconcile_protected(struct kmr_step *step)
     if (pair->consensus.record.standby.dead) {
         pair->retry_ms = 0;
         kmr_owner_lost_standby(step, "the standby died");
-    } else if (!kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
-        /*
-         * A claim from before kemarid's restart was decided after it, or the
-         * newer records were lost.
-         */
-        pair->retry_ms = 0;
-        kmr_step_transition(step, KMR_PHASE_HOLDING,
-                            "the VM's ownership record lacks this standby");
     } else if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
     } else if (kmr_owner_standby_unreachable(pair)) {
@@ -309,15 +301,30 @@ static void reconcile_handover(struct kmr_step *step)
 
     if (pair->consensus.record.standby.dead) {
         reason = "the standby died in the handover";
-    } else if (pair->phase == KMR_PHASE_HANDING_OVER &&
-               !kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
-        reason = "the VM's ownership record lacks this standby";
     } else if (!peer || !peer->up) {
         reason = "the standby's node died in the handover";
     } else if (kmr_step_expired(step)) {
         reason = "the handover timed out";
     }
     if (reason) {
+        pair->retry_ms = 0;
+        kmr_owner_migration_failed(step, reason);
+        kmr_step_transition(step, KMR_PHASE_HOLDING, reason);
+    }
+}
+
+/*
+ * Gives up a standby that the record lacks. A claim from before kemarid's
+ * restart was decided after it, or the newer records were lost.
+ */
+static void check_recorded_standby(struct kmr_step *step)
+{
+    const char *reason = "the VM's ownership record lacks this standby";
+    struct kmr_pair *pair = step->pair;
+
+    if ((pair->phase == KMR_PHASE_PROTECTED ||
+         pair->phase == KMR_PHASE_HANDING_OVER) &&
+        !kmr_inst_is(&pair->consensus.record.standby, pair->peer)) {
         pair->retry_ms = 0;
         kmr_owner_migration_failed(step, reason);
         kmr_step_transition(step, KMR_PHASE_HOLDING, reason);
@@ -358,6 +365,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
         return;
     }
     kmr_postcopy_reconcile_target(step);
+    check_recorded_standby(step);
     if (kmr_guest_shutdown_reconcile(step)) {
         return;
     }

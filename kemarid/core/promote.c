@@ -123,6 +123,19 @@ static void request_handover(struct kmr_step *step)
     kmr_text_set(effect->id, sizeof(effect->id), owner->id);
 }
 
+static void fail(struct kmr_step *step, enum kmr_reason_code code,
+                 const char *reason)
+{
+    struct kmr_pair *pair = step->pair;
+
+    pair->promote = false;
+    pair->promote_next_ms = 0;
+    kmr_step_set_failure(pair, code, reason);
+    /* The failure expires soon, as this node may have to boot the guest
+     * next. */
+    pair->failure_ms = step->event->now_ms + KMR_ELSEWHERE_MS;
+}
+
 /*
  * Fails the promote if it stays impossible for the grace period
  * KMR_ELSEWHERE_MS. Here, `promote_next_ms` is the end of that period.
@@ -136,15 +149,9 @@ static void fail_after_delay(struct kmr_step *step, enum kmr_reason_code code,
     if (pair->promote_next_ms == 0) {
         pair->promote_next_ms = now_ms + KMR_ELSEWHERE_MS;
     }
-    if (now_ms < pair->promote_next_ms) {
-        return;
+    if (now_ms >= pair->promote_next_ms) {
+        fail(step, code, reason);
     }
-    pair->promote = false;
-    pair->promote_next_ms = 0;
-    kmr_step_set_failure(pair, code, reason);
-    /* The failure expires soon, as this node may have to boot the guest
-     * next. */
-    pair->failure_ms = now_ms + KMR_ELSEWHERE_MS;
 }
 
 void kmr_promote_reconcile(struct kmr_step *step)
@@ -159,10 +166,14 @@ void kmr_promote_reconcile(struct kmr_step *step)
         return; /* See nonpromotable.c. */
     }
     /* A standby gives up after half of Pacemaker's timeout. */
-    if (kmr_pair_hosts_standby(pair) &&
+    if (pair->promote && kmr_pair_hosts_standby(pair) &&
         step->event->now_ms >= pair->promote_end_ms) {
         /* A forgotten promote could boot the guest much later. */
         pair->promote = false;
+        /* Only the recorded standby may be about to get the guest. */
+        if (!kmr_inst_is(&pair->consensus.record.standby, pair->instance)) {
+            fail(step, code, "the standby was not in sync in time");
+        }
     }
     /*
      * Unless the nodes are already voting on our proposal (`claim`):
