@@ -17,6 +17,17 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 HOSTS = ledger.NODES[:2]
 
 
+def kill_restore_at(guest, step):
+    """Returns what the command has printed."""
+    with cluster.spawn(
+            "node1", "bash", "-c", f"exec > >(sed -u '/{step}/q'; kill -9 $$); "
+            f"exec kemarictl restore {guest.name} {base.SHARED} "
+            "--accept-data-loss") as process:
+        printed = process.stdout.read()
+    assert process.returncode != 0, printed
+    return printed
+
+
 def test_killed_restore_can_be_repeated(guest):
     guest.formats = dict.fromkeys(ledger.NODES, "raw")
     guest.define(("vda", "vdb"))
@@ -35,12 +46,11 @@ def test_killed_restore_can_be_repeated(guest):
 
     for step in ("unpacking", "shutting down", "replacing", "is kept",
                  "selecting", "booting"):
-        with cluster.spawn(
-                "node1", "bash", "-c", "exec > >(sed -u '/" + step +
-                "/q'; kill -9 $$); exec kemarictl restore "
-                f"{guest.name} {base.SHARED} --accept-data-loss") as process:
-            printed = process.stdout.read()
-        assert step in printed and process.returncode != 0, printed
+        printed = kill_restore_at(guest, step)
+        # kemarid may notice a replaced image only after the next plan.
+        if "to accept it, repeat the command" in printed:
+            printed = kill_restore_at(guest, step)
+        assert step in printed, printed
     restore("node1", guest.name)
     guest.ledger = old_ledger
     guest.write()

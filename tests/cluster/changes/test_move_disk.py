@@ -32,7 +32,7 @@ def test_disk_moves(clone):
     path = f"{directory}/root.qcow2"
     fill(clone, 7, 20, 1, disk=1)
     since_us = now_us()
-    move(clone, path, 1, "No such file or directory")
+    move(clone, path, 1, f"there is no directory {directory}")
     for node in ledger.NODES:
         pair.shell(node, f"mkdir {directory}; mount -t tmpfs none {directory}")
     move(clone, clone.image("node1", 1), 1, "exists")
