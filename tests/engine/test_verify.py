@@ -117,6 +117,18 @@ def test_resync_does_not_overwrite_corruption_that_it_samples(qemu):
     vm.assert_in_sync()
 
 
+def test_repair_right_after_a_handover(qemu):
+    """The disk is large, so that no sample of the resync finds the block."""
+    vm, a, b = protected_vm(qemu, GIB)
+    corrupt(a, BAD)
+    verify(vm)
+    vm.hand_over()
+    verify(vm, "repair")
+    vm.protect(a)
+    verify(vm)
+    assert listed(b) == []
+
+
 def test_too_many_mismatches_block_a_new_pair_until_repaired(qemu):
     vm, a, b = protected_vm(qemu)
     corrupt(b, 0, 20 * MIB)

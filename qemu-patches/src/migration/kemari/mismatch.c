@@ -23,6 +23,7 @@
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
 #include "system/runstate.h"
+#include "change-log.h"
 #include "channel.h"
 #include "disk-verify.h"
 #include "disks.h"
@@ -265,7 +266,9 @@ void kemari_mismatch_renumber(void)
 /* Makes the next resync cover @m, if need be by comparing everything. */
 static void mark_for_resync(const Mismatch *m)
 {
+    /* Both would replace the bitmap, and know only the guest's writes. */
     kemari_extents_distrust();
+    kemari_change_log_stop(&kemari_handover_log, NULL);
     if (m->unlisted || m->disk >= kemari_disks.n ||
         m->offset >= kemari_disks.disk[m->disk]->size) {
         /* Declare the write-intent bitmaps valid for no peer. */
