@@ -10,7 +10,7 @@ import pytest
 
 from kmrtest.engine.desktop import DeviceChain
 from kmrtest.engine.qtest import NEXT, PORT, RING, WRITE, poll
-from kmrtest.engine.trial import wait_trials
+from kmrtest.engine.trial import peak_bytes, wait_trials
 from kmrtest.qmp import QemuError
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
@@ -92,20 +92,15 @@ def test_virtio_gpu_sends_no_frames(qemu, record_property):
 
 def test_trial_load_does_not_copy_backing_pages(qemu):
     """A guest could otherwise double the memory that its standby uses."""
-    def peak_bytes():
-        wait_trials(chain.standby, 3)
-        status = Path(f"/proc/{chain.standby.process.pid}/status").read_text()
-        return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10
-
     length = 48 << 20
     chain = DeviceChain(qemu, *PC, "-device", "virtio-gpu-pci,addr=5")
     gpu = VirtioGpu(chain)
     gpu(gpu.CREATE, 1, 2, 1, 1)
     chain.bus("memset", FRAME, length, 1)
     chain.protect()
-    before = peak_bytes()
+    before = peak_bytes(chain.standby)
     gpu(gpu.ATTACH, 1, 1, FRAME, 0, length, 0)
-    assert peak_bytes() - before < length // 2
+    assert peak_bytes(chain.standby) - before < length // 2
 
 
 def test_unused_buffers_are_not_saved(qemu):

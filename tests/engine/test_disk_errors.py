@@ -10,12 +10,12 @@ import time
 
 import pytest
 
-from kmrtest.engine import image
+from kmrtest.engine import image, trial
 from kmrtest.engine.faulty_disk import FAIL, HANG, FailingDisk, ScriptedDisk
 from kmrtest.engine.qtest import poll
-from kmrtest.engine.replicated import (BLOCK, FLUSH, KIB, MIB, OUT, REGION,
-                                       SECTOR, SIZE, Vm, differing, fill,
-                                       two_nodes)
+from kmrtest.engine.replicated import (BLOCK, BUFFERS, FLUSH, IN, KIB, MIB,
+                                       OUT, REGION, SECTOR, SIZE, Vm, differing,
+                                       fill, two_nodes)
 from kmrtest.qmp import QemuError
 from kmrtest.wait import assert_stays
 
@@ -262,3 +262,23 @@ def test_resync_retries_a_transient_read_error(qemu):
         vm.protect(b)
         vm.assert_in_sync()
         assert a.disk()["unreadable"] == 0
+
+
+@pytest.mark.ci
+def test_trial_load_does_not_copy_the_buffers_of_hung_reads(qemu):
+    a, b = two_nodes(qemu)
+    a.memory_mib = b.memory_mib = 128
+    reads = 64
+    with ScriptedDisk.attach(a) as disk:
+        vm = Vm(a)
+        a.bus("memset", BUFFERS, reads * MIB, 1)
+        vm.protect(b, trial_ms=trial.TRIAL_MS)
+        before = trial.peak_bytes(b.machine)
+        disk.set_rule(f"[ $1 = pread ] && {HANG}")
+        vm.submit(*[(IN, 0, MIB)] * reads)
+        disk.wait_hung()
+        assert trial.peak_bytes(b.machine) - before < reads * MIB // 4
+        poll("equal memory",
+             lambda: not trial.differing_pages(a.machine, b.machine))
+        vm.fail_over()
+        assert b.machine.memory(reads * MIB, BUFFERS) == bytes(reads * MIB)

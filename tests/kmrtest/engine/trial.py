@@ -3,6 +3,7 @@
 
 import contextlib
 import re
+from pathlib import Path
 
 from kmrtest.engine.machine import PAGE
 from kmrtest.wait import Timeout, wait_for
@@ -37,6 +38,13 @@ def wait_trials(standby, count, timeout=120):
 
     last = trials() + count
     wait_for(f"{count} trial loads", lambda: trials() >= last, timeout, 0.02)
+
+
+def peak_bytes(standby):
+    """Returns the largest resident size so far, after further trials."""
+    wait_trials(standby, 3)
+    status = Path(f"/proc/{standby.process.pid}/status").read_text()
+    return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10
 
 
 def assert_trials_keep_memory(primary, standby):

@@ -23,6 +23,13 @@ void ram_undo_begin(void);
 void ram_undo_rollback(void);
 
 /*
+ * While @pause is set, the log saves no page.  Until the rollback, nothing may
+ * write through a pointer that the caller gets meanwhile.
+ * Called with the BQL held.
+ */
+void ram_undo_pause(bool pause);
+
+/*
  * Save @length bytes at @offset of @rb, because the caller gets a pointer to
  * them.  Call this only if @ram_undo_active is set.
  */

@@ -30,6 +30,12 @@ bool ram_undo_active;
  * of zeroes.  It is protected by the BQL.
  */
 static GHashTable *saved_pages;
+static bool paused; /* protected by the BQL */
+
+void ram_undo_pause(bool pause)
+{
+    paused = pause;
+}
 
 void ram_undo_save(RAMBlock *rb, uint64_t offset, uint64_t length)
 {
@@ -37,7 +43,7 @@ void ram_undo_save(RAMBlock *rb, uint64_t offset, uint64_t length)
     uint64_t end = MIN(offset + length, rb->used_length);
 
     /* Loading and resetting need the BQL, also in the vCPU threads. */
-    if (!bql_locked()) {
+    if (!bql_locked() || paused) {
         return;
     }
     for (uint64_t at = ROUND_DOWN(offset, size); at < end; at += size) {
