@@ -12,10 +12,16 @@
 #include <corosync/cfg.h>
 #include <corosync/cmap.h>
 #include <corosync/corotypes.h>
+#include <glib.h>
 
 #define LINKS_MAX 8                      /* corosync's limit */
 #define KEY_FILE "/etc/corosync/authkey" /* corosync's own default */
 #define ADDRESS_FORMAT "%63[0-9a-fA-F.:]"
+
+struct kmr_cmap_links {
+    cmap_handle_t cmap;
+    corosync_cfg_handle_t cfg;
+};
 
 unsigned kmr_cmap_count_nodes(void)
 {
@@ -169,25 +175,19 @@ static uint32_t any_peer(cmap_handle_t cmap, uint32_t self)
  * Gets the addresses that knet uses now, and returns their number or -EIO.
  * This node's are the near ends of its links to any peer.
  */
-static int knet_addresses(cmap_handle_t cmap, uint32_t nodeid,
+static int knet_addresses(const struct kmr_cmap_links *links, uint32_t nodeid,
                           char (*ret_addresses)[64], unsigned max)
 {
     struct corosync_cfg_node_status_v1 status;
-    uint32_t self = local_nodeid(cmap);
-    uint32_t peer = nodeid == self ? any_peer(cmap, self) : nodeid;
-    corosync_cfg_handle_t cfg;
+    uint32_t self = local_nodeid(links->cmap);
+    uint32_t peer = nodeid == self ? any_peer(links->cmap, self) : nodeid;
     unsigned count = 0;
-    cs_error_t err;
 
     if (peer == self) {
         return 0;
     }
-    if (corosync_cfg_initialize(&cfg, NULL) != CS_OK) {
-        return -EIO;
-    }
-    err = corosync_cfg_node_status_get(cfg, peer, CFG_NODE_STATUS_V1, &status);
-    corosync_cfg_finalize(cfg);
-    if (err != CS_OK) {
+    if (corosync_cfg_node_status_get(links->cfg, peer, CFG_NODE_STATUS_V1,
+                                     &status) != CS_OK) {
         return -EIO;
     }
     for (int i = 0; i < CFG_MAX_LINKS && count < max; i++) {
@@ -224,20 +224,39 @@ static unsigned initial_addresses(cmap_handle_t cmap, uint32_t nodeid,
     return count;
 }
 
-unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
-                                   unsigned max)
+struct kmr_cmap_links *kmr_cmap_links_open(void)
 {
-    cmap_handle_t cmap;
-    int count;
+    struct kmr_cmap_links links;
 
-    if (cmap_initialize(&cmap) != CS_OK) {
-        return 0;
+    if (cmap_initialize(&links.cmap) != CS_OK) {
+        return NULL;
     }
-    count = knet_addresses(cmap, nodeid, ret_addresses, max);
+    if (corosync_cfg_initialize(&links.cfg, NULL) != CS_OK) {
+        cmap_finalize(links.cmap);
+        return NULL;
+    }
+    return g_memdup2(&links, sizeof(links));
+}
+
+void kmr_cmap_links_close(struct kmr_cmap_links *links)
+{
+    if (links) {
+        corosync_cfg_finalize(links->cfg);
+        cmap_finalize(links->cmap);
+        g_free(links);
+    }
+}
+
+unsigned kmr_cmap_links_addresses(const struct kmr_cmap_links *links,
+                                  uint32_t nodeid, char (*ret_addresses)[64],
+                                  unsigned max)
+{
+    int count =
+        links ? knet_addresses(links, nodeid, ret_addresses, max) : -ENOTCONN;
+
     if (count == 0) {
-        count = (int)initial_addresses(cmap, nodeid, ret_addresses, max);
+        return initial_addresses(links->cmap, nodeid, ret_addresses, max);
     }
-    cmap_finalize(cmap);
     return count < 0 ? 0 : (unsigned)count;
 }
 

@@ -2,8 +2,8 @@
 #ifndef KMR_CLUSTER_CMAP_H
 #define KMR_CLUSTER_CMAP_H
 
-/* Queries corosync's configuration database (cmap). Each call opens its own
- * connection, and is fast because corosync answers from memory. */
+/* Queries corosync's configuration database (cmap). A call without a handle
+ * opens its own connection, which blocks for about 6 ms. */
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -26,10 +26,16 @@ int kmr_cmap_node_addresses(char *ret_list, size_t size);
 /* Gets a member's `name` for a message, or else "node ID". */
 void kmr_cmap_member_name(uint32_t nodeid, char *ret_name, size_t size);
 
+/* Connects for a series of lookups. Returns NULL if corosync is unreachable.
+ * The next two functions accept that. */
+struct kmr_cmap_links *kmr_cmap_links_open(void);
+void kmr_cmap_links_close(struct kmr_cmap_links *links);
+
 /* Gets up to `max` numeric addresses of a member, one per link. Returns their
  * number, which is 0 on any error. */
-unsigned kmr_cmap_member_addresses(uint32_t nodeid, char (*ret_addresses)[64],
-                                   unsigned max);
+unsigned kmr_cmap_links_addresses(const struct kmr_cmap_links *links,
+                                  uint32_t nodeid, char (*ret_addresses)[64],
+                                  unsigned max);
 
 /* Gets the path of corosync's authentication key. The file may not exist. */
 void kmr_cmap_key_file(char *ret_path, size_t size);

@@ -548,7 +548,7 @@ void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
                                  const struct kmr_hmac_keys *keys,
                                  uint32_t self, const uint32_t *nodeids,
                                  unsigned count,
-                                 kmr_udp_channel_address_fn address)
+                                 kmr_udp_channel_address_fn address, void *user)
 {
     struct group group = { .keys = *keys, .self = self };
 
@@ -559,7 +559,7 @@ void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
         struct member *member = &group.list[group.count++];
         const struct member *before = current_member(channel, nodeids[i]);
         char text[LINKS][64];
-        unsigned links = address(nodeids[i], text, LINKS);
+        unsigned links = address(nodeids[i], text, LINKS, user);
 
         if (before) {
             *member = *before;

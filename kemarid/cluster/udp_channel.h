@@ -63,18 +63,19 @@ void kmr_udp_channel_close(struct kmr_udp_channel *channel);
 
 /* Gets up to `max` numeric addresses of a node, and returns their number. */
 typedef unsigned (*kmr_udp_channel_address_fn)(uint32_t nodeid, char (*ret)[64],
-                                               unsigned max);
+                                               unsigned max, void *user);
 
 /*
  * Copies the current keys and members into the channel, which may be NULL. Call
  * this after each membership change, and periodically to pick up new keys and
- * addresses.
+ * addresses. `address` gets `user`, and is used only during the call.
  */
 void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
                                  const struct kmr_hmac_keys *keys,
                                  uint32_t self, const uint32_t *nodeids,
                                  unsigned count,
-                                 kmr_udp_channel_address_fn address);
+                                 kmr_udp_channel_address_fn address,
+                                 void *user);
 
 /* Sends a message to all members, including this node, without blocking. Errors
  * are ignored. `channel` may be NULL. */

@@ -92,8 +92,15 @@ static void check_unresponsive(struct kmr_daemon *daemon)
     }
 }
 
+static unsigned member_addresses(uint32_t nodeid, char (*ret)[64], unsigned max,
+                                 void *links)
+{
+    return kmr_cmap_links_addresses(links, nodeid, ret, max);
+}
+
 void kmr_membership_update_udp(struct kmr_daemon *daemon)
 {
+    struct kmr_cmap_links *links;
     uint32_t nodeids[KMR_GROUP_MAX];
     unsigned count = 0;
     int err;
@@ -107,9 +114,11 @@ void kmr_membership_update_udp(struct kmr_daemon *daemon)
             nodeids[count++] = daemon->group.members[i].nodeid;
         }
     }
+    links = kmr_cmap_links_open();
     kmr_udp_channel_set_members(daemon->udp, kmr_cpg_keys(daemon->cpg),
                                 daemon->group.nodeid, nodeids, count,
-                                kmr_cmap_member_addresses);
+                                member_addresses, links);
+    kmr_cmap_links_close(links);
     err = kmr_udp_channel_start(daemon->udp);
     if (err) {
         qb_log(LOG_ERR, "cannot start the heartbeats, will retry: %s",

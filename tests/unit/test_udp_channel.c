@@ -50,8 +50,10 @@ static void on_reachability(uint32_t nodeid, enum kmr_reachability reach,
 static const struct kmr_udp_channel_ops ops = { on_message, on_reachability };
 
 /* The kernel would choose none of these as a source address. */
-static unsigned loopback(uint32_t nodeid, char (*ret)[64], unsigned max)
+static unsigned loopback(uint32_t nodeid, char (*ret)[64], unsigned max,
+                         void *user)
 {
+    (void)user;
     assert_true(max > 0);
     snprintf(ret[0], sizeof(ret[0]), "127.0.1.%u", nodeid);
     return 1;
@@ -130,7 +132,7 @@ static void test_own_messages_come_back(void **state)
     (void)state;
     make_keys(&keys, "a key");
     start(&seen, &channel);
-    kmr_udp_channel_set_members(channel, &keys, 1, nodes, 2, loopback);
+    kmr_udp_channel_set_members(channel, &keys, 1, nodes, 2, loopback, NULL);
     run_for(50); /* The thread copies the members at its next heartbeat. */
     kmr_udp_channel_send(channel, (const uint8_t *)"a vote", 6);
     assert_true(run_until(has_message, &seen, WAIT_MS));
@@ -171,7 +173,7 @@ static void test_silent_node_is_lost(void **state)
     make_keys(&keys, "a key");
     make_keys(&other, "another key");
     port = start(&seen, &channel);
-    kmr_udp_channel_set_members(channel, &keys, 1, nodes, 3, loopback);
+    kmr_udp_channel_set_members(channel, &keys, 1, nodes, 3, loopback, NULL);
     network += 0x100; /* A host that is not a member has the right key. */
     send_heartbeat(port, &keys, 3, 1);
     network -= 0x100;
