@@ -68,7 +68,12 @@ class Browser:
 
     def type(self, selector, text):
         """Replaces the content of an input field."""
-        self.wait(selector).send_keys(Keys.CONTROL, "a", Keys.NULL, text)
+        field = self.wait(selector)
+        field.send_keys(Keys.CONTROL, "a")
+        field.send_keys(text)
+
+    def forget_sessions(self):
+        self.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
 
     def log_in(self, cockpit, page, user=ADMIN):
         """Enters a page, such as "machines", in a new session.
@@ -76,7 +81,7 @@ class Browser:
         Cockpit turns on administrative access if the user may have it.
         """
         self.driver.get("about:blank")
-        self.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
+        self.forget_sessions()
         self.driver.get(f"{cockpit.url}/{page}")
         # Cockpit remembers there what the user has chosen the last time.
         self.driver.execute_script("localStorage.setItem(arguments[0], 'any')",

@@ -7,7 +7,7 @@ import uuid
 
 import pytest
 
-from kmrtest import build
+from kmrtest import build, firefox
 from kmrtest.lab import (base, cockpit, disks, faults, health, ledger, net,
                          pair, site, spares)
 from kmrtest.wait import assert_stays, now_us, wait_for
@@ -166,6 +166,15 @@ def test_handover(page):
     choose(page, "Hand over")
     assert f"Hand over {VM}: done" in confirm(page)
     page.wait(f"{ROW} [data-lane={standby}]", "Primary")
+
+
+def test_handover_in_firefox(server, vms, tmp_path):
+    vms.wait_protected()
+    with firefox.running(tmp_path) as page:
+        page.log_in(server, "kemari")
+        wait_protected(page)
+        test_handover(page)
+        test_doctor_and_plots(page)
 
 
 def test_verify(page):

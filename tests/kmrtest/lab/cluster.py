@@ -106,7 +106,7 @@ def resolve_settings(options):
              if not any(path.startswith(other + "/") for other in share)]
     chosen = dataclasses.asdict(options)
     chosen.update(stage=stage or "", qemu=qemu, guest=guest,
-                  share=" ".join(share), **quorum.programs(options))
+                  share=" ".join(share), **quorum.files(options))
     if options.vm_nodes:
         chosen.update(kernel=vm.kernel(options.vm_kernel),
                       token_ms=max(options.token_ms, 5000))

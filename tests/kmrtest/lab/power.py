@@ -136,6 +136,7 @@ def environment(node):
             "LAB_MCED": "kemari-mced" if chosen["mced"] else "",
             "LAB_VOTE_ONLY": chosen["vote_only"],
             "LAB_QDEVICE": chosen["qdevice"],
+            "LAB_QDEVICE_NSSDB": chosen["qdevice_nssdb"],
             # In a namespace node, SBD would reset this machine.
             "LAB_SBD": chosen["sbd"] if vm.is_vm(node) else "",
             "LAB_SETTINGS": chosen["settings"],
