@@ -36,8 +36,8 @@ class Host(Node):
         self.machine = self.qemu.start(
             "-M", "q35", "-m", "256", "-kernel", guest / "vmlinuz",
             "-initrd", guest / "initrd", "-append",
-            "console=ttyS0 quiet workload.disk=/dev/vda workload.writers=1 "
-            f"workload.random_data={self.noise:d}",
+            "console=ttyS0 quiet no_timer_check workload.disk=/dev/vda "
+            f"workload.writers=1 workload.random_data={self.noise:d}",
             "-blockdev", f"file,node-name=d,filename={self.path},"
             "cache.direct=on", "-device", "virtio-blk-pci,id=vda,drive=d",
             *more)

@@ -28,7 +28,7 @@ SHELL_PORT = 7000  # see ../guest/debian
 BOOT_S = 600  # enough for nested KVM under emulation
 ANSWER_S = 120
 PERIOD_MS = 25  # as in the paper on Remus
-CMDLINE = ("root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 "
+CMDLINE = ("root=/dev/vda rw console=ttyS0 quiet no_timer_check net.ifnames=0 "
            f"ip={GUEST_IP}::{CLIENT_IP}:255.255.255.0::eth0:none "
            "systemd.wants=shell.socket systemd.wants=nginx.service")
 SOURCE = build.TESTS / "bench/workload.c"

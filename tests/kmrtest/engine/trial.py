@@ -3,7 +3,6 @@
 
 import contextlib
 import re
-from pathlib import Path
 
 from kmrtest.engine.machine import PAGE
 from kmrtest.wait import Timeout, wait_for
@@ -43,8 +42,7 @@ def wait_trials(standby, count, timeout=120):
 def peak_bytes(standby):
     """Returns the largest resident size so far, after further trials."""
     wait_trials(standby, 3)
-    status = Path(f"/proc/{standby.process.pid}/status").read_text()
-    return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10
+    return standby.memory_kib("VmHWM") << 10
 
 
 def assert_trials_keep_memory(primary, standby):

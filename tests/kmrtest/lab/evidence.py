@@ -31,10 +31,11 @@ def save(target):
 
 
 def summary():
-    """Returns the end of each kemarid's log, and the cluster's status."""
+    """Returns the end of each kemarid's log, guests' panics, and the status."""
     nodes = pair.powered_nodes()
     parts = [f"kemarid on {node}:\n"
-             + _output(node, "tail -n 12 /var/log/kemarid.out")
+             + _output(node, "cd /var/log; tail -n 12 kemarid.out; "
+                       "grep -Hsm1 'Kernel panic' libvirt/qemu/*-console.log")
              for node in nodes]
     parts += [_output(node, "kemarictl status; crm_mon -1rf")
               for node in nodes[:1]]

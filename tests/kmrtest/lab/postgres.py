@@ -17,7 +17,8 @@ from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import wait_for
 
 ADDRESS = base.address("guest", 50)
-CMDLINE = (f"console=ttyS0 root=/dev/vda net.ifnames=0 ip={ADDRESS}::"
+CMDLINE = ("console=ttyS0 no_timer_check root=/dev/vda net.ifnames=0 "
+           f"ip={ADDRESS}::"
            f"{base.address('guest', 200)}:255.255.255.0::eth0:none")
 TIMEOUT = 120
 CONSOLE = "/var/log/libvirt/qemu/vm0-console.log"
