@@ -32,14 +32,18 @@ TAKEOVERS = 20
 LOGS = {"bitmap": "kvm", "dirty_ring": "kvm,dirty-ring-size=1024"}
 
 
+def host_mhz():
+    info = Path("/proc/cpuinfo").read_text()
+    return int(re.search(r"cpu MHz\s*: (\d+)", info)[1])
+
+
 @pytest.fixture(scope="module")
 def arguments(tmp_path_factory):
-    mhz = re.search(r"cpu MHz\s*: (\d+)", Path("/proc/cpuinfo").read_text())[1]
     firmware = bare_metal.assemble(
         Path(__file__).with_name("registers.S"),
         tmp_path_factory.mktemp("registers") / "firmware", bare_metal.ROM,
         AREA=AREA, AREA_SIZE=AREA_SIZE, XSAVE_AREA=XSAVE_AREA, VALUES=VALUES,
-        ROUND_NS=ROUND_MS * 10**6, ROUND_TICKS=ROUND_MS * 1000 * int(mhz),
+        ROUND_NS=ROUND_MS * 10**6, ROUND_TICKS=ROUND_MS * 1000 * host_mhz(),
         **ERRORS, **FEATURES)
     return ("-bios", firmware, "-smp", "2", "-m", "12", "-no-reboot",
             "-cpu", "host", "-global", "apic-common.vapic=off")
@@ -126,6 +130,27 @@ def test_takeovers(qemu, arguments, host, log, kill, runs, seed):
     guest, rng = start(qemu, arguments, log), random.Random(seed)
     for _ in range(runs or TAKEOVERS):
         kill(guest, rng)
+
+
+def tsc_ratios(machine):
+    """Returns the factor by which KVM scales each vCPU's TSC."""
+    vcpus = Path("/sys/kernel/debug/kvm").glob(f"{machine.process.pid}-*/vcpu*")
+    return [int((vcpu / "tsc-scaling-ratio").read_text()) / 2**48
+            for vcpu in vcpus]
+
+
+@pytest.mark.nested_kvm("intel")
+def test_scaled_tsc(qemu, arguments, runs, seed):
+    """The guest comes from a slower host. No standby is told its frequency."""
+    guest, rng = start(qemu, arguments, "bitmap"), random.Random(seed)
+    guest.primary.kill()
+    guest.primary = qemu.start(
+        "-accel", "kvm", *arguments,
+        "-cpu", f"host,invtsc=off,tsc-frequency={host_mhz() * 750000}")
+    assert_runs(guest.primary)
+    for kill in (kill_running, kill_paused) * (runs or 2):
+        kill(guest, rng)
+        assert tsc_ratios(guest.primary) == pytest.approx([0.75] * 2, 0.01)
 
 
 @pytest.mark.nested_kvm("intel,cpus=2")
