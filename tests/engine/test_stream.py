@@ -396,8 +396,10 @@ def read_only_copy(qemu, name, use, changed_at=None):
                      f"file.driver=file,file.filename={path}", *use]
 
 
-@pytest.fixture(params=["cd", "backing"])
+@pytest.fixture(params=["cd", "disk", "backing"])
 def use(request, workdir):
+    if request.param == "disk":
+        return ["-device", "virtio-blk-pci,drive=copy"]
     if request.param == "cd":
         return ["-device", "ide-cd,drive=copy"]
     image.run("qemu-img", "create", "-qf", "qcow2", f"{workdir}/top", "9M")

@@ -399,6 +399,17 @@ static bool check_copy(const KemariImage *image, const char *theirs,
     return true;
 }
 
+/*
+ * A read-only disk is described both as a shared image, for a standby of
+ * Kemari 0.1.0, and as a copy.  The latter suffices.
+ */
+static bool may_be_copy(const char *key, GHashTable *theirs)
+{
+    g_autofree char *copy_key = g_strconcat(key, "[0]", NULL);
+
+    return g_hash_table_contains(theirs, copy_key);
+}
+
 bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
                                   Error **errp)
 {
@@ -416,7 +427,7 @@ bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
             continue;
         }
         if (value && image->fd >= 0 && strstart(value, "file ", &file)) {
-            if (!check_file(image, file, errp)) {
+            if (!may_be_copy(key, theirs) && !check_file(image, file, errp)) {
                 return false;
             }
             continue;
