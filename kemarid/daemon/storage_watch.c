@@ -12,6 +12,7 @@
 #include "hypervisor/live_domain.h"
 #include "storage/filepoll.h"
 #include "storage/pathprobe.h"
+#include "storage/shareddisk.h"
 
 #define INTERVAL_MS 2000u
 
@@ -49,20 +50,35 @@ static const char *poll_files(GHashTable *polls, char **files)
     return unreachable;
 }
 
-/* Likewise for volumes. A primary needs no probes, since its guest does I/O. */
+static bool may_probe(const struct kmr_pair *pair, const char *volume)
+{
+    struct kmr_shareddisk device;
+
+    /* A guest's I/O can go on while its server accepts no new connection. */
+    if (!g_path_is_absolute(volume)) {
+        return kmr_pair_hosts_standby(pair) || pair->phase == KMR_PHASE_SPARE;
+    }
+    /* The kernel's RBD client takes the primary's lock even for a read. */
+    return kmr_pair_owns(pair) ||
+           kmr_record_was_owner(&pair->consensus.record, pair->instance) ||
+           kmr_shareddisk_find(volume, NULL, &device) != 0 ||
+           strcmp(device.what, KMR_SHAREDDISK_RBD) != 0;
+}
+
+/* Returns a volume that is unreachable, or NULL. */
 static const char *probe_volumes(const struct kmr_vm *vm)
 {
     GHashTable *probes = vm->storage->probes;
-    char **volumes = vm->storage->live.volumes;
+    char **volumes =
+        vm->pair.consensus.record.replicated ? NULL : vm->storage->live.volumes;
     const char *unreachable = NULL;
 
-    if (vm->pair.consensus.record.replicated ||
-        !(kmr_pair_hosts_standby(&vm->pair) ||
-          vm->pair.phase == KMR_PHASE_SPARE)) {
-        volumes = NULL;
-    }
     g_hash_table_foreach_remove(probes, is_unused, volumes);
     for (char **volume = volumes; volume && *volume; volume++) {
+        if (!may_probe(&vm->pair, *volume)) {
+            g_hash_table_remove(probes, *volume);
+            continue;
+        }
         if (!g_hash_table_contains(probes, *volume)) {
             g_hash_table_insert(probes, g_strdup(*volume),
                                 kmr_pathprobe_new(*volume));

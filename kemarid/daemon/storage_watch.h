@@ -3,9 +3,9 @@
 #define KMR_DAEMON_STORAGE_WATCH_H
 
 /*
- * Notices that the file system of an image hangs, or that a standby has lost
- * its path to a volume. QEMU reports no error then: a guest's requests just
- * wait, and a standby makes none.
+ * Notices that the file system of an image or a shared block device hangs, or
+ * that a standby has lost its path to a server. QEMU reports no error then: a
+ * guest's requests just wait, and a standby makes none.
  */
 
 #include "daemon/vm.h"

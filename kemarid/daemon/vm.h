@@ -52,6 +52,7 @@ struct kmr_vm {
     struct kmr_qmp_client *monitor; /* qemu_monitor.c */
     char *primary_xml;              /* domain_config.c */
     bool health_attr_cleared;       /* host_health.c */
+    uint64_t stuck_ms;              /* overdue_fencing.c */
     unsigned used_percent;          /* replica_watch.c */
     bool first_monitor;             /* resource_action.c */
 

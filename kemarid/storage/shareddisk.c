@@ -24,7 +24,7 @@ static const struct {
     { "/session", "iSCSI", KMR_SHARED_YES },
     { "/rport-", "Fibre Channel", KMR_SHARED_YES },
     { "/block/drbd", "DRBD", KMR_SHARED_YES },
-    { "/block/rbd", "Ceph", KMR_SHARED_YES },
+    { "/block/rbd", KMR_SHAREDDISK_RBD, KMR_SHARED_YES },
     { "/block/nbd", "NBD", KMR_SHARED_YES },
     { "/block/loop", "a loop device", KMR_SHARED_NO },
     { "/block/ram", "memory", KMR_SHARED_NO },

@@ -11,6 +11,7 @@
 
 #define KMR_SHAREDDISK_TEXT 64
 #define KMR_SHAREDDISK_ID 256
+#define KMR_SHAREDDISK_RBD "Ceph" /* a value of `what` */
 
 struct kmr_shareddisk {
     enum kmr_shared shared; /* NO if any underlying device is local */

@@ -146,6 +146,7 @@ static const char *severity_of(const struct kmr_incident *incident)
     if (incident->kind == KMR_INCIDENT_FAILOVER ||
         incident->kind == KMR_INCIDENT_STANDBY_LOSS ||
         g_strcmp0(incident->outcome, "yellow") == 0 ||
+        g_strcmp0(incident->outcome, "unreachable") == 0 ||
         (incident->kind == KMR_INCIDENT_HEALTH && incident->vm[0])) {
         return "warning";
     }

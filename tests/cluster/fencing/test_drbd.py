@@ -16,6 +16,7 @@ from kmrtest.lab import base, faults, nested, net, pair, timeline, vm
 from kmrtest.wait import assert_stays, now_us
 
 DEVICES = {"drbd": "/dev/drbd0", "replicated": "/dev/vdb"}
+FENCE_HANDLER = "/usr/lib/drbd/crm-fence-peer.sh"
 SAMPLE_S = 30
 UNFENCED_S = 110  # crm-fence-peer.sh gives up after 90 s.
 DRBD_SETTINGS = """
@@ -144,6 +145,20 @@ def test_standby_vanishes_with_its_fence_device(guest, record_property):
     record_property("blackout_ms", guest.wait_resumed(guest.primary, at_us))
     faults.power_on(guest.standby)
     guest.wait_protected(on=guest.primary)
+
+
+@pytest.mark.parametrize("storage", ["drbd"], indirect=True)
+def test_standby_wins_after_drbds_link_fails(guest, record_property):
+    """Both hosts run the fence handler. The loser's disk stays suspended."""
+    pair.shell(guest.primary, f"sed -i '1a sleep 45 # delay' {FENCE_HANDLER}")
+    at_us = now_us()
+    net.cut(guest.standby, "storage")
+    nested.wait("the status to name the suspended disk", lambda:
+                "cannot reach /dev/drbd0" in nested.status().get("reason", ""))
+    pair.shell(guest.primary, f"sed -i '/# delay$/d' {FENCE_HANDLER}; sync")
+    record_property("blackout_ms", guest.wait_resumed(guest.standby, at_us))
+    net.heal(guest.standby, "storage")
+    guest.wait_protected(on=guest.standby)
 
 
 def test_backing_disks_are_equal_after_a_stop(lab, guest, storage):
