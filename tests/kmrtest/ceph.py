@@ -14,6 +14,7 @@ import uuid
 from pathlib import Path
 
 from kmrtest.component import run, unpacked_packages
+from kmrtest.wait import wait_for
 
 PORT = 6789
 POOL = "vms"
@@ -21,7 +22,8 @@ POOL = "vms"
 KEY = base64.b64encode(struct.pack("<HQH", 1, 0, 16) + os.urandom(16)).decode()
 USERS = {
     "mon.": {"mon": "allow *"},
-    "client.admin": {"mon": "allow *", "osd": "allow *"},
+    "client.admin": {"mon": "allow *", "osd": "allow *", "mds": "allow *"},
+    "mds.a": {"mon": "allow profile mds", "osd": "allow *", "mds": "allow"},
     **{f"osd.{number}": {"mon": "allow profile osd", "osd": "allow *"}
        for number in range(3)},
     "client.libvirt": {"mon": "profile rbd", "osd": f"profile rbd pool={POOL}"},
@@ -34,10 +36,11 @@ FENCING = "-global", "migration.x-kemari-fence-rbd=on"
 def unpack():
     """Returns the directory with Ceph. The first call needs the network."""
     return unpacked_packages(
-        "ceph-base", "ceph-common", "ceph-mon", "ceph-osd", "python3-rados",
-        "python3-ceph-argparse", "libboost-context1.74.0", "libfuse2",
-        "libgoogle-perftools4", "libleveldb1d", "liblua5.3-0", "libsnappy1v5",
-        "libtcmalloc-minimal4", "python3-prettytable", "python3-wcwidth")
+        "ceph-base", "ceph-common", "ceph-mds", "ceph-mon", "ceph-osd",
+        "python3-rados", "python3-ceph-argparse", "libboost-context1.74.0",
+        "libfmt9", "libfuse2", "libgoogle-perftools4", "libleveldb1d",
+        "liblua5.3-0", "libsnappy1v5", "libtcmalloc-minimal4",
+        "python3-prettytable", "python3-wcwidth")
 
 
 class Cluster(contextlib.ExitStack):
@@ -78,7 +81,8 @@ class Cluster(contextlib.ExitStack):
             fsid=fsid, public_addr=self.address,
             mon_host=",".join(map(self._monitor_address, self._numbers)),
             keyring=data / "keyring", run_dir=data, crash_dir=data,
-            mon_data=data / "$name", osd_data=data / "$name", log_to_file=False,
+            mon_data=data / "$name", osd_data=data / "$name",
+            mds_data=data / "$name", log_to_file=False,
             mon_cluster_log_to_file=False, mon_data_avail_crit=0,
             plugin_dir=self._libraries / "ceph",
             erasure_code_dir=self._libraries / "ceph/erasure-code",
@@ -101,7 +105,8 @@ class Cluster(contextlib.ExitStack):
         name = f"{daemon}.{number}"
         (self._data / name).mkdir()
         command = f"ceph-{daemon}", "--id", str(number)
-        self.run(*command, "--mkfs", *mkfs_options)
+        if mkfs_options:
+            self.run(*command, "--mkfs", *mkfs_options)
         with open(self._logs / f"ceph-{name}.log", "w") as log:
             process = self.enter_context(subprocess.Popen(
                 [*self._prefix, *command, "-d"], stdin=subprocess.DEVNULL,
@@ -126,6 +131,14 @@ class Cluster(contextlib.ExitStack):
         name = f"image{next(self._images)}"
         self.run("rbd", "create", "--size", mib, *options, f"{POOL}/{name}")
         return name
+
+    def create_file_system(self):
+        for pool in "metadata", "data":
+            self.run("ceph", "osd", "pool", "create", pool, 4)
+        self.run("ceph", "fs", "new", "cephfs", "metadata", "data")
+        self._start("mds", "a")
+        wait_for("CephFS", lambda: "up:active" in self.run(
+            "ceph", "mds", "stat"), 120, 1)
 
     def blocklist(self):
         """Returns the time of expiry, as text, of each blocklisted address."""
