@@ -14,13 +14,14 @@ from kmrtest import build
 from kmrtest.engine import kills, trial
 from kmrtest.engine.pair import SYNC_S
 from kmrtest.engine.vmconfig import BOARDS, RANDOM_LOADS, VmConfig
-from kmrtest.plugin.nested import on_hosts
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(900)]
 
 GUEST = VmConfig(accel="kvm", board="q35", load="writer")
+# Linux uses the Hyper-V interface only if KVM's own is hidden.
+EVMCS = "host,kvm=off,hv-time,hv-frequencies,hv-vpindex,hv-vapic,hv-evmcs"
 CORRUPT_PFN = Path("/sys/kernel/debug/hwpoison/corrupt-pfn")
 
 
@@ -88,8 +89,11 @@ def test_random(boot_guest, run_scenario, seed):
 
 
 @pytest.mark.timeout(3600)
-@on_hosts("amd", "intel")
-def test_guest_is_a_hypervisor(boot_guest, run_scenario, host, runs):
+@pytest.mark.parametrize("cpu", [
+    pytest.param("host", id="amd", marks=pytest.mark.nested_kvm("amd")),
+    pytest.param("host", id="intel", marks=pytest.mark.nested_kvm("intel")),
+    pytest.param(EVMCS, id="evmcs", marks=pytest.mark.nested_kvm("intel"))])
+def test_guest_is_a_hypervisor(boot_guest, run_scenario, cpu, runs):
     """The guest has loaded KVM, and runs a VM beside its workload.
 
     Its QEMUs alternate between the dirty bitmap and the dirty ring.
@@ -117,9 +121,11 @@ def test_guest_is_a_hypervisor(boot_guest, run_scenario, host, runs):
     pair = boot_guest(dataclasses.replace(
         GUEST, load="clocks",
         kernel_args="rdinit=/hypervisor init_on_free=1 mitigations=off "
-                    "cryptomgr.notests",
+                    "cryptomgr.notests" + (" loglevel=7" * (cpu == EVMCS)),
         qemu_args=("-initrd", build.guest() / "initrd-kvm", "-no-reboot",
-                   "-cpu", "host")))
+                   "-cpu", cpu)))
     pair.primary.wait_console("the VM runs", 60)
+    if cpu == EVMCS:
+        pair.primary.wait_console("using Hyper-V Enlightened VMCS", 60)
     run_scenario(pair, kills_in_a_row)
     assert not differing
