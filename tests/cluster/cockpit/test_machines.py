@@ -233,6 +233,24 @@ def test_primary_refuses_hotplug(vm, page, browser):
     assert_fails_over(vm)
 
 
+def test_devices_are_added_while_unprotected(lab, vm, page, browser):
+    lab.discard()
+    page.open_vm(vm.primary)
+    # The page names a CD by its pool, so each node needs that.
+    for node in vm.standby, vm.third:
+        pair.shell(node, "virsh pool-info default || virsh pool-create-as "
+                   f"default dir --target {disks.IMAGE_DIR}")
+    admin.run("kemarictl unprotect vm0 --for=10m")
+    for _ in add_devices(page):
+        browser.wait_gone(DIALOG)
+    admin.run("kemarictl protect vm0")
+    primary, standby = pair.sides()
+    for device in "e1000", "<watchdog":
+        assert device in admin.run("virsh dumpxml vm0", standby)
+    faults.signal_qemu(primary)
+    vm.assert_recovers(on=standby)
+
+
 def test_standby_only_gets_a_definition(vm, page, browser):
     """cockpit-machines changes only the definition of a paused domain."""
     page.open_vm(vm.standby)
@@ -331,3 +349,15 @@ def test_old_snapshot_is_not_reverted(vm, page, browser, leftover):
     page.confirm("Delete")
     page.assert_refused(DENIED)
     page.lab.discard()  # The snapshot has changed that node's replica.
+
+
+@pytest.mark.disks("shared")
+def test_shared_disk_stays(vm, page, browser):
+    page.open_vm(vm.primary)
+    page.press("disks-vda-action-kebab > button")
+    browser.click("#delete-vm-vm0-disks-vda")
+    page.confirm("Remove")
+    page.assert_refused(DENIED)
+    page.choose("forceOff")
+    page.assert_failed(DENIED)
+    assert_fails_over(vm)
