@@ -81,8 +81,9 @@ static void on_timer(void *data)
         const char *node = find_stuck_node(vm);
 
         vm->stuck_ms = node ? vm->stuck_ms + INTERVAL_MS : 0;
-        if (vm->stuck_ms > STUCK_MS) {
+        if (vm->stuck_ms > STUCK_MS && !argv[2]) {
             argv[2] = node;
+            vm->stuck_ms = 0; /* If this fails, other VMs get their turn. */
         }
         overdue |= argv[2] || waits_for_lost_node(&vm->pair);
     }

@@ -230,11 +230,13 @@ static void add_storage_fault(const struct kmr_vm *vm,
                               struct kmr_pair_status *status)
 {
     const char *fault = kmr_storage_watch_fault(vm);
+    bool stops_guest = status->reason_code == KMR_REASON_BLOCKED ||
+                       status->reason_code == KMR_REASON_GUEST_FAULT ||
+                       status->reason_code == KMR_REASON_POSTCOPY ||
+                       status->reason_code == KMR_REASON_POSTCOPY_PAUSED;
 
-    if (*fault && status->reason_code != KMR_REASON_BLOCKED &&
-        status->reason_code != KMR_REASON_GUEST_FAULT &&
-        status->reason_code != KMR_REASON_POSTCOPY &&
-        status->reason_code != KMR_REASON_POSTCOPY_PAUSED) {
+    /* overdue_fencing.c has to learn why a killed QEMU does not exit. */
+    if (*fault && (!stops_guest || vm->pair.phase == KMR_PHASE_KILLING)) {
         kmr_text_set(status->reason, sizeof(status->reason), fault);
         status->reason_code = kmr_pair_owns(&vm->pair)
                                   ? KMR_REASON_STORAGE

@@ -53,15 +53,17 @@ static const char *poll_files(GHashTable *polls, char **files)
 static bool may_probe(const struct kmr_pair *pair, const char *volume)
 {
     struct kmr_shareddisk device;
+    bool is_writer =
+        pair->phase == KMR_PHASE_KILLING
+            ? kmr_record_was_owner(&pair->consensus.record, pair->instance)
+            : kmr_pair_owns(pair) && pair->phase != KMR_PHASE_CLAIMED;
 
     /* A guest's I/O can go on while its server accepts no new connection. */
     if (!g_path_is_absolute(volume)) {
         return kmr_pair_hosts_standby(pair) || pair->phase == KMR_PHASE_SPARE;
     }
-    /* The kernel's RBD client takes the primary's lock even for a read. */
-    return kmr_pair_owns(pair) ||
-           kmr_record_was_owner(&pair->consensus.record, pair->instance) ||
-           kmr_shareddisk_find(volume, NULL, &device) != 0 ||
+    /* The kernel's RBD client takes the writer's lock even for a read. */
+    return is_writer || kmr_shareddisk_find(volume, NULL, &device) != 0 ||
            strcmp(device.what, KMR_SHAREDDISK_RBD) != 0;
 }
 

@@ -121,7 +121,7 @@ def test_guest_is_a_hypervisor(boot_guest, run_scenario, cpu, runs):
     pair = boot_guest(dataclasses.replace(
         GUEST, load="clocks",
         kernel_args="rdinit=/hypervisor init_on_free=1 mitigations=off "
-                    "cryptomgr.notests" + (" loglevel=7" * (cpu == EVMCS)),
+                    f"cryptomgr.notests loglevel={7 if cpu == EVMCS else 4}",
         qemu_args=("-initrd", build.guest() / "initrd-kvm", "-no-reboot",
                    "-cpu", cpu)))
     pair.primary.wait_console("the VM runs", 60)

@@ -28,8 +28,8 @@
  * crm_mon judges the nodes with the scheduler's own code. With two nodes, only
  * the scheduler knows who must lose a fence race.
  */
-#define IS_LOST                                                  \
-    "@unclean='true' and @online='false' and "                   \
+#define IS_LOST                                                 \
+    "@unclean='true' and @online='false' and "                  \
     "not(//cluster_options/@priority-fencing-delay-ms > 0 and " \
     "count(../node[@type='member']) = 2)"
 

@@ -20,7 +20,7 @@ nbdfuse -r -P /run/server.pid {FILE} --command nbdkit -s null 1M &>/dev/null &
 until [ -s /run/server.pid ]; do kill -0 $!; sleep 0.1; done"""
 # No signal ends a request that a FUSE server has received.
 BEGIN_READ = """
-pkill -STOP -P $(</run/server.pid)
+kill -STOP $(ps -o pid= --ppid $(</run/server.pid))
 virsh qemu-monitor-command --hmp vm0 \
     'qemu-io -d /machine/peripheral/virtio-disk1/virtio-backend "aio_read 0 4k"'
 """

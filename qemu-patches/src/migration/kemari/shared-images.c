@@ -60,6 +60,7 @@ typedef struct KemariImage {
     int fd;                     /* -1 unless the image is a file */
     uint64_t lock_offset;       /* offset of the locked byte, or 0 */
     int inherit_error;          /* from file_posix_inherit_locks() */
+    bool read_only;             /* The device does not write. */
     bool is_copy;               /* The file is read-only, and is sampled. */
 } KemariImage;
 
@@ -175,6 +176,7 @@ static KemariImage *kemari_image_new(BlockBackend *blk, BlockDriverState *bs)
 
     image->disk = g_strdup(kemari_blk_name(blk));
     image->key = object_get_canonical_path(OBJECT(dev));
+    image->read_only = !blk_supports_write_perm(blk);
     image->size = bs->total_sectors * BDRV_SECTOR_SIZE;
     bdrv_graph_rdlock_main_loop();
     while (bs->file) {
@@ -403,11 +405,12 @@ static bool check_copy(const KemariImage *image, const char *theirs,
  * A read-only disk is described both as a shared image, for a standby of
  * Kemari 0.1.0, and as a copy.  The latter suffices.
  */
-static bool may_be_copy(const char *key, GHashTable *theirs)
+static bool may_be_copy(const KemariImage *image, const char *key,
+                        GHashTable *theirs)
 {
     g_autofree char *copy_key = g_strconcat(key, "[0]", NULL);
 
-    return g_hash_table_contains(theirs, copy_key);
+    return image->read_only && g_hash_table_contains(theirs, copy_key);
 }
 
 bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
@@ -427,7 +430,8 @@ bool kemari_shared_images_compare(GPtrArray *images, GHashTable *theirs,
             continue;
         }
         if (value && image->fd >= 0 && strstart(value, "file ", &file)) {
-            if (!may_be_copy(key, theirs) && !check_file(image, file, errp)) {
+            if (!may_be_copy(image, key, theirs) &&
+                !check_file(image, file, errp)) {
                 return false;
             }
             continue;
