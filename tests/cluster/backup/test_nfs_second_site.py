@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A site sends and receives its copies over NFS 3 and 4."""
+"""A site sends and receives its copies over NFS 3 and 4, also far away."""
 
 import pytest
 
@@ -55,3 +55,6 @@ def test_vm_leaves_and_returns(on_failure):
             use_version(a, version)
             switch(a, b)
             switch(b, a)
+        a.net.degrade("node1", "storage", ["delay=50", "loss=1"])
+        switch(a, b)
+        switch(b, a)
