@@ -90,6 +90,11 @@ def counters(guest):
             *(link_bytes(guest.primary, link) for link in ("repl", "storage"))]
 
 
+def wait_fenced(node, since_us):
+    return nested.wait(f"{node} to be fenced", lambda: timeline.power_time(
+        f"{node} reboot confirmed", since_us))
+
+
 def test_guest_writes(guest, runs, record_property):
     for sample in range(runs or 1):
         before = counters(guest)
@@ -117,8 +122,7 @@ def test_primary_loses_power(guest, record_property):
     net.silence(guest.primary)
     faults.power_off(guest.primary)
     record_property("blackout_ms", guest.wait_resumed(guest.standby, at_us))
-    fenced_us = nested.wait("the fencing", lambda: timeline.power_time(
-        f"{guest.primary} reboot confirmed", at_us))
+    fenced_us = wait_fenced(guest.primary, at_us)
     record_property("fenced_ms", (fenced_us - at_us) // 1000)
     guest.wait_protected(on=guest.standby)
 
@@ -147,18 +151,44 @@ def test_standby_vanishes_with_its_fence_device(guest, record_property):
     guest.wait_protected(on=guest.primary)
 
 
-@pytest.mark.parametrize("storage", ["drbd"], indirect=True)
-def test_standby_wins_after_drbds_link_fails(guest, record_property):
+def cut_drbd_link(guest, loser):
     """Both hosts run the fence handler. The loser's disk stays suspended."""
-    pair.shell(guest.primary, f"sed -i '1a sleep 45 # delay' {FENCE_HANDLER}")
+    pair.shell(loser, f"cp {FENCE_HANDLER} /run/handler; "
+               f"sed -i '1a cp --remove-destination /run/handler $0; sync; "
+               f"sleep 45' {FENCE_HANDLER}")
     at_us = now_us()
     net.cut(guest.standby, "storage")
+    return at_us
+
+
+@pytest.mark.parametrize("storage", ["drbd"], indirect=True)
+def test_standby_wins_after_drbds_link_fails(guest, record_property):
+    at_us = cut_drbd_link(guest, loser=guest.primary)
     nested.wait("the status to name the suspended disk", lambda:
                 "cannot reach /dev/drbd0" in nested.status().get("reason", ""))
-    pair.shell(guest.primary, f"sed -i '/# delay$/d' {FENCE_HANDLER}; sync")
     record_property("blackout_ms", guest.wait_resumed(guest.standby, at_us))
     net.heal(guest.standby, "storage")
     guest.wait_protected(on=guest.standby)
+
+
+@pytest.mark.parametrize("storage", ["drbd"], indirect=True)
+def test_primary_wins_after_drbds_link_fails(guest, record_property):
+    """Pacemaker fences the loser, because it cannot stop DRBD there."""
+    def set_timeouts(value):
+        for action in "demote", "stop":
+            pair.on(nested.QUORUM_NODE, "cibadmin", "--modify", "--xml-text",
+                    f"<op id='vm0-drbd-{action}-interval-0s' "
+                    f"timeout='{value}'/>")
+
+    set_timeouts("45s")
+    at_us = cut_drbd_link(guest, loser=guest.standby)
+    nested.wait("the loser's handler to fail", lambda: "helper broken" in
+                pair.on(guest.standby, "dmesg"))
+    net.heal(guest.standby, "storage")
+    wait_fenced(guest.standby, at_us)
+    record_property("blackout_ms", guest.wait_resumed(guest.primary, at_us))
+    set_timeouts("300s")
+    guest.wait_protected(on=guest.primary)
 
 
 def test_backing_disks_are_equal_after_a_stop(lab, guest, storage):
