@@ -153,6 +153,7 @@ def test_standby_vanishes_with_its_fence_device(guest, record_property):
 
 def cut_drbd_link(guest, loser):
     """Both hosts run the fence handler. The loser's disk stays suspended."""
+    # The delayed handler restores itself, because its host will be fenced.
     pair.shell(loser, f"cp {FENCE_HANDLER} /run/handler; "
                f"sed -i '1a cp --remove-destination /run/handler $0; sync; "
                f"sleep 45' {FENCE_HANDLER}")
