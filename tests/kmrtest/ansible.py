@@ -24,11 +24,12 @@ class Project:
     """An administrator's copy of the example, with other `variables`.
 
     `shells` has, for each node, the words that run a script there.
+    `control` enters a control node that has `path`, too.
     """
 
-    def __init__(self, path, shells, **variables):
+    def __init__(self, path, shells, control=(), **variables):
         shutil.copytree(SOURCE, path, dirs_exist_ok=True)
-        self.path = path
+        self.path, self.control = path, control
         self.variables = {
             "ansible_user": "root", "ansible_ssh_transfer_method": "piped",
             "ansible_remote_tmp": "/var/cache/ansible", **variables}
@@ -46,7 +47,7 @@ class Project:
         shutil.rmtree(self.path / "packages", ignore_errors=True)
         (self.path / "packages").mkdir()
         for package in packages:
-            (self.path / "packages" / package.name).symlink_to(package)
+            shutil.copy(package, self.path / "packages")
 
     def add_vm(self, xml, size):
         (self.path / "vm0.xml").write_text(xml)
@@ -63,8 +64,9 @@ class Project:
             json.dumps({**self.variables, **variables}))
         output = ""
         with subprocess.Popen(
-                ["ansible-playbook", "--diff", "-e", "@test.json", *arguments],
-                cwd=self.path, env=environment(self.path), text=True,
+                [*self.control, "env", "-C", self.path, "LC_ALL=C.UTF-8",
+                 "ansible-playbook", "--diff", "-e", "@test.json", *arguments],
+                env=environment(self.path), text=True,
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT) as child:
             for line in child.stdout:

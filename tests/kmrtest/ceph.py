@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import signal
 import struct
 import subprocess
@@ -31,6 +32,16 @@ USERS = {
 # These are arguments of QEMU.
 SECRET = "-object", f"secret,id=ceph,format=base64,data={KEY}"
 FENCING = "-global", "migration.x-kemari-fence-rbd=on"
+SECRET_UUID = "5e1a7c52-90d4-4b7e-8a55-3c2f6d1b0e47"
+
+
+def define_secret(private="yes"):
+    """Returns a script. libvirt reveals a private secret only to QEMU."""
+    return f"""
+        echo "<secret private='{private}'><uuid>{SECRET_UUID}</uuid>
+            <usage type='ceph'><name>libvirt</name></usage></secret>" |
+            virsh secret-define /dev/stdin &&
+        virsh secret-set-value {SECRET_UUID} {KEY} && sync"""
 
 
 def unpack():
@@ -47,17 +58,21 @@ class Cluster(contextlib.ExitStack):
     """Listens at `address`. Each program runs through the command `wrapper`.
 
     It has `size` monitors, OSDs and copies of each object; at most three.
+    If `wrapper` enters a host with its own Ceph, `installed` is a directory
+    that the host shares with this machine.
     """
 
-    def __init__(self, logs, address="127.0.0.1", wrapper=(), size=1):
+    def __init__(self, logs, address="127.0.0.1", wrapper=(), size=1,
+                 installed=None):
         super().__init__()
         self.address = address
         self.daemons = {}  # The keys are names such as "osd.0".
         self._numbers = range(size)
         self._logs = Path(logs)
         self._images = itertools.count()
-        self._data = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        root = unpack()
+        self._data = Path(self.enter_context(
+            tempfile.TemporaryDirectory(dir=installed)))
+        root = Path("/") if installed else unpack()
         self._libraries = root / "usr/lib/x86_64-linux-gnu"
         self._prefix = [
             *wrapper, "env", f"PATH={root}/usr/bin:/usr/bin",
@@ -131,6 +146,19 @@ class Cluster(contextlib.ExitStack):
         name = f"image{next(self._images)}"
         self.run("rbd", "create", "--size", mib, *options, f"{POOL}/{name}")
         return name
+
+    def new_source(self, mib):
+        """Returns libvirt's XML of a new image. It needs define_secret()."""
+        return (
+            f"<source protocol='rbd' name='{POOL}/{self.create_image(mib)}'>"
+            f"<host name='{self.address}' port='{PORT}'/>"
+            "<auth username='libvirt'>"
+            f"<secret type='ceph' uuid='{SECRET_UUID}'/></auth></source>")
+
+    def move_disk(self, xml):
+        """Returns the lab's domain with a new image in place of NBD."""
+        return re.sub("(?s)<source protocol.*?</source>", self.new_source(64),
+                      xml)
 
     def create_file_system(self):
         for pool in "metadata", "data":

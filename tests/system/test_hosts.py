@@ -1,152 +1,21 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The documented installation on three complete Debian hosts, and failovers.
 
-Only these tests run Kemari under systemd and AppArmor, with IPMI fencing.
+The hosts are emulated, and have systemd, AppArmor, KVM and IPMI fencing.
 """
-
-import os
-import subprocess
-from types import SimpleNamespace
 
 import pytest
 
 from kmrtest import debian
-from kmrtest.browser import Browser
-from kmrtest.engine import network
-from kmrtest.hosts import install, machines, role, ssh, state, units, windows
+from kmrtest.hosts import cockpit, install, role, ssh, state, units, windows
 from kmrtest.hosts.machines import HOSTS
-from kmrtest.lab import base, cluster, cockpit, detector
-from kmrtest.lab.client import Client
-from kmrtest.plugin.failures import log_directory
-from kmrtest.wait import now_us
+from kmrtest.hosts.suite import (VM, Suite, assert_confined, running_emulator,
+                                 start_client)
 
-# The first test of a class also builds the packages, and installs them.
-pytestmark = pytest.mark.timeout(7200)
-
-QEMU_PID = "$(sed -n s/^pid=//p /run/kemari/vm0.pid)"
-BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 LEFTOVERS = ("find /etc /run /var -name '*kemari-qualify-*' 2>/dev/null; "
              "ls /etc/apparmor.d/libvirt /sys/class/net")
 BACKUPS = "/var/backups/kemari"
-METRICS = "/var/lib/prometheus/node-exporter"
 DISKS = {"replicated": install.REPLICA, "shared": "nbd://10.77.3.100/vm0"}
-
-
-def start_client():
-    # Each request causes checkpoints, which are expensive here.
-    client = Client(
-        host=install.GUEST_ADDRESS, exec_prefix=machines.in_switch(),
-        connections=2, interval_ms=1000, first_s=900, last_s=120)
-    client.start()
-    return client
-
-
-class VM:
-    """The protected VM under a client. The roles are those before the fault."""
-
-    def __init__(self, disks):
-        self.disks = disks
-        self.primary, self.standby = state.wait_protected()
-        self.third, = set(HOSTS) - {self.primary, self.standby}
-        self.since_us = now_us()
-        self.client = start_client()
-
-    def wait_for_takeover(self):
-        state.wait_for(f"{self.standby} to become the primary",
-                       lambda: state.primary(self.standby) == self.standby)
-        self.client.wait_for_answers(timeout=state.TIMEOUT)
-
-    def reboot_primary(self):
-        old_boot = ssh.run(self.primary, BOOT_ID)
-        ssh.query(self.primary, "systemctl reboot")  # It may close the session.
-        ssh.disconnect(self.primary)
-        self.wait_for_takeover()
-        state.wait_for(f"{self.primary} to reboot", lambda: ssh.query(
-            self.primary, BOOT_ID) not in ("", old_boot))
-
-    def assert_recovers(self, on):
-        """Asserts a whole cluster, a VM protected `on` a host, and no loss."""
-        state.wait_all_online(on)
-        primary, standby = state.wait_protected(on)
-        assert primary == on
-        self.client.wait_for_answers(timeout=state.TIMEOUT)
-        self.client.verify()
-        if self.disks == "replicated":
-            assert_equal_replicas(primary, standby)
-            return
-        owners = [on] if on == self.primary else [self.primary, on]
-        detector.assert_no_double_run(detector.all_writes("vm0"), owners,
-                                      self.since_us)
-
-
-def assert_equal_replicas(*hosts):
-    """The guest must have no client, so that it does not write."""
-    def download(host):
-        with open(f"{base.DATA}/{host}-replica.qcow2", "wb") as file:
-            subprocess.run(ssh.command(host, f"cat {install.REPLICA}"),
-                           stdin=subprocess.DEVNULL, stdout=file, check=True)
-        return file.name
-
-    done = base.run(["qemu-img", "compare", *ssh.on_each(hosts, download)],
-                    check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
-def running_emulator(host):
-    return ssh.run(host, f"readlink /proc/{QEMU_PID}/exe")
-
-
-def assert_confined():
-    for host in state.wait_protected():
-        profile = ssh.run(host, f"cat /proc/{QEMU_PID}/attr/current")
-        assert profile.startswith("libvirt-") and "(enforce)" in profile
-        pid = ssh.run(host, "systemctl show -P MainPID kemarid")
-        assert "Seccomp:\t2" in ssh.run(host, f"cat /proc/{pid}/status")
-
-
-def assert_no_apparmor_denial():
-    # journalctl exits with 1 if nothing matches.
-    denials = ssh.on_each(
-        HOSTS, ssh.run, "journalctl -q _TRANSPORT=audit _TRANSPORT=kernel "
-        "--grep 'apparmor=.DENIED' 2>&1 || [ $? = 1 ]")
-    assert not any(denials), "\n".join(denials)
-
-
-@pytest.fixture(scope="class")
-def packages(request):
-    return debian.packages(request.cls.release)
-
-
-@pytest.fixture(scope="class")
-def installation(request):
-    """Installs Kemari on new hosts, with the class's install()."""
-    if not os.environ.get("KEMARI_KEEP_HOSTS"):
-        cluster.check_free()
-        request.addfinalizer(machines.down)
-    release = request.cls.release
-    try:
-        if not cluster.is_up():
-            machines.up(release, request.getfixturevalue("packages"),
-                        request.cls.saved_hosts)
-        assert base.settings()["release"] == release
-        request.cls.install(request)
-    except Exception:
-        logs = log_directory(request.config, request.node.nodeid)
-        print(state.save_logs(logs), f"\nlogs of the hosts: {logs}")
-        raise
-
-
-@pytest.fixture
-def hosts(installation, on_failure, final_check):
-    on_failure(state.save_logs)
-    final_check(assert_no_apparmor_denial)
-    yield
-    base.end("client-vm0")
-
-
-@pytest.fixture
-def vm(request, hosts):
-    return VM(request.cls.disks)
 
 
 @pytest.mark.parametrize("disks, most", [("shared", 8), ("replicated", 7)])
@@ -155,7 +24,7 @@ def test_installation_has_few_commands(disks, most):
                    + install.vm_commands(disks)) <= most
 
 
-class CommonTests:
+class CommonTests(Suite):
     """These tests run on both installations by hand."""
 
     saved_hosts = install.saved_name()
@@ -211,9 +80,7 @@ class CommonTests:
         assert state.wait_protected() == sides
 
     def test_qemu_killed(self, vm):
-        ssh.run(vm.primary, f"kill -KILL {QEMU_PID}")
-        vm.wait_for_takeover()
-        vm.assert_recovers(on=vm.standby)
+        vm.assert_survives_kill()
 
     def test_reboot(self, vm):
         vm.reboot_primary()
@@ -237,17 +104,7 @@ class TestDebian12Replicated(CommonTests):
         vm.assert_recovers(on=vm.primary)
 
     def test_takeover_without_fencing(self, vm):
-        machines.unplug(vm.primary)
-        try:
-            vm.client.wait_for_answers(timeout=state.TIMEOUT)
-            assert state.primary(vm.standby) == vm.standby
-            state.wait_for(
-                f"Pacemaker to call {vm.primary} unclean",
-                lambda: state.count_nodes(vm.standby, name=vm.primary,
-                                          unclean="true"))
-        finally:
-            machines.plug(vm.primary)
-        vm.assert_recovers(on=vm.standby)
+        vm.assert_survives_unplugging()
 
 
 class TestDebian13Shared(CommonTests):
@@ -255,9 +112,7 @@ class TestDebian13Shared(CommonTests):
     disks = "shared"
 
     def test_power_loss(self, vm):
-        machines.power_off(vm.primary)  # Fencing powers it on again.
-        vm.wait_for_takeover()
-        vm.assert_recovers(on=vm.standby)
+        vm.assert_survives_power_cut()
 
     def test_node_standby(self, vm):
         ssh.run(vm.third, f"pcs node standby {vm.primary}")
@@ -278,7 +133,7 @@ class TestDebian13Shared(CommonTests):
         vm.assert_recovers(on=vm.standby)
 
 
-class TestWindows11Machine:
+class TestWindows11Machine(Suite):
     """The machine has a TPM, Secure Boot, SATA and Hyper-V's enlightenments."""
 
     release = "trixie"
@@ -317,35 +172,26 @@ class TestWindows11Machine:
 
     def run_timers(self):
         host, _ = state.wait_protected()
-        ssh.run(host, f"mkdir -p {BACKUPS} {METRICS}")
+        ssh.run(host, f"mkdir -p {BACKUPS} {units.METRICS}")
         assert "vm0: backed up to" in units.fire_timer(host, "kemari-backup")
         assert "vm0" in units.fire_timer(host, "kemari-verify")
         units.fire_timer(host, "kemari-site")
         units.fire_timer(host, "kemari-metrics")
-        assert '"vm0"' in ssh.run(host, f"cat {METRICS}/kemari.prom")
+        assert '"vm0"' in ssh.run(host, f"cat {units.METRICS}/kemari.prom")
         return host
 
     def use_cockpit(self, package):
         """A user without privileges depends on kemari-overview.service."""
         host, = set(HOSTS) - set(state.wait_protected())
-        server = SimpleNamespace(url="http://127.0.0.1:9090", password="SECRET")
         ssh.copy(host, [package], "/tmp")
         ssh.run(host, f"dpkg --install /tmp/{package.name}")
-        ssh.run(host, f"useradd -m {cockpit.VIEWER}; chpasswd",
-                f"{cockpit.VIEWER}:{server.password}")
-        ssh.forward(host, 9090)
-        with network.namespace(base.pid_of("switch")):
-            browser = Browser()
-            with browser.driver:
-                browser.log_in(server, "kemari", cockpit.VIEWER)
-                browser.wait("[data-vm=vm0] .state", "Protected", 300)
+        with cockpit.browser() as browser:
+            browser.log_in(cockpit.serve(host), "kemari", cockpit.VIEWER)
+            browser.wait("[data-vm=vm0] .state", "Protected", 300)
         ssh.run(host, "systemctl stop cockpit kemari-overview")
 
     def cut_power(self):
-        vm = VM("replicated")
-        machines.power_off(vm.primary)  # Fencing powers it on again.
-        vm.wait_for_takeover()
-        vm.assert_recovers(on=vm.standby)
+        VM("replicated").assert_survives_power_cut()
 
     def drain(self):
         vm = VM("replicated")
@@ -392,10 +238,8 @@ class TestWindows11Machine:
         return vm.primary
 
 
-class TestAnsible:
+class TestAnsible(Suite):
     release = "bookworm"
-    disks = "replicated"
-    saved_hosts = None
 
     @staticmethod
     def install(request):
@@ -415,9 +259,5 @@ class TestAnsible:
 
         role.project(newer).play("update.yml")
 
-        for listing in ssh.on_each(HOSTS, ssh.run, "dpkg-query -W 'kemari*'"):
-            assert listing.count("+newer") == len(newer)
-        hosts = state.wait_protected()
-        assert hosts[0] != vm.primary
-        assert ssh.on_each(hosts, running_emulator) == [install.EMULATOR] * 2
-        vm.assert_recovers(on=hosts[0])
+        assert state.wait_protected()[0] != vm.primary
+        vm.assert_updated(newer)

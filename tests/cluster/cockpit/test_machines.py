@@ -8,7 +8,7 @@ import pytest
 
 from kmrtest.lab import (admin, base, cluster, configure, disks, faults,
                          pacemaker, pair, plain)
-from kmrtest.lab.machines import DIALOG, POOL, Machines
+from kmrtest.lab.machines import DENIED, DIALOG, OWNED, Machines
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import wait_for
 
@@ -16,8 +16,7 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.disks("replicated"),
               pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
-DENIED = "Rejected send message"  # The D-Bus policy has refused.
-OWNED = "belongs to the VM vm0"  # libvirt's hook has refused.
+POOL = "pool-default-system"
 IMAGE = f"{disks.IMAGE_DIR}/vm0.qcow2"
 ISO = f"{disks.IMAGE_DIR}/cd.iso"
 DEVICES = (
@@ -313,10 +312,7 @@ def test_disks_of_a_stopped_vm_stay(vm, page, browser):
     vm.verify()
     pacemaker.disable()
     for node in base.nodes():
-        page.open_pool(node)
-        browser.click(f"tr:has(>*>[id='{POOL}-volume-vm0.qcow2-name']) input")
-        browser.click("#storage-volumes-delete")
-        browser.wait(".pf-c-alert", "could not be deleted")
+        page.assert_volume_stays(node, "default", "vm0.qcow2")
     browser.click(f"#{POOL}-action-kebab > button")
     browser.click(f"#delete-{POOL}")
     browser.click("#storage-pool-delete-volumes")

@@ -2,35 +2,16 @@
 """Runs a VM on an RBD image: docs/install/ceph.md."""
 
 import re
-import uuid
 
 import pytest
 
-from kmrtest.ceph import KEY, POOL, PORT, Cluster
+from kmrtest.ceph import SECRET_UUID, Cluster, define_secret
 from kmrtest.lab import (base, devices, disks, faults, net, pacemaker, pair,
                          plain, power)
 from kmrtest.lab.backups import Backup
 from kmrtest.lab.client import Client
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import wait_for
-
-SECRET = uuid.uuid4()
-
-
-def define_secret(node, private="yes"):
-    """A private secret is one that libvirt reveals only to QEMU."""
-    disks.live_path(node, "/run/secret.xml").write_text(
-        f"<secret private='{private}'><uuid>{SECRET}</uuid>"
-        "<usage type='ceph'><name>libvirt</name></usage></secret>")
-    pair.shell(node, "virsh secret-define /run/secret.xml; "
-               f"virsh secret-set-value {SECRET} {KEY}; sync")
-
-
-def new_source(ceph, mib):
-    return (f"<source protocol='rbd' name='{POOL}/{ceph.create_image(mib)}'>"
-            f"<host name='{ceph.address}' port='{PORT}'/>"
-            f"<auth username='libvirt'><secret type='ceph' uuid='{SECRET}'/>"
-            "</auth></source>")
 
 
 def edit_domain(pattern, replacement):
@@ -43,9 +24,9 @@ def edit_domain(pattern, replacement):
 def ceph(lab):
     with Cluster(base.LOGS, base.address("storage", 100),
                  net.namespace("storage")) as ceph:
-        edit_domain("(?s)<source protocol.*?</source>", new_source(ceph, 64))
+        edit_domain("(?s)<source protocol.*?</source>", ceph.new_source(64))
         for node in base.nodes():
-            define_secret(node)
+            pair.shell(node, define_secret())
         yield ceph
 
 
@@ -77,9 +58,9 @@ def test_takeover_from_an_unfenced_node(vm, ceph):
 
 def test_tpm_state_on_rbd(ceph, vm_class):
     for node in base.nodes():
-        pair.on(node, "virsh", "secret-undefine", str(SECRET))
-        define_secret(node, private="no")
-    edit_domain("</devices>", f"<disk type='network'>{new_source(ceph, 1)}"
+        pair.on(node, "virsh", "secret-undefine", SECRET_UUID)
+        pair.shell(node, define_secret(private="no"))
+    edit_domain("</devices>", f"<disk type='network'>{ceph.new_source(1)}"
                 "<target dev='vdtpm' bus='virtio'/></disk><tpm model='tpm-crb'>"
                 "<backend type='emulator' version='2.0'/></tpm></devices>")
     vm = vm_class("reserved")
@@ -96,13 +77,13 @@ def test_adoption_failover_backup_and_release(ceph):
     plain.start(kind="shared")
     client = Client()
     client.start()
-    pair.on("node2", "virsh", "secret-undefine", str(SECRET))
+    pair.on("node2", "virsh", "secret-undefine", SECRET_UUID)
     pair.assert_kemarictl("node1", "adopt vm0", 1, "virsh secret-define")
-    define_secret("node2")
+    pair.shell("node2", define_secret())
     pair.assert_kemarictl("node1", "adopt vm0", 0)
     assert pair.wait_protected()["reserved"]
     disk = devices.xml_file("node1", "<disk type='network'>"
-                            f"{new_source(ceph, 8)}"
+                            f"{ceph.new_source(8)}"
                             "<target dev='sda' bus='scsi'/></disk>")
     for command in "grow vm0 vda 96M", f"attach vm0 {disk}":
         pair.assert_kemarictl("node1", command, 0, "is protected")

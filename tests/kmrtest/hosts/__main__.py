@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Controls three complete Debian hosts by hand."""
+"""Controls the complete Debian hosts by hand."""
 
 import argparse
 import os
@@ -15,7 +15,7 @@ from kmrtest.wait import Timeout
 def status():
     """Shows which hosts and BMCs have power."""
     print(f"release {base.settings()['release']}")
-    for host in machines.HOSTS:
+    for host in base.nodes():
         print(host, ssh.address(host), "on" if machines.is_on(host) else "off",
               "" if base.pid_of(f"{host}-bmc") else "(unplugged)")
 
@@ -37,15 +37,16 @@ def power(host, state):
 
 ARGUMENTS = {
     "--release": {"default": "bookworm"},
+    "--containers": {"type": int, "default": 0, "metavar": "COUNT"},
     "packages": {"nargs": "+", "metavar": "PACKAGE.deb"},
-    "host": {"choices": machines.HOSTS},
+    "host": {"type": base.check_node},
     "state": {"choices": ("on", "off")},
     "words": {"nargs": argparse.REMAINDER},
     "files": {"nargs": "+"},
     "directory": {},
 }
 COMMANDS = {
-    "up": (machines.up, "--release", "packages"),
+    "up": (machines.up, "--release", "--containers", "packages"),
     "down": (machines.down,),
     "status": (status,),
     "exec": (execute, "host", "words"),
@@ -66,10 +67,10 @@ def main():
         command.set_defaults(function=function)
         for argument in arguments:
             command.add_argument(argument, **ARGUMENTS[argument])
-    options = vars(parser.parse_args())
     if os.geteuid() != 0:
         sys.exit("hosts: must be run as root")
     try:
+        options = vars(parser.parse_args())
         options.pop("function")(**options)
     except (base.LabError, RuntimeError, Timeout,
             subprocess.CalledProcessError) as error:

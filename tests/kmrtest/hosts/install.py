@@ -3,6 +3,7 @@
 
 import hashlib
 import re
+import textwrap
 from pathlib import Path
 
 from kmrtest import build
@@ -89,16 +90,21 @@ def join_lines(text):
     return re.sub(r"\\\n +", "", text)
 
 
+def code_blocks(page, heading):
+    """Returns the code blocks under a heading of the manual."""
+    section = (build.TOP / page).read_text().split(f"\n## {heading}\n")[1]
+    return [textwrap.dedent(block) for block in re.findall(
+        r"```\w+\n(.*?) *```", section.split("\n## ")[0], re.S)]
+
+
 def documented_commands(page, heading):
     """Yields (hosts, command) for the first code block under a heading.
 
     A comment line selects the hosts for the commands that follow it.
     """
     comments = {"# On every node:": HOSTS, "# On node1:": HOSTS[:1]}
-    section = (build.TOP / page).read_text().split(f"\n## {heading}\n")[1]
-    block = re.search(r"```sh\n(.*?)```", section, re.S)[1]
     hosts = HOSTS[:1]
-    for line in join_lines(block).splitlines():
+    for line in join_lines(code_blocks(page, heading)[0]).splitlines():
         if line.startswith("#"):
             hosts = comments[line]
         elif line:
@@ -119,15 +125,16 @@ def vm_commands(disks):
 
 
 def domain_xml(disks):
-    """Adapts the lab's domain. It uses KVM, as TCG inside TCG is too slow."""
+    """Adapts the lab's domain."""
     text = (build.TESTS / "lab/vm0.xml.in").read_text()
     changes = {
         "@GUEST@": IMAGES,
         "@QEMU@": EMULATOR,
         "br-guest": "br0", r"10\.77\.4\.50": GUEST_ADDRESS,
-        "type='qemu'>": "type='kvm'>", r"'MiB'>\d+<": "'MiB'>128<",
-        "</vcpu>": "</vcpu><cpu mode='host-passthrough'/>",
+        r"'MiB'>\d+<": "'MiB'>128<",
         "<cmdline>": "<cmdline>mitigations=off cryptomgr.notests "}
+    if not machines.are_containers():  # TCG inside TCG is too slow.
+        changes["type='qemu'>"] = "type='kvm'><cpu mode='host-passthrough'/>"
     if disks == "replicated":
         changes["(?s)<disk .*</disk>"] = REPLICA_XML
         # The domain to adopt runs in Debian's QEMU, with vhost-net.
@@ -158,13 +165,16 @@ def prepare_adoption():
             AWAIT_RESOURCE + TUNE_OPERATIONS + RELEASE_RESOURCES)
 
 
-def before(command):
-    """Starts the guest that `adopt` expects, and prepares the slow hosts."""
-    if not command.startswith("kemarictl adopt"):
-        return
+def boot_plain_guest():
     ssh.run("node1", "virsh list --name | grep -qx vm0 || virsh start vm0")
     ssh.run("node1", f"until ping -c1 {GUEST_ADDRESS}; do sleep 1; done")
-    prepare_adoption()
+
+
+def before(command):
+    """Starts the guest that `adopt` expects, and prepares the slow hosts."""
+    if command.startswith("kemarictl adopt"):
+        boot_plain_guest()
+        prepare_adoption()
 
 
 def after(command):

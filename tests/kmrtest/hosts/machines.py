@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 from kmrtest import build
-from kmrtest.hosts import ssh
+from kmrtest.hosts import container, ssh
 from kmrtest.lab import base, cluster, net, power, vm
 from kmrtest.lab.base import DATA, LOGS, RECORDS, RUN, LabError
 from kmrtest.wait import wait_for
@@ -32,7 +32,8 @@ KERNEL_ARGUMENTS = (
     "root=/dev/vda rw console=ttyS0 quiet",
     # These defaults are expensive under emulation.
     "mitigations=off norandmaps init_on_alloc=0 nowatchdog cryptomgr.notests",
-    "tsc=reliable no_timer_check kvm.halt_poll_ns=0",
+    "tsc=reliable no_timer_check kvm.halt_poll_ns=0")
+SYSTEMD_ARGUMENTS = (
     "systemd.default_timeout_start_sec=600",
     # Debian 13's pcsd would start ten workers, which takes minutes.
     "systemd.setenv=PCSD_WORKER_COUNT=1",
@@ -62,6 +63,10 @@ def in_switch(*words):
     return [*net.namespace("switch"), *words]
 
 
+def are_containers():
+    return base.settings()["containers"]
+
+
 def bmc_address(host):
     return base.address("storage", 20 + base.number_of(host))
 
@@ -72,12 +77,14 @@ def start_switch():
              "link add lan type bridge stp_state 0 forward_delay 0 "
              "mcast_snooping 0"]
     for address in (base.address("storage", 1), base.address("storage", 100),
-                    *map(bmc_address, HOSTS)):
+                    *map(bmc_address, base.nodes())):
         lines.append(f"address add {address}/24 dev lan")
-    for host in HOSTS:
-        lines += [f"tuntap add dev {host} mode tap",
-                  f"link set {host} master lan", f"link set {host} up"]
     net.ip_batch("switch", lines + ["link set lan up"])
+
+
+def systemd_arguments(host):
+    return [*SYSTEMD_ARGUMENTS, f"systemd.hostname={host}",
+            f"systemd.machine_id={0x6b656d617269 + base.number_of(host):032x}"]
 
 
 def qemu_command(host):
@@ -86,16 +93,14 @@ def qemu_command(host):
     return [
         "env", f"LD_PRELOAD={SLOW_CLOCK}",
         settings["emulator"], "-name", host, "-no-user-config", "-nodefaults",
-        "-display", "none", "-machine", "q35", "-m", "2048", "-rtc", "clock=vm",
+        "-display", "none", "-machine", "q35", "-m", "6144", "-rtc", "clock=vm",
         # With two vCPUs, TCG breaks KVM.
         # See lost_paging in docs/develop/qemu-bugs.md.
         "-cpu", CPU, "-smp", "1", "-accel", "tcg,tb-size=1024",
         "-uuid", f"6b656d61-7269-4000-8000-00000000000{number}",
         "-kernel", settings["image"] + "/vmlinuz",
         "-initrd", settings["image"] + "/initrd",
-        "-append", " ".join([
-            *KERNEL_ARGUMENTS, f"systemd.hostname={host}",
-            f"systemd.machine_id={0x6b656d617269 + number:032x}"]),
+        "-append", " ".join([*KERNEL_ARGUMENTS, *systemd_arguments(host)]),
         "-chardev", f"file,id=console,path={LOGS}/{host}-console.log,append=on",
         "-serial", "chardev:console",
         # What the host has flushed survives a power cut in our page cache.
@@ -103,7 +108,9 @@ def qemu_command(host):
         "-device", "virtio-blk-pci,drive=disk",
         "-netdev", f"tap,id=nic,ifname={host},script=no,downscript=no",
         "-device", f"virtio-net-pci,netdev=nic,romfile=,mac={vm.mac(3, host)}",
-        "-device", "virtio-rng-pci"]
+        "-device", "virtio-rng-pci",
+        # A test tries to pass this device through to a guest.
+        "-device", "qemu-xhci", "-device", "usb-tablet"]
 
 
 def is_on(host):
@@ -112,13 +119,18 @@ def is_on(host):
 
 def power_on(host):
     with base.node_lock(host):
-        if not is_on(host):
+        if is_on(host):
+            return
+        if are_containers():
+            container.start(host, systemd_arguments(host))
+        else:
             base.start(host, in_switch(*qemu_command(host)))
 
 
 def power_off(host):
     """Cuts a host's power. Its BMC keeps running."""
     with base.node_lock(host):
+        container.kill(host)
         if not base.end(host):
             raise LabError(f"cannot kill {host}")
     ssh.disconnect(host)
@@ -189,8 +201,21 @@ def save(name):
     (directory / "new").rename(directory / name)
 
 
-def up(release, packages, saved=None):
-    """Boots the hosts, and copies the packages to their /root."""
+def prepare_emulation(image, saved):
+    base.run(["cc", "-D_GNU_SOURCE", "-O2", "-shared", "-fPIC",
+              f"-DFACTOR={SLOWDOWN}", "-o",
+              SLOW_CLOCK, Path(__file__).with_name("slow-clock.c")])
+    for host in HOSTS:
+        net.ip_batch("switch", [f"tuntap add dev {host} mode tap",
+                                f"link set {host} master lan up"])
+        base.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw",
+                  "-b", image + "/disk", f"{DATA}/{host}.qcow2"])
+    if saved and Path(image, "saved", saved).exists():
+        shutil.copytree(Path(image, "saved", saved), DATA, dirs_exist_ok=True)
+
+
+def up(release, packages, saved=None, containers=0):
+    """Boots three emulated hosts or `containers`, with packages in /root."""
     cluster.check_free()
     image = subprocess.check_output(
         [build.TESTS / "system/build-host-image", release, *packages],
@@ -200,34 +225,30 @@ def up(release, packages, saved=None):
         os.makedirs(path)
     # Our QEMU runs a host twice as fast as Debian 12's does.
     Path(RUN, "settings.json").write_text(json.dumps(
-        {"nodes": len(HOSTS), "release": release, "image": image,
+        {"nodes": containers or len(HOSTS), "containers": bool(containers),
+         "release": release, "image": image,
          "emulator": str(build.emulator())}))
     cluster.build_programs()
-    base.run(["cc", "-D_GNU_SOURCE", "-O2", "-shared", "-fPIC",
-              f"-DFACTOR={SLOWDOWN}", "-o",
-              SLOW_CLOCK, Path(__file__).with_name("slow-clock.c")])
     start_switch()
     # nbdkit exits with its parent, so it gets a shell as a parent that stays.
     base.start("nbdkit", in_switch(
         "sh", "-c", '"$@" & trap "kill -9 $!" TERM; wait', "sh",
         *power.storage_server()))
-    for host in HOSTS:
-        base.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw",
-                  "-b", image + "/disk", f"{DATA}/{host}.qcow2"])
-    if saved and Path(image, "saved", saved).exists():
-        shutil.copytree(Path(image, "saved", saved), DATA, dirs_exist_ok=True)
-    for host in HOSTS:
+    if not containers:
+        prepare_emulation(image, saved)
+    for host in base.nodes():
         plug(host)
-    for host in HOSTS:
+    for host in base.nodes():
         wait_for_boot(host)
-    ssh.on_each(HOSTS, ssh.run, "rm -f *.deb")
-    ssh.on_each(HOSTS, ssh.copy, packages, "/root")
+        ssh.run(host, "rm -f *.deb")
+    ssh.on_each(base.nodes(), ssh.copy, packages, "/root")
 
 
 def down():
     """Stops all processes, and removes all files."""
-    for host in HOSTS:
+    for host in (f"node{n + 1}" for n in range(base.MAX_NODES)):
         base.end(f"{host}-bmc")  # It could power its host on again.
+        container.kill(host)
         ssh.disconnect(host)
     base.end("nbdkit", sig=signal.SIGTERM)
     if stuck := [name for name in base.remembered() if not base.end(name)]:

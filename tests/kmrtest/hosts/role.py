@@ -5,9 +5,8 @@ import configparser
 from pathlib import Path
 
 from kmrtest import ansible
-from kmrtest.hosts import install, ssh
+from kmrtest.hosts import container, install, ssh
 from kmrtest.hosts.machines import HOSTS
-from kmrtest.lab import base
 
 # Each monitor of a fence device takes a host's CPU for many seconds, and
 # Pacemaker runs only one action at a time while a host is busy.
@@ -18,13 +17,17 @@ cibadmin --query --scope resources | sed 's/ interval="60s"/ interval="1h"/' |
 """
 
 
-def project(packages):
+def project(packages, control_node=None):
     """Returns the example project, adapted to the hosts."""
     settings = configparser.ConfigParser()
     settings.read_string(install.KEMARI_CONF)
+    if control_node:
+        shells, control = {}, ssh.command(control_node, "exec")
+    else:
+        shells = {host: ssh.command(host, "")[:-1] for host in HOSTS}
+        control = ()
     result = ansible.Project(
-        Path(base.DATA, "ansible"),
-        {host: ssh.command(host, "")[:-1] for host in HOSTS},
+        container.SHARED / "ansible", shells, control,
         kemari_addresses=["10.77.3.1{{ inventory_hostname[-1] }}"],
         kemari_token_ms=10000, kemari_timeout_s=900,
         kemari_settings={name: dict(settings[name])
@@ -37,9 +40,7 @@ def project(packages):
 def run(packages):
     """Plays site.yml in two parts, and tunes the slow cluster between them."""
     play = project(packages).play
-    # The hosts cannot reach Debian's mirror.
-    ssh.on_each(HOSTS, ssh.run,
-                f"rm -f /etc/apt/sources.list; {install.STOP_PCSD}")
+    ssh.on_each(HOSTS, ssh.run, install.STOP_PCSD)
     ssh.on_each(HOSTS, ssh.run, "tee /etc/python3.*/sitecustomize.py",
                 Path(__file__).with_name("sitecustomize.py").read_text())
     ssh.on_each(HOSTS, install.copy_guest)

@@ -59,10 +59,10 @@ def copy(host, files, directory):
               f"root@{address(host)}:{directory}"])
 
 
-def forward(host, port):
-    """Connects a loopback port of the switch with the same one of a host."""
+def forward(local_port, host, port):
+    """Connects a loopback port of the switch with one of a host."""
     base.run(["ssh", "-S", _control_path(host), "-O", "forward",
-              "-L", f"127.0.0.1:{port}:127.0.0.1:{port}", host])
+              "-L", f"127.0.0.1:{local_port}:127.0.0.1:{port}", host])
 
 
 def on_each(hosts, function, *arguments):

@@ -67,10 +67,10 @@ def count_nodes(host, **attributes):
                for node in root.findall("nodes/node"))
 
 
-def wait_all_online(host):
+def wait_all_online(host, count=len(machines.HOSTS)):
     wait_for("all hosts to be online", lambda: count_nodes(
         host, online="true", pending="false", unclean="false",
-        shutdown="false") == len(machines.HOSTS))
+        shutdown="false") == count)
 
 
 def save_logs(directory):
@@ -86,4 +86,4 @@ def save_logs(directory):
 
     directory.mkdir(parents=True, exist_ok=True)
     copy_logs(base.LOGS, directory)
-    return "\n".join(ssh.on_each(filter(machines.is_on, machines.HOSTS), save))
+    return "\n".join(ssh.on_each(filter(machines.is_on, base.nodes()), save))

@@ -3,6 +3,8 @@
 
 from kmrtest.hosts import ssh, state
 
+METRICS = "/var/lib/prometheus/node-exporter"
+
 
 def properties(host, unit):
     return dict(line.partition("=")[::2] for line in

@@ -8,7 +8,9 @@ from kmrtest.lab import cockpit, disks, pair
 from kmrtest.wait import wait_for
 
 DIALOG = "[role=dialog]"
-POOL = "pool-default-system"
+ERROR = "[class*=-c-alert].pf-m-danger"
+DENIED = "Rejected send message"  # The D-Bus policy has refused.
+OWNED = "belongs to the VM vm0"  # libvirt's hook has refused.
 # Without polkit, only the socket's mode admits libvirt-dbus. The session bus
 # would start another libvirtd.
 PREPARE = f"""
@@ -33,8 +35,11 @@ class Machines:
         self.lab, self.browser = lab, browser
         self.prefix = None
 
+    def server(self, node):
+        return self.lab.once(_serve, node)
+
     def _open(self, node, location):
-        server, driver = self.lab.once(_serve, node), self.browser.driver
+        server, driver = self.server(node), self.browser.driver
         if not driver.current_url.startswith(f"{server.url}/"):
             driver.get(f"{server.url}/ping")
             # The page would otherwise complain of a machine without KVM.
@@ -51,19 +56,27 @@ class Machines:
         self.prefix = f"vm-{name}"
         self.browser.wait(f"#{self.prefix}-disks-vda-device")
 
-    def open_pool(self, node):
+    def open_pool(self, node, pool="default"):
         tab = "a, button", "Storage volumes"
 
         def expand():
             # The button toggles, and a page that is loading can lose a click.
             if self.browser.find_all(*tab):
                 return True
-            self.browser.click(f"[data-row-id={POOL}] [aria-label=Details]")
+            self.browser.click(
+                f"[data-row-id=pool-{pool}-system] [aria-label=Details]")
             return False
 
         self._open(node, "storages")
         wait_for("the pool's details", expand, TIMEOUT_S, 1)
         self.browser.click(*tab)
+
+    def assert_volume_stays(self, node, pool, volume):
+        self.open_pool(node, pool)
+        self.browser.click(
+            f"tr:has(>*>[id='pool-{pool}-system-volume-{volume}-name']) input")
+        self.browser.click("#storage-volumes-delete")
+        self.browser.wait(ERROR, "could not be deleted")
 
     def press(self, *ids):
         for each in ids:
@@ -90,7 +103,7 @@ class Machines:
 
     def assert_refused(self, reason):
         """Reads the error in the open dialog, and closes that."""
-        error = self.browser.wait(f"{DIALOG} .pf-c-alert.pf-m-danger").text
+        error = self.browser.wait(f"{DIALOG} {ERROR}").text
         assert reason in error, error
         self.confirm("Cancel")
 
