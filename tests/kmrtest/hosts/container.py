@@ -12,6 +12,9 @@ SHARED = Path(base.DATA, "shared")  # All containers have this directory, too.
 # whichever hierarchies this machine has.
 BOOT = """
 cd "$1"
+# Pacemaker exits on a node that returns before its fencing is confirmed. A real
+# host spends this time in its firmware.
+[ ! -d upper ] || sleep 10
 mkdir -p image upper work root
 mount -o ro,loop "$2" image
 mount -t overlay -o lowerdir=image,upperdir=upper,workdir=work overlay root

@@ -11,6 +11,8 @@ from kmrtest.lab import base
 def run(host, script):
     """Runs a block of commands, each of which must succeed."""
     state.log(f"{host}: {script.strip()}")
+    # For the cipher, see install.FENCE_DEVICE.
+    script = script.replace("lanplus=1", "lanplus=1 cipher=3")
     return ssh.run(host, f"set -e\n{script}")
 
 
@@ -29,11 +31,9 @@ def install_packages(hosts):
 def create_cluster(nodes=HOSTS):
     numbers = " ".join(str(base.number_of(node)) for node in nodes)
     for hosts, command in install.cluster_commands()[1:]:
-        # For the cipher, see install.FENCE_DEVICE.
         ssh.on_each(nodes[:len(hosts)], run,
                     command.replace(" ".join(HOSTS), " ".join(nodes))
-                    .replace("1 2 3", numbers)
-                    .replace("lanplus=1", "lanplus=1 cipher=3"))
+                    .replace("1 2 3", numbers))
 
 
 def adopt(hosts=HOSTS):

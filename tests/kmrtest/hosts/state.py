@@ -11,6 +11,7 @@ from kmrtest.lab import base
 from kmrtest.plugin.failures import copy_logs
 
 TIMEOUT = 1500
+CONTAINER_TIMEOUT = 300
 
 
 def log(text):
@@ -34,7 +35,8 @@ def wait_for(what, condition):
     """Polls rarely, because each poll takes the CPU of a host."""
     __tracebackhide__ = True
     log(f"waiting for {what}")
-    return wait.wait_for(what, condition, TIMEOUT, 5)
+    timeout = CONTAINER_TIMEOUT if machines.are_containers() else TIMEOUT
+    return wait.wait_for(what, condition, timeout, 5)
 
 
 def vm_status(host):
