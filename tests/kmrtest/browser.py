@@ -13,7 +13,6 @@ from selenium.webdriver.common.keys import Keys
 from kmrtest.lab.cockpit import ADMIN
 from kmrtest.wait import wait_for
 
-TIMEOUT_S = 120
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
          "--disable-background-networking", "--disable-component-update",
          "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",
@@ -26,6 +25,8 @@ FIND = """return [...document.querySelectorAll(arguments[0])].filter(
 
 class Browser:
     """`driver` is Selenium's WebDriver."""
+
+    timeout_s = 120
 
     def __init__(self):
         options = webdriver.ChromeOptions()
@@ -42,16 +43,17 @@ class Browser:
         """Returns the visible elements that contain `text`."""
         return self.driver.execute_script(FIND, selector, text)
 
-    def wait(self, selector, text="", timeout=TIMEOUT_S):
+    def wait(self, selector, text="", timeout=None):
         """Returns the first of find_all(), once there is one."""
         __tracebackhide__ = True
         return wait_for(f"{selector} with {text!r}",
-                        lambda: self.find_all(selector, text), timeout, 0.3)[0]
+                        lambda: self.find_all(selector, text),
+                        timeout or self.timeout_s, 0.3)[0]
 
     def wait_gone(self, selector, text=""):
         __tracebackhide__ = True
         wait_for(f"{selector} with {text!r} to go",
-                 lambda: not self.find_all(selector, text), TIMEOUT_S, 0.3)
+                 lambda: not self.find_all(selector, text), self.timeout_s, 0.3)
 
     def click(self, selector, text=""):
         """Clicks as soon as the element is enabled, and nothing covers it."""
@@ -64,7 +66,7 @@ class Browser:
                 return False
             return True
 
-        wait_for(f"a click on {selector}", clicked, TIMEOUT_S, 0.3)
+        wait_for(f"a click on {selector}", clicked, self.timeout_s, 0.3)
 
     def type(self, selector, text):
         """Replaces the content of an input field."""

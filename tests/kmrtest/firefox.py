@@ -13,7 +13,7 @@ from pathlib import Path
 from selenium import webdriver
 from selenium.webdriver.remote.command import Command
 
-from kmrtest.browser import TIMEOUT_S, Browser
+from kmrtest.browser import Browser
 from kmrtest.component import Process, unpacked_packages
 from kmrtest.wait import wait_for
 
@@ -79,7 +79,7 @@ def running(profile):
                   root / "usr/lib/firefox-esr/firefox-esr", "--headless",
                   "--marionette", "--profile", profile], profile / "log"):
         number = wait_for("Firefox", lambda: port.exists() and port.read_text(),
-                          TIMEOUT_S)
+                          Browser.timeout_s)
         with socket.create_connection(("127.0.0.1", int(number))) as link, \
                 link.makefile("rwb") as stream:
             browser = Firefox(stream)

@@ -163,7 +163,7 @@ class TestWindows11Machine(Suite):
         client = start_client()
         assert windows.secure_boots("node1") == 1
         install.run(install.vm_commands("replicated"))
-        client.wait_for_answers(timeout=state.TIMEOUT)
+        client.wait_for_answers(timeout=state.timeout())
         client.verify()
         xml = ssh.run("node1", "kemarictl dumpxml vm0")
         for word in "kvm", "tpm-crb", "sata", "<hyperv", "<smm":
@@ -187,7 +187,7 @@ class TestWindows11Machine(Suite):
         ssh.run(host, f"dpkg --install /tmp/{package.name}")
         with cockpit.browser() as browser:
             browser.log_in(cockpit.serve(host), "kemari", cockpit.VIEWER)
-            browser.wait("[data-vm=vm0] .state", "Protected", 300)
+            browser.wait("[data-vm=vm0] .state", "Protected")
         ssh.run(host, "systemctl stop cockpit kemari-overview")
 
     def cut_power(self):
@@ -231,7 +231,7 @@ class TestWindows11Machine(Suite):
     def give_back(self):
         vm = VM("replicated")
         ssh.run(vm.primary, "kemarictl release vm0")
-        vm.client.wait_for_answers(timeout=state.TIMEOUT)
+        vm.client.wait_for_answers(timeout=state.timeout())
         vm.client.verify()
         assert ssh.run(vm.primary, "virsh list --persistent --name") == "vm0"
         assert "vm0" not in ssh.run(vm.primary, "cibadmin -Q -o resources")

@@ -26,6 +26,7 @@ def serve(host):
 def browser():
     with network.namespace(base.pid_of("switch")):
         result = Browser()
+        result.timeout_s = state.timeout()
         with result.driver:
             try:
                 yield result

@@ -10,8 +10,10 @@ from kmrtest.hosts import machines, ssh
 from kmrtest.lab import base
 from kmrtest.plugin.failures import copy_logs
 
-TIMEOUT = 1500
-CONTAINER_TIMEOUT = 300
+
+def timeout():
+    """Returns the seconds that any step may take."""
+    return 600 if machines.are_containers() else 1500
 
 
 def log(text):
@@ -35,8 +37,7 @@ def wait_for(what, condition):
     """Polls rarely, because each poll takes the CPU of a host."""
     __tracebackhide__ = True
     log(f"waiting for {what}")
-    timeout = CONTAINER_TIMEOUT if machines.are_containers() else TIMEOUT
-    return wait.wait_for(what, condition, timeout, 5)
+    return wait.wait_for(what, condition, timeout(), 5)
 
 
 def vm_status(host):

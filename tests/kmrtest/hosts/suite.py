@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The fixtures and the checks of all tests on complete hosts."""
 
+import contextlib
 import os
 import subprocess
 from pathlib import Path
@@ -28,6 +29,15 @@ def start_client():
     return client
 
 
+@contextlib.contextmanager
+def awaiting_reboot(host):
+    """Pacemaker may list a dead host as online until after the takeover."""
+    old_boot = ssh.run(host, BOOT_ID)
+    yield
+    state.wait_for(f"{host} to reboot",
+                   lambda: ssh.query(host, BOOT_ID) not in ("", old_boot))
+
+
 class VM:
     """The protected VM under a client. The roles are those before the fault.
 
@@ -46,15 +56,14 @@ class VM:
     def wait_for_takeover(self):
         state.wait_for(f"{self.standby} to become the primary",
                        lambda: state.primary(self.standby) == self.standby)
-        self.client.wait_for_answers(timeout=state.TIMEOUT)
+        self.client.wait_for_answers(timeout=state.timeout())
 
     def reboot_primary(self):
-        old_boot = ssh.run(self.primary, BOOT_ID)
-        ssh.query(self.primary, "systemctl reboot")  # It may close the session.
-        ssh.disconnect(self.primary)
-        self.wait_for_takeover()
-        state.wait_for(f"{self.primary} to reboot", lambda: ssh.query(
-            self.primary, BOOT_ID) not in ("", old_boot))
+        with awaiting_reboot(self.primary):
+            # The reboot may close the session.
+            ssh.query(self.primary, "systemctl reboot")
+            ssh.disconnect(self.primary)
+            self.wait_for_takeover()
 
     def assert_survives_kill(self):
         ssh.run(self.primary, f"kill -KILL {QEMU_PID}")
@@ -62,15 +71,16 @@ class VM:
         self.assert_recovers(on=self.standby)
 
     def assert_survives_power_cut(self):
-        machines.power_off(self.primary)  # Fencing powers it on again.
-        self.wait_for_takeover()
+        with awaiting_reboot(self.primary):
+            machines.power_off(self.primary)  # Fencing powers it on again.
+            self.wait_for_takeover()
         self.assert_recovers(on=self.standby)
 
     def assert_survives_unplugging(self):
         """The host cannot be fenced."""
         machines.unplug(self.primary)
         try:
-            self.client.wait_for_answers(timeout=state.TIMEOUT)
+            self.client.wait_for_answers(timeout=state.timeout())
             assert state.primary(self.standby) == self.standby
             state.wait_for(
                 f"Pacemaker to call {self.primary} unclean",
@@ -93,7 +103,7 @@ class VM:
         state.wait_all_online(on, len(self.nodes))
         primary, standby = state.wait_protected(on)
         assert primary == on
-        self.client.wait_for_answers(timeout=state.TIMEOUT)
+        self.client.wait_for_answers(timeout=state.timeout())
         self.client.verify()
         if self.disks == "replicated":
             assert_equal_replicas(primary, standby)

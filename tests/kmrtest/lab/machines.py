@@ -3,7 +3,6 @@
 
 from selenium.webdriver.support.select import Select
 
-from kmrtest.browser import TIMEOUT_S
 from kmrtest.lab import cockpit, disks, pair
 from kmrtest.wait import wait_for
 
@@ -68,7 +67,7 @@ class Machines:
             return False
 
         self._open(node, "storages")
-        wait_for("the pool's details", expand, TIMEOUT_S, 1)
+        wait_for("the pool's details", expand, self.browser.timeout_s, 1)
         self.browser.click(*tab)
 
     def assert_volume_stays(self, node, pool, volume):
