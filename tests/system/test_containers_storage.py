@@ -105,7 +105,7 @@ class TestDebian13Storage(Suite):
         ssh.run(host, f"virsh undefine vm0 && test -f {install.REPLICA}")
 
     def test_virtlockd(self, own_vm):
-        """This comes last, because it leaves its setting and its XML."""
+        """This comes last, because it leaves libvirt's setting."""
         image = container.SHARED / "vm0.qcow2"
         ssh.on_each(HOSTS, manual.run, """
             echo 'lock_manager = "lockd"' >>/etc/libvirt/qemu.conf

@@ -192,6 +192,10 @@ class Suite:
         Path(base.RECORDS, "client-vm0.ledger").unlink(missing_ok=True)
         ssh.run("node1", "kemarictl stop vm0 && pcs resource delete vm0 && "
                 "if kemarictl dumpxml vm0; then kemarictl undefine vm0; fi")
+        # Its ownership record would keep the next VM from booting other disks.
+        ssh.on_each(HOSTS, ssh.run, "systemctl stop kemarid && rm -f "
+                    + install.REPLICA + " /{etc,run,var/lib}/kemari/vm0.*")
+        ssh.on_each(HOSTS, ssh.run, "systemctl start kemarid")
 
     @pytest.fixture
     def vm(self, hosts):
