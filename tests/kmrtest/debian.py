@@ -33,6 +33,12 @@ def packages(release):
             for script in ("build", "build-qemu")]
 
 
+def other_emulator(release, qemu):
+    """Returns kemari-qemu-`qemu`, which is kept apart from packages()."""
+    return build_package("build-qemu", "--release", release, "--qemu", qemu,
+                         "--output", build.CACHE / "packages" / release / qemu)
+
+
 def pack(name, version, directory, files, scripts):
     """Makes a package of `files` {path: source} and `scripts` {name: text}."""
     package = Path(directory) / f"{name}_{version}_amd64.deb"
