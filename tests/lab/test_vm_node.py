@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.lab import base, cluster, evidence, pair
+from kmrtest.lab import base, cluster, evidence, pair, power
 from kmrtest.wait import wait_for
 
 NODE = "node3"
@@ -64,6 +64,19 @@ def test_cut_link_has_no_carrier():
     for command, carrier in ("cut", "0\n"), ("heal", "1\n"):
         lab_command(command, NODE, "repl")
         assert pair.on(NODE, "cat", "/sys/class/net/repl/carrier") == carrier
+
+
+def test_link_stays_cut_through_a_reboot():
+    def carrier():
+        return pair.output(NODE, "cat /sys/class/net/repl/carrier")
+
+    lab_command("cut", NODE, "repl")
+    for action in "off", "on":
+        power.command(f"{action} {NODE}")
+    wait_for("the node to boot", lambda: cluster.is_complete(NODE), 300, 1)
+    assert carrier().strip() == "0"
+    lab_command("heal", NODE, "repl")
+    assert carrier().strip() == "1"
 
 
 def test_monitor_injects_a_machine_check():

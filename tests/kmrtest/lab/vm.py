@@ -158,6 +158,9 @@ def start(node, env, switch, port_name):
         with open(spare_disk(node), "wb") as file:
             file.truncate(SPARE_MIB << 20)
     write_environment(directory + "/env", env)
+    # A killed QEMU leaves its socket, which would pass for the new one's.
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(qmp_path(node))
     child = base.start(node, switch + arguments(node, disk, directory + "/env",
                                                 port_name))
     threading.Thread(target=child.wait, daemon=True).start()
