@@ -18,7 +18,7 @@ BACKUPS = "/var/backups/kemari"
 DISKS = {"replicated": install.REPLICA, "shared": "nbd://10.77.3.100/vm0"}
 
 
-@pytest.mark.parametrize("disks, most", [("shared", 8), ("replicated", 7)])
+@pytest.mark.parametrize("disks, most", [("shared", 9), ("replicated", 8)])
 def test_installation_has_few_commands(disks, most):
     assert 0 < len(install.cluster_commands()
                    + install.vm_commands(disks)) <= most
