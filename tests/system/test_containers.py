@@ -187,7 +187,8 @@ class TestSecondSite(Suite):
         ssh.run("node1", "cat >/etc/booth/booth.conf; booth-keygen", re.sub(
             r"[\d.]{7,}", lambda _: next(addresses), configuration))
         distribute("/etc/booth", base.nodes()[1:])
-        manual.run("node7", "systemctl enable --now booth@booth")
+        manual.run("node7", "systemctl daemon-reload\n"
+                   "systemctl enable --now booth")
         ssh.on_each(self.nodes, manual.run, "systemctl mask booth")
         for name, nodes in self.sites.items():
             manual.run(nodes[0], resources.replace(
