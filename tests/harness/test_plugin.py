@@ -79,11 +79,34 @@ def test_result_is_valid_until_an_input_changes(run, pytester):
     ("kemarid/daemon/vm.c", "cluster system"),
     ("qemu-patches/series", "engine cluster system"),
     ("tests/model/test_a.py", "model system"),
+    ("tests/kmrtest/hosts/ssh.py", "system"),
     ("docs/index.md", "system"), ("docs/test-report.md", "")])
 def test_inputs_of_each_area(path, areas):
     assert areas.split() == [
         area for area in ("model", "sim", "engine", "cluster", "system")
-        if inputs.is_input(path, f"{area}/test_a.py", False)]
+        if inputs.is_input(path, f"{area}/test_a.py")]
+
+
+@pytest.mark.parametrize("path, source", [
+    ("README.md", 'TOP / "README.md"'),
+    ("tests/kmrtest/hosts/ssh.py", "from kmrtest.hosts import install")])
+def test_mentioned_files_are_inputs(path, source):
+    assert inputs.is_input(path, "cluster/test_a.py", source)
+
+
+def test_another_machine_continues_from_the_report(run, pytester, monkeypatch):
+    def continue_in(results):
+        monkeypatch.setenv("KEMARI_RESULTS", str(pytester.path / results))
+        result = run(TIERED, "--resume", "--reported=report.md")
+        assert_ends(result, passed=4)
+        return len((pytester.path / results / "results.jsonl").read_text()
+                   .splitlines())
+
+    run(TIERED, "--tier=quick")
+    run(TIERED, "--report=report.md")
+    assert continue_in("same") == 3
+    (pytester.path / "manifest").write_text("2  kemarid/main.c")
+    assert continue_in("changed") == 4
 
 
 def test_names_select_tests(run):

@@ -21,21 +21,25 @@ NARROW = {
     "engine": "qemu-patches/|qualify/workload/|kemarid/.*devices|"
               "tests/(engine|guest|lab|kmrtest)/",
 }
-MANUAL = re.compile(r"docs/|.*\.md$")
+# Outside system/, these files count only if the test's source mentions them.
+IF_MENTIONED = {
+    r"docs/|.*\.md$": r'"docs\b|\.md"',
+    r"tests/kmrtest/hosts/": r"kmrtest\.hosts",
+}
 TEST_FILE = re.compile(r"tests/.*test_\w+\.py$")
 # A run changes these itself.
 RESULTS = re.compile(r"docs/(test-report\.md|performance/|STATUS\.md)")
-READS_MANUAL = re.compile(r'"docs\b|\.md"')
 
 
-def is_input(path, test_file, reads_manual):
+def is_input(path, test_file, source=""):
     area = test_file.partition("/")[0]
     if RESULTS.match(path):
         return False
     if area == "system" or path == f"tests/{test_file}":
         return True
-    if MANUAL.match(path):
-        return reads_manual
+    for files, mention in IF_MENTIONED.items():
+        if re.match(files, path):
+            return bool(re.search(mention, source))
     return not TEST_FILE.match(path) and bool(
         re.match(f"{HARNESS}|{NARROW.get(area, '')}", path))
 
@@ -45,11 +49,11 @@ def _file_key(test_file):
     manifest = os.environ.get("KEMARI_MANIFEST")
     if not manifest:
         return "unknown"
-    source = build.TESTS / test_file
-    reads_manual = source.is_file() and READS_MANUAL.search(source.read_text())
+    path = build.TESTS / test_file
+    source = path.read_text() if path.is_file() else ""
     lines = [line for line in Path(manifest).read_text().splitlines()
-             if is_input(line.split(maxsplit=1)[1], test_file, reads_manual)]
-    if is_input("qemu-patches/series", test_file, False):
+             if is_input(line.split(maxsplit=1)[1], test_file, source)]
+    if is_input("qemu-patches/series", test_file):
         # This cache key also covers Debian's version of QEMU.
         lines.append(build.emulator().parent.parent.name)
     return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:8]

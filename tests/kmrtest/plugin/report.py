@@ -9,14 +9,12 @@ from pathlib import Path
 import pytest
 
 from kmrtest import build, coverage
-from kmrtest.plugin import inputs, results
+from kmrtest.plugin import results
 from kmrtest.plugin.selection import TIERS, normalize, tier_of
 
 RESULTS = ("passed", "failed", "skipped", "outdated", "not run")
 NOT_RUN = {"result": "not run", "seconds": 0, "revision": "", "inputs": "",
            "figures": ""}
-TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|"
-                      r"(?: (\w+) \|)?(?: (.*) \|)?")
 GENERATED_TABLE = re.compile(r"(<!-- generated table: (\S+) -->\n).*?"
                              r"(<!-- end of table -->)", re.S)
 COVERAGE = re.compile(r"\n## Line coverage.*?a run of (\d+) tests\.\n", re.S)
@@ -61,21 +59,6 @@ class Reporter:
         return True
 
 
-def read_report(text):
-    """Returns the results in an existing report, by file and test name."""
-    reported, file = {}, None
-    for line in text.splitlines():
-        if line.startswith("### "):
-            file = line.removeprefix("### ")
-        elif row := TEST_ROW.fullmatch(line):
-            name, result, seconds, revision, key, figures = row.groups("")
-            reported[file, name.replace(r"\|", "|")] = {
-                "result": result, "seconds": float(seconds),
-                "revision": revision, "inputs": key or "none",
-                "figures": figures}
-    return reported
-
-
 def figures_of(record):
     """Returns the numbers that a test has given to record_property()."""
     return ", ".join(f"`{name}` {round(value, 2)}"
@@ -100,34 +83,27 @@ def update_tables(manual, records):
                                 f"generated table {', '.join(tables)}")
 
 
-def present_result(record, item):
-    if record["result"] not in ("passed", "outdated"):
-        return record["result"]
-    valid = record["inputs"] == inputs.key(item.nodeid)
-    return "passed" if valid else "outdated"
-
-
 def write_report(config, items):
     recorded = {test: {"inputs": "none", **record,
                        "figures": figures_of(record)}
                 for test, record in results.load(config).items()}
     path = config.option.report
     previous = path.read_text() if path.exists() else ""
-    reported = read_report(previous)
+    reported = results.read_report(previous)
     records = []
     for item in items:
-        file, name = map(normalize, item.nodeid.split("::", 1))
+        file, name = results.report_key(item.nodeid)
         last = recorded.get(item.nodeid) or reported.get((file, name), NOT_RUN)
         records.append({**last, "tier": tier_of(item), "file": file,
-                        "name": name, "result": present_result(last, item)})
+                        "name": name,
+                        "result": results.present_result(last, file)})
     tests_in_run = sum(item.nodeid in recorded for item in items)
     path.write_text(render(records, tests_in_run, previous))
     update_tables(path.parent, recorded.values())
     # This file tells ./quickstart that there is nothing left to resume.
     complete = config.option.results / "complete"
     complete.unlink(missing_ok=True)
-    if all(recorded.get(item.nodeid, NOT_RUN)["result"] in ("passed", "skipped")
-           for item in items):
+    if all(record["result"] in ("passed", "skipped") for record in records):
         complete.touch()
 
 

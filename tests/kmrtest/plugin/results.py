@@ -10,6 +10,7 @@ record_property() got).
 import collections
 import json
 import os
+import re
 import time
 from pathlib import Path
 
@@ -19,6 +20,9 @@ from kmrtest import build
 from kmrtest.plugin import inputs
 from kmrtest.plugin.failures import log_directory
 from kmrtest.plugin.selection import keep, normalize
+
+TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|"
+                      r"(?: (\w+) \|)?(?: (.*) \|)?")
 
 
 def pytest_addoption(parser):
@@ -31,6 +35,8 @@ def pytest_addoption(parser):
     group.addoption("--resume", action="store_true",
                     help="leave out the tests that have passed in --results, "
                     "unless their inputs have changed")
+    group.addoption("--reported", type=Path, metavar="FILE",
+                    help="with --resume, also use the results of this report")
     group.addoption("--budget", type=float, metavar="MINUTES",
                     help="fail if the run takes longer")
 
@@ -42,12 +48,45 @@ def load(config):
     return {record["test"]: record for record in map(json.loads, lines)}
 
 
+def report_key(nodeid):
+    """Returns the names of a test's file and of the test, as in a report."""
+    return tuple(map(normalize, nodeid.split("::", 1)))
+
+
+def read_report(text):
+    """Returns the results in an existing report, by file and test name."""
+    reported, file = {}, None
+    for line in text.splitlines():
+        if line.startswith("### "):
+            file = line.removeprefix("### ")
+        elif row := TEST_ROW.fullmatch(line):
+            name, result, seconds, revision, key, figures = row.groups("")
+            reported[file, name.replace(r"\|", "|")] = {
+                "result": result, "seconds": float(seconds),
+                "revision": revision, "inputs": key or "none",
+                "figures": figures}
+    return reported
+
+
+def present_result(record, file):
+    """Returns "outdated" for a pass whose inputs have changed since."""
+    if record["result"] not in ("passed", "outdated"):
+        return record["result"]
+    path = Path(file).with_name(f"test_{Path(file).name}.py")
+    valid = record.get("inputs") == inputs.key(str(path))
+    return "passed" if valid else "outdated"
+
+
 def passed_before(config):
+    """Returns the report_key() of each test that a resumed run leaves out."""
     if not config.option.resume:
         return set()
-    return {test for test, record in load(config).items()
-            if record["result"] == "passed"
-            and record.get("inputs") == inputs.key(test)}
+    report = config.option.reported
+    records = read_report(report.read_text()) if report else {}
+    records.update((report_key(test), record)
+                   for test, record in load(config).items())
+    return {(file, name) for (file, name), record in records.items()
+            if present_result(record, file) == "passed"}
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -61,7 +100,7 @@ def pytest_configure(config):
 
 def pytest_collection_modifyitems(config, items):
     passed = passed_before(config)
-    keep(config, items, lambda item: item.nodeid not in passed)
+    keep(config, items, lambda item: report_key(item.nodeid) not in passed)
 
 
 class Recorder:
@@ -143,6 +182,7 @@ class Recorder:
         # A run that ends with an error must not read as "0 failed".
         failed = max(self.counts["failed"], int(self.session.exitstatus != 0))
         if self.resumed:
-            self.print(f"{self.resumed} tests had passed earlier in this run.")
+            self.print(f"{self.resumed} tests had passed earlier, and their "
+                       "inputs are unchanged.")
         self.print(f"{self.counts['passed']} passed, {failed} failed, "
                    f"{self.counts['skipped']} skipped")
