@@ -72,8 +72,13 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 
 %post
 %systemd_post kemarid.service kemari-mced.service kemari-overview.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
-# libvirt looks for hooks only when it starts or reloads.
-systemctl try-reload-or-restart libvirtd.service virtqemud.service >/dev/null 2>&1 || :
+# libvirt looks for hooks only when it starts or gets SIGHUP. An idle daemon may
+# exit at any time. A reload job would then block the unit until its timeout.
+for unit in libvirtd.service virtqemud.service; do
+    if systemctl --quiet is-active $unit; then
+        systemctl kill --kill-whom=main --signal=HUP $unit || :
+    fi
+done
 
 %preun
 # Without kemarictl the resource agent can't stop a guest, and Pacemaker would

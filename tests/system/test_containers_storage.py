@@ -31,12 +31,13 @@ class TestDebian13Storage(Suite):
     @pytest.fixture
     def rbd(self, hosts):
         mirror.install(["node4"], "ceph-mon", "ceph-osd")
-        with ceph.Cluster(base.LOGS, ssh.address("node4"),
-                          ssh.command("node4", "exec"),
+        in_slice = ssh.command("node4", "exec systemd-run --quiet --scope "
+                               "--slice=ceph")
+        with ceph.Cluster(base.LOGS, ssh.address("node4"), in_slice,
                           installed=container.SHARED) as cluster:
             yield cluster
-            # They would outlive their ssh sessions.
-            ssh.run("node4", "pkill -KILL '^ceph-(mon|osd)'")
+            # The daemons would outlive their ssh sessions.
+            ssh.run("node4", "systemctl kill --signal=KILL ceph.slice")
 
     def test_ceph(self, rbd, own_vm, record_property):
         record_property("ceph", rbd.run("ceph", "version").split()[2])
@@ -103,6 +104,21 @@ class TestDebian13Storage(Suite):
         page.press("system-run")
         page.assert_failed(OWNED)
         ssh.run(host, f"virsh undefine vm0 && test -f {install.REPLICA}")
+
+    def test_libvirtd_exits_during_the_installation(self, hosts):
+        """An idle libvirtd does that two minutes after its start."""
+        drop_in = "/run/systemd/system/libvirtd.service.d"
+        manual.run("node3", f"""
+            mkdir -p {drop_in}
+            trap 'rm -r {drop_in}; systemctl daemon-reload' EXIT
+            printf '%s\\n' [Service] ExecReload= >{drop_in}/exit.conf \\
+                'ExecReload=/bin/sh -c "kill $MAINPID; sleep 5; exit 1"'
+            systemctl daemon-reload
+            virsh version
+            timeout 300 /var/lib/dpkg/info/kemari.postinst configure
+            test -z "$(systemctl list-jobs --no-legend libvirtd.service)"
+            virsh version""")
+        assert "SIGHUP" in ssh.run("node3", "journalctl --unit=libvirtd")
 
     def test_virtlockd(self, own_vm):
         """This comes last, because it leaves libvirt's setting."""
