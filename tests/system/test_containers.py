@@ -140,6 +140,9 @@ class TestAnsibleOnBareHosts(Suite):
                     "'pacemaker*' 'libvirt*' 'qemu-system*' pcs && "
                     f"mkdir -p {install.IMAGES}")
         ssh.on_each(HOSTS, install.copy_guest)
+        # The fence agents recommend Azure's SDK, which takes long to compile.
+        ssh.on_each(HOSTS, ssh.run, "cat >/etc/apt/preferences.d/azure",
+                    "Package: python3-azure\nPin: version *\nPin-Priority: -1")
         mirror.offer(HOSTS, *packages)
         mirror.install(["node4"], "ansible-core")
         ssh.copy("node4", [Path(base.settings()["image"], "key")],

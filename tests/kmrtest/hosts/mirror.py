@@ -26,5 +26,8 @@ def offer(hosts, *arguments):
 def install(hosts, *packages):
     arguments = "--no-install-recommends", *packages
     offer(hosts, *arguments)
+    # A new initrd would take minutes, and no host boots from its own.
+    ssh.on_each(hosts, ssh.run, "echo update_initramfs=no "
+                ">/etc/initramfs-tools/update-initramfs.conf")
     ssh.on_each(hosts, ssh.run, "apt-get update && DEBIAN_FRONTEND="
                 f"noninteractive apt-get install --yes {' '.join(arguments)}")
