@@ -14,12 +14,36 @@ from kmrtest.lab import base
 
 TWO_HOSTS = "docs/install/two-hosts.md"
 CLUSTER = "docs/install/cluster.md"
+# The real daemon does this if its idle timeout expires during a reload.
+EXITING_LIBVIRTD = """[Service]
+NotifyAccess=all
+KillMode=control-group
+ExecStart=
+ExecStart=bash -c 'trap "systemd-notify --reloading; exit 0" HUP; \\
+    systemd-notify --ready; sleep infinity & wait'
+ExecReload=
+ExecReload=sh -c 'sleep 5; kill -HUP $MAINPID'
+"""
 
 
 def distribute(path, hosts):
     """Copies a file or a directory from node1."""
     ssh.on_each(hosts, ssh.run, "base64 -d | tar -xP",
                 ssh.run("node1", f"tar -cP {path} | base64"))
+
+
+class TestSingleHost(Suite):
+    containers = 1
+
+    def install(self, request):
+        pass
+
+    def test_libvirtd_exits_during_the_installation(self, hosts):
+        ssh.run("node1", "systemctl edit --stdin libvirtd", EXITING_LIBVIRTD)
+        manual.run("node1", "systemctl restart libvirtd\n"
+                   "timeout 120 apt install -y --reinstall ./kemari_*.deb")
+        state.wait_for("libvirtd's unit to stop", lambda: ssh.query(
+            "node1", "systemctl is-active libvirtd") == "inactive")
 
 
 class TestVoteOnlyNode(Suite):

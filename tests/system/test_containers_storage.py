@@ -105,21 +105,6 @@ class TestDebian13Storage(Suite):
         page.assert_failed(OWNED)
         ssh.run(host, f"virsh undefine vm0 && test -f {install.REPLICA}")
 
-    def test_libvirtd_exits_during_the_installation(self, hosts):
-        """An idle libvirtd does that two minutes after its start."""
-        drop_in = "/run/systemd/system/libvirtd.service.d"
-        manual.run("node3", f"""
-            mkdir -p {drop_in}
-            trap 'rm -r {drop_in}; systemctl daemon-reload' EXIT
-            printf '%s\\n' [Service] ExecReload= >{drop_in}/exit.conf \\
-                'ExecReload=/bin/sh -c "kill $MAINPID; sleep 5; exit 1"'
-            systemctl daemon-reload
-            virsh version
-            timeout 300 /var/lib/dpkg/info/kemari.postinst configure
-            test -z "$(systemctl list-jobs --no-legend libvirtd.service)"
-            virsh version""")
-        assert "SIGHUP" in ssh.run("node3", "journalctl --unit=libvirtd")
-
     def test_virtlockd(self, own_vm):
         """This comes last, because it leaves libvirt's setting."""
         image = container.SHARED / "vm0.qcow2"
