@@ -85,6 +85,14 @@ def move_by_postcopy(xml, disks):
     return target
 
 
+def assert_sbd_works():
+    ssh.on_each(HOSTS, manual.run, """
+        systemctl is-active sbd
+        test "$(crm_attribute -qn have-watchdog)" = true
+        grep -x active /sys/class/watchdog/watchdog0/state
+        grep -x 15 /sys/class/watchdog/watchdog0/timeout""")
+
+
 class TestConfinedFeatures(Suite):
     """The last tests leave the hosts with a newer QEMU, and with SBD."""
 
@@ -174,14 +182,18 @@ class TestConfinedFeatures(Suite):
         vm.assert_survives_kill()
         assert vm.standby in ssh.run("node3", holder)
 
-    def test_lvm_pool_and_host_device_in_cockpit(self, own_vm):
+    def create_pool(self):
         mirror.install(HOSTS, "lvm2")
         ssh.on_each(HOSTS, lambda host: manual.run(host, f"""
             vgcreate vg {loop_device(host, "pv")}
             lvcreate --size 64m --name vm0 vg"""))
         mirror.install(["node1"], "cockpit-machines",
                        "libvirt-daemon-driver-storage-logical")
-        ssh.run("node1", "virsh pool-create-as vg logical --target /dev/vg")
+        ssh.run("node1", "systemctl restart libvirtd && "
+                "virsh pool-create-as vg logical --target /dev/vg")
+
+    def test_lvm_pool_and_host_device_in_cockpit(self, own_vm):
+        state.once("creating the pool", self.create_pool)
         create(with_block_device(VOLUME).replace(
             "'usb' model='none'", "'usb' model='qemu-xhci'"), "replicated")
         vm = VM(None)
@@ -224,6 +236,16 @@ class TestConfinedFeatures(Suite):
             "shared")
         assert running_emulator(target) == NEWER_QEMU
 
+    def test_sbd_with_crmsh(self, hosts):
+        mirror.install(HOSTS, "sbd", "crmsh")
+        block, = code_blocks("docs/reference/crmsh.md", "Corosync and SBD")
+        *on_all_nodes, timeout, doctor = install.join_lines(block).splitlines()
+        for command in on_all_nodes:
+            ssh.on_each(HOSTS, manual.run, command)
+        state.wait_all_online("node1")
+        manual.run("node1", f"{timeout}\n{doctor}")
+        assert_sbd_works()
+
     def test_sbd_resets_an_isolated_host(self, hosts):
         """With a shared disk, the takeover has to wait for that."""
         state.once("enabling SBD", self.enable_sbd)
@@ -242,6 +264,11 @@ class TestConfinedFeatures(Suite):
         ssh.on_each(HOSTS, manual.run, """
             systemctl unmask pcsd pcsd-ruby
             systemctl start pcsd""")
-        ssh.run("node1", "cibadmin --replace --xml-text '<resources/>'")
+        # This undoes the setup with crmsh.
+        ssh.on_each(HOSTS, ssh.run, "systemctl disable sbd")
+        manual.run("node1", """
+            crm_attribute --name stonith-watchdog-timeout --delete
+            cibadmin --replace --xml-text '<resources/>'""")
         manual.run("node1", *code_blocks("docs/install/two-hosts.md", "SBD"))
+        assert_sbd_works()
         ssh.on_each(HOSTS, ssh.run, install.STOP_PCSD)

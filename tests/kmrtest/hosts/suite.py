@@ -143,7 +143,10 @@ def assert_no_apparmor_denial():
     denials = ssh.on_each(
         HOSTS, ssh.run, "journalctl -q _TRANSPORT=audit _TRANSPORT=kernel "
         "--grep 'apparmor=.DENIED' 2>&1 || [ $? = 1 ]")
-    assert not any(denials), "\n".join(denials)
+    # Any QEMU asks whether a block device is zoned, and assumes that it is not.
+    ours = [line for line in "\n".join(denials).splitlines()
+            if line and '/queue/zoned"' not in line]
+    assert not ours, "\n".join(ours)
 
 
 # The first test of a class also builds the packages, and installs them.
