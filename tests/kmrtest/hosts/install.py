@@ -40,7 +40,8 @@ standby_ready_ms = 400000
 TUNE_PCS = r"""
 cat >/usr/local/sbin/pcs-systemctl <<'END'
 #!/bin/sh
-[ "$1" != list-unit-files ] || set -- "$@" 'corosync*' 'pacemaker*' 'pcsd*'
+[ "$1" != list-unit-files ] ||
+    set -- "$@" 'corosync*' 'pacemaker*' 'pcsd*' 'sbd*'
 SYSTEMD_BUS_TIMEOUT=600 SYSTEMCTL_SKIP_SYSV=1 exec systemctl "$@"
 END
 chmod +x /usr/local/sbin/pcs-systemctl
