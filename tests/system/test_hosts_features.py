@@ -230,10 +230,11 @@ class TestConfinedFeatures(Suite):
         VM("shared").assert_survives_kill()
 
     def test_postcopy_on_a_newer_qemu(self, own_vm):
+        """With a shared NBD disk, the agent would add a standby."""
         self.install_newer_qemu()
         target = move_by_postcopy(
             install.domain_xml("shared").replace(install.EMULATOR, NEWER_QEMU),
-            "shared")
+            "reserved")
         assert running_emulator(target) == NEWER_QEMU
 
     def test_sbd_with_crmsh(self, hosts):
