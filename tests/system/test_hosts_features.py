@@ -231,10 +231,18 @@ class TestConfinedFeatures(Suite):
 
     def test_postcopy_on_a_newer_qemu(self, own_vm):
         """With a shared NBD disk, the agent would add a standby."""
+        mirror.install(HOSTS, "libnbd-bin")
+        mirror.install(["node3"], "nbdkit")
+        serve, = code_blocks("docs/install/reserved-disks.md", "Preparing NBD")
+        manual.run("node3", f"""
+            mkdir -p /srv/disks
+            truncate --size=64M /srv/disks/vm0
+            {serve}""")
         self.install_newer_qemu()
-        target = move_by_postcopy(
-            install.domain_xml("shared").replace(install.EMULATOR, NEWER_QEMU),
-            "reserved")
+        xml = install.domain_xml("shared").replace(
+            base.address("storage", 100), ssh.address("node3"))
+        target = move_by_postcopy(xml.replace(install.EMULATOR, NEWER_QEMU),
+                                  "reserved")
         assert running_emulator(target) == NEWER_QEMU
 
     def test_sbd_with_crmsh(self, hosts):
