@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Locates the sources, and what ./quickstart has built from them."""
 
+import contextlib
+import errno
 import functools
 import os
 import subprocess
@@ -51,21 +53,37 @@ def ccache_environment(name="ccache"):
             "CCACHE_SLOPPINESS": "include_file_ctime,include_file_mtime"}
 
 
+@contextlib.contextmanager
+def making(target):
+    """Yields a path in an empty directory, and then renames it to `target`.
+
+    If several tests or threads make a directory at once, the first one stays.
+    """
+    target.parent.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=target.parent) as work:
+        new = Path(work, target.name)
+        yield new
+        try:
+            new.rename(target)
+        except OSError as error:
+            if error.errno != errno.ENOTEMPTY:
+                raise
+
+
 def release_stage():
     """Returns the DESTDIR of the last release, which is built once."""
     path = CACHE / f"kemari-{RELEASE_REVISION}"
     if not path.is_dir():
-        with tempfile.TemporaryDirectory(dir=CACHE) as work:
+        with making(path) as new:
             script = f"""
                 git -c 'safe.directory=*' -C "$0" archive {RELEASE_REVISION} |
                     tar x
                 ./autogen.sh
                 ./configure --prefix=/usr --sysconfdir=/etc --localstatedir=/var
-                make -j{os.cpu_count()} install DESTDIR={work}/stage"""
+                make -j{os.cpu_count()} install DESTDIR={new}"""
             subprocess.run(
                 ["bash", "-o", "pipefail", "-ec", script, REPOSITORY],
-                cwd=work, check=True)
-            Path(work, "stage").rename(path)
+                cwd=new.parent, check=True)
     return path
 
 

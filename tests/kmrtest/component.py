@@ -94,11 +94,10 @@ def unpacked_packages(*packages):
     """
     directory = build.CACHE / packages[0]
     if not directory.is_dir():
-        with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
-            run("apt-get", "download", *packages, cwd=work)
-            for archive in Path(work).glob("*.deb"):
-                run("dpkg-deb", "--extract", archive, "tree", cwd=work)
-            Path(work, "tree").rename(directory)
+        with build.making(directory) as new:
+            run("apt-get", "download", *packages, cwd=new.parent)
+            for archive in new.parent.glob("*.deb"):
+                run("dpkg-deb", "--extract", archive, new)
     return directory
 
 

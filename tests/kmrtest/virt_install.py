@@ -6,8 +6,6 @@ the capabilities of a real libvirtd, with those of KVM on Intel added.
 """
 
 import re
-import tempfile
-from pathlib import Path
 from xml.etree import ElementTree
 
 from kmrtest import build
@@ -36,18 +34,17 @@ DOWNLOAD = """
          -o "Dir::Cache=$PWD" -o APT::Sandbox::User=root
          -o Dir::State::Status=/dev/null -o Acquire::Languages=none)
     "${apt[@]}" update
-    "${apt[@]}" download "${@:3}"
-    for archive in *.deb; do dpkg-deb --extract "$archive" root; done"""
+    "${apt[@]}" download "${@:4}"
+    for archive in *.deb; do dpkg-deb --extract "$archive" "$3"; done"""
 
 
 def unpack(release):
     """Returns the /usr/share of the release's packages."""
     root = build.CACHE / f"virt-install-{release}"
     if not root.exists():
-        with tempfile.TemporaryDirectory(dir=build.CACHE) as directory:
-            run("bash", "-ec", DOWNLOAD, "bash", build.TOP, release,
-                *PACKAGES[release], cwd=directory, timeout=600)
-            Path(directory, "root").rename(root)
+        with build.making(root) as new:
+            run("bash", "-ec", DOWNLOAD, "bash", build.TOP, release, new,
+                *PACKAGES[release], cwd=new.parent, timeout=600)
     return root / "usr/share"
 
 

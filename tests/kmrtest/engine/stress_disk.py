@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Builds a disk with the programs of stress.py, from Debian's packages."""
 
-import contextlib
 import hashlib
 import lzma
 import os
 import re
 import shutil
-import tempfile
 from pathlib import Path
 
 from kmrtest import build
@@ -19,15 +17,6 @@ SELFTESTS = "tools/testing/selftests"
 CACHE = build.CACHE / "stress"
 
 
-@contextlib.contextmanager
-def _making(target):
-    """Yields a path that becomes `target` when it is complete."""
-    CACHE.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=CACHE) as work:
-        yield Path(work, target.name)
-        Path(work, target.name).rename(target)
-
-
 def dependency(metapackage, prefix):
     """Returns the name of a package that has its version in its name."""
     return re.search(rf" ({prefix}\d\S*)",
@@ -37,7 +26,7 @@ def dependency(metapackage, prefix):
 def _selftest_sources():
     sources = CACHE / "linux"
     if not sources.exists():
-        with _making(sources) as new:
+        with build.making(sources) as new:
             new.mkdir()
             run("apt-get", "download",
                 dependency("linux-source", "linux-source-"), cwd=new.parent)
@@ -85,7 +74,7 @@ def image():
     key = hashlib.sha256(Path(__file__).read_bytes()).hexdigest()[:16]
     disk = CACHE / f"{key}.img"
     if not disk.exists():
-        with _making(disk) as new:
+        with build.making(disk) as new:
             root = new.with_name("root")
             for name in "bin", "lib", "selftests":
                 (root / name).mkdir(parents=True)
@@ -102,7 +91,7 @@ def kernel():
     elf = CACHE / f"{packed.parent.name}.vmlinux"
     if not elf.exists():
         data = packed.read_bytes()
-        with _making(elf) as new:
+        with build.making(elf) as new:
             new.write_bytes(lzma.LZMADecompressor().decompress(
                 data[data.index(b"\xfd7zXZ\0"):]))
     return elf

@@ -2,7 +2,6 @@
 """Provides corosync's quorum device and SBD to a lab with two hosts."""
 
 import os
-import tempfile
 from pathlib import Path
 
 from kmrtest import build
@@ -23,16 +22,15 @@ def _certificates():
     path = build.CACHE / "qdevice-nssdb"
     if not path.is_dir():
         certutil = _unpacked("usr/bin/certutil", "libnss3-tools")
-        with tempfile.TemporaryDirectory(dir=build.CACHE) as work:
-            database = Path(work, "nssdb")
+        with build.making(path) as database:
             database.mkdir()
-            Path(work, "noise").write_bytes(os.urandom(64))
+            noise = database.with_name("noise")
+            noise.write_bytes(os.urandom(64))
             base.run([certutil, "-d", database, "-N", "--empty-password"])
             for serial, (nickname, name) in enumerate(CERTIFICATES.items(), 1):
                 base.run([certutil, "-d", database, "-S", "-x", "-n", nickname,
                           "-s", f"CN={name}", "-t", "CT,,", "-v", "600",
-                          "-m", str(serial), "-z", f"{work}/noise"])
-            database.rename(path)
+                          "-m", str(serial), "-z", noise])
     return str(path)
 
 
