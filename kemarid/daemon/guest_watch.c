@@ -62,13 +62,33 @@ static enum kmr_run_state parse_run_state(const char *status)
             return (enum kmr_run_state)i;
         }
     }
-    return KMR_RUN_PAUSED; /* for example a standby, or a handover */
+    return KMR_RUN_PAUSED; /* for example a handover */
 }
 
 static void on_resumed(const struct kmr_virt_reply *reply, void *user)
 {
     (void)reply; /* libvirt may refuse if the domain already runs. */
     (void)user;
+}
+
+/*
+ * Returns true if the guest may never have run, and starts it if possible.
+ *
+ * A kemarid that dies between creating QEMU and resuming it leaves the run
+ * state "prelaunch". A standby inherits that state, but shows it only after its
+ * takeover. Only the owner may run the guest, so a later poll may have to.
+ */
+static bool awaits_start(struct kmr_vm *vm, const char *status)
+{
+    if (strcmp(status, "prelaunch") != 0) {
+        return strcmp(status, "inmigrate") == 0 ||
+               strcmp(status, "finish-migrate") == 0;
+    }
+    if (kmr_phase_is_owner(vm->pair.phase)) {
+        kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
+                              KMR_COMMAND_TIMEOUT_MS, on_resumed);
+    }
+    return true;
 }
 
 /*
@@ -96,20 +116,10 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
         kmr_qemu_on_power_off(vm);
         return;
     }
-    event.guest.state = parse_run_state(status);
-    if (strcmp(status, "prelaunch") == 0 &&
-        vm->pair.fault.run == KMR_RUN_UNKNOWN) {
-        /*
-         * The previous kemarid created this QEMU, but died before it resumed
-         * the guest. Resume it once it is known to be the owner, the one QEMU
-         * that may run the guest. That may be at a later poll.
-         */
-        if (kmr_phase_is_owner(vm->pair.phase)) {
-            kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_RESUME, NULL,
-                                  KMR_COMMAND_TIMEOUT_MS, on_resumed);
-        }
+    if (vm->pair.fault.run == KMR_RUN_UNKNOWN && awaits_start(vm, status)) {
         return;
     }
+    event.guest.state = parse_run_state(status);
     if (event.guest.state == KMR_RUN_IO_ERROR) {
         kmr_text_set(event.reason, sizeof(event.reason), guest->disk);
         event.guest.no_space = guest->no_space;

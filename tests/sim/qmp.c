@@ -64,7 +64,8 @@ static void query_run_state(struct sim *sim, unsigned n, int index)
             .subject = index,
         };
 
-        if (kmr_phase_is_owner(sim->node[n].pair.phase)) {
+        /* During a handover, QEMU reports "finish-migrate" instead. */
+        if (kmr_phase_is_owner(sim->node[n].pair.phase) && !inst->frozen) {
             sim_replica_on_boot(sim, index);
             sim_scheduler_defer(sim, n, &run);
         }

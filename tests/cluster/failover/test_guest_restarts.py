@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The guest reboots, panics or powers off. None of that causes a failover."""
+"""The guest boots, panics or powers off. None of that causes a failover."""
 
 import contextlib
 
 import pytest
 
-from kmrtest.lab import admin, cluster, pair
+from kmrtest.lab import admin, cluster, faults, pair
 from kmrtest.wait import assert_stays, wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -86,5 +86,21 @@ def test_guest_powers_off(vm):
     admin.wait_for_phase(vm.since_us, "BOOTING")
     pair.wait_protected()
     admin.assert_never_entered(vm.since_us, "TAKING_OVER")
+    admin.run("crm_resource --cleanup")
+    vm.start_client()
+
+
+def test_guest_that_has_not_started_boots_after_a_takeover(vm):
+    """This state, "prelaunch", also remains if kemarid dies during a boot."""
+    vm.verify()
+    boots = count_boots(vm.standby)
+    admin.run("virsh suspend vm0", vm.primary)
+    admin.run("virsh reset vm0", vm.primary)
+    # Meanwhile, the standby's kemarid polls its own QEMU's run state.
+    assert_stays("vm0 is protected", pair.roles, 6, 1)
+    faults.signal_qemu(vm.primary)
+    wait_for("the guest to boot", lambda: count_boots(vm.standby) > boots,
+             120, 0.5)
+    pair.wait_protected()
     admin.run("crm_resource --cleanup")
     vm.start_client()
