@@ -291,6 +291,7 @@ static void answer_boot(struct sim *sim)
         if (n == best || !event.force_boot.keep_others) {
             consent(replica);
         } else if (!is_certain(&sim->node[best]) ||
+                   sim->node[best].replica.store.meta.outdated ||
                    replica->store.meta.crashed) {
             /* The new timeline cannot prove that it descends from this one. */
             replica->image.doubtful = replica->backup.doubtful = true;
