@@ -302,7 +302,9 @@ void sim_libvirt_kill_abandoned(struct sim *sim, unsigned n)
     }
     sim_trace_log(sim, "%s i%u appeared after its start was abandoned",
                   node->name, sim->insts[node->qemu].id);
-    if (!known && !sim->faults.files && !node->write_failed) {
+    /* Only the state file remembers the abandoned starts. */
+    if (!known && !sim->faults.files && !sim->faults.disasters &&
+        !node->write_failed) {
         sim_world_fail(sim, "invariant 12: %s does not know i%u", node->name,
                        sim->insts[node->qemu].id);
     }
