@@ -2,6 +2,7 @@
 """kmrtest's plugins select, judge and report tests correctly."""
 
 import shutil
+import subprocess
 
 import pytest
 
@@ -107,6 +108,22 @@ def test_another_machine_continues_from_the_report(run, pytester, monkeypatch):
     assert continue_in("same") == 3
     (pytester.path / "manifest").write_text("2  kemarid/main.c")
     assert continue_in("changed") == 4
+
+
+def test_small_fix_does_not_restart_a_run(run, pytester, monkeypatch):
+    monkeypatch.setenv("KEMARI_REPOSITORY", str(pytester.path))
+    for tag, test in (("old", "qemu_killed"), ("large", "node_fenced"),
+                      ("small", "restore")):
+        monkeypatch.setenv("KEMARI_REVISION", subprocess.check_output(
+            "git init -q && git -c user.name=a -c user.email=a@example.org "
+            f"commit -q --allow-empty -m {tag} && git tag {tag} && "
+            "git rev-parse --short HEAD", shell=True, text=True).strip())
+        run(TIERED, f"--only={test}")
+    (pytester.path / "manifest").write_text("2  kemarid/main.c")
+    left = run(TIERED, "--resume", "--since=large", "--list").stdout.str()
+    assert [word for word in left.split() if "/" in word] == [
+        "sample/qemu_killed", "sample/campaign"]
+    assert "--since: " in run(TIERED, "--resume", "--since=typo").stderr.str()
 
 
 def test_names_select_tests(run):

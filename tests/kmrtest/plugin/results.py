@@ -11,6 +11,7 @@ import collections
 import json
 import os
 import re
+import subprocess
 import time
 from pathlib import Path
 
@@ -37,6 +38,9 @@ def pytest_addoption(parser):
                     "unless their inputs have changed")
     group.addoption("--reported", type=Path, metavar="FILE",
                     help="with --resume, also use the results of this report")
+    group.addoption("--since", metavar="REVISION",
+                    help="with --resume, also leave out what has passed on "
+                    "this Git revision or a later one, whatever has changed")
     group.addoption("--budget", type=float, metavar="MINUTES",
                     help="fail if the run takes longer")
 
@@ -77,6 +81,26 @@ def present_result(record, file):
     return "passed" if valid else "outdated"
 
 
+def commits_since(revision):
+    """Returns the IDs of a commit and of its descendants up to HEAD."""
+    def rev_list(*arguments):
+        done = subprocess.run(
+            ["git", "-c", "safe.directory=*", "-C", build.REPOSITORY,
+             "rev-list", *arguments, "--"], capture_output=True, text=True)
+        if done.returncode != 0:
+            raise pytest.UsageError(f"--since: {done.stderr.strip()}")
+        return done.stdout.split()
+
+    return (rev_list("-1", revision)
+            + rev_list("--ancestry-path", f"{revision}..HEAD"))
+
+
+def passed_on(record, commits):
+    revision = record["revision"].removesuffix("-dirty")
+    return (record["result"] in ("passed", "outdated")
+            and any(commit.startswith(revision) for commit in commits))
+
+
 def passed_before(config):
     """Returns the report_key() of each test that a resumed run leaves out."""
     if not config.option.resume:
@@ -85,8 +109,10 @@ def passed_before(config):
     records = read_report(report.read_text()) if report else {}
     records.update((report_key(test), record)
                    for test, record in load(config).items())
+    commits = commits_since(config.option.since) if config.option.since else []
     return {(file, name) for (file, name), record in records.items()
-            if present_result(record, file) == "passed"}
+            if present_result(record, file) == "passed"
+            or passed_on(record, commits)}
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -182,7 +208,7 @@ class Recorder:
         # A run that ends with an error must not read as "0 failed".
         failed = max(self.counts["failed"], int(self.session.exitstatus != 0))
         if self.resumed:
-            self.print(f"{self.resumed} tests had passed earlier, and their "
-                       "inputs are unchanged.")
+            self.print(f"{self.resumed} tests had passed earlier, and were "
+                       "not repeated.")
         self.print(f"{self.counts['passed']} passed, {failed} failed, "
                    f"{self.counts['skipped']} skipped")
