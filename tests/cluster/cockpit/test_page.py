@@ -207,7 +207,9 @@ def test_spare(page):
     spares.configure_all(f"[replication {VM}]", "spare = yes")
     node = spares.wait(vm=VM)["spare"]["node"]
     page.wait(f"[data-lane={node}] .mark.spare", "Spare")
-    page.wait("body", " s behind")
+    page.click(f"{ROW} [aria-label=Details]")
+    page.wait(".vm-details", " ms behind")
+    page.click(f"{ROW} [aria-label=Details]")
     spares.configure_all()
 
 
