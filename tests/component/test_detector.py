@@ -86,6 +86,13 @@ def test_double_run_is_found(record, events):
     assert double_runs() > 0
 
 
+def test_only_an_exact_copy_may_be_late(record, workdir):
+    record([(1, "node2", MAC)])
+    (workdir / "guest-node1.pcap").write_bytes(
+        PCAP_HEADER + pcap_record(2, MAC) + pcap_record(3, MAC)[:-1] + b"x")
+    assert detector.distinct_frames(MAC) == [(1000, "node2"), (3000, "node1")]
+
+
 def test_last_output_of_all_counts(record):
     record(GOOD + [(41000, "node2", MAC)])
     assert double_runs() == 1

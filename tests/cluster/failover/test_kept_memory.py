@@ -10,7 +10,8 @@ import time
 
 import pytest
 
-from kmrtest.lab import admin, cluster, disks, faults, ledger, net, pair
+from kmrtest.lab import (admin, cluster, detector, disks, faults, ledger, net,
+                         pair)
 from kmrtest.lab.spares import ThreeHostVM
 from kmrtest.wait import now_us, wait_for
 
@@ -83,6 +84,7 @@ def test_memory_is_reused_after_each_fault(vm):
     admin.pcs(f"node standby {vm.third}")
     for fault in hand_over, kill_standby, pause_primary, cut_link:
         assert_memory_is_reused(vm, fault)
+    vm.verify(detector.distinct_frames)
 
 
 @pytest.mark.disks("replicated")

@@ -11,11 +11,10 @@ import struct
 from kmrtest.lab.base import LOGS, RECORDS, LabError, address, nodes, number_of
 
 
-def frames_of(node, mac):
-    """Returns the times, in microseconds, of a node's frames from `mac`."""
+def _read_frames(node, mac):
     path = f"{RECORDS}/guest-{node}.pcap"
     wanted = bytes.fromhex(mac.replace(":", ""))
-    times = []
+    frames = []
     with open(path, "rb") as file:
         header = file.read(24)
         if len(header) < 24 or header[:4] != b"\x4d\x3c\xb2\xa1":
@@ -24,19 +23,37 @@ def frames_of(node, mac):
             sec, nsec, kept, _ = struct.unpack("<IIII", head)
             data = file.read(kept)
             if len(data) == kept and data[6:12] == wanted:
-                times.append(sec * 1000000 + nsec // 1000)
+                frames.append((sec * 1000000 + nsec // 1000, data))
     log = f"{LOGS}/record-{node}.log"
     if os.path.exists(log):
         with open(log, encoding="utf-8") as file:
             if "frames lost" in file.read():
                 raise LabError(f"{log}: the record has holes")
-    return times
+    return frames
+
+
+def frames_of(node, mac):
+    """Returns the times, in microseconds, of a node's frames from `mac`."""
+    return [time for time, _ in _read_frames(node, mac)]
 
 
 def all_frames(mac):
     """Returns (time, node) for each frame from `mac`, sorted by time."""
     return sorted((time, node) for node in nodes()
                   for time in frames_of(node, mac))
+
+
+def distinct_frames(mac):
+    """Returns all_frames(), without exact copies of earlier frames.
+
+    A stalled primary that is not fenced may wake up, and release acknowledged
+    frames. The new primary has sent the same ones from its checkpoint.
+    """
+    first = {}
+    for time, data, node in sorted((*frame, node) for node in nodes()
+                                   for frame in _read_frames(node, mac)):
+        first.setdefault(data, (time, node))
+    return list(first.values())
 
 
 def all_writes(export):

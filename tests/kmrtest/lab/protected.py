@@ -120,7 +120,7 @@ class ProtectedVM:
         self.client.wait_for_answers()
         assert_recovers(on, self.name)
 
-    def verify(self):
+    def verify(self, read_frames=detector.all_frames):
         """Stops the client. Asserts no loss, and no second running guest.
 
         Each node that has taken over meanwhile must be up, because its events
@@ -132,7 +132,7 @@ class ProtectedVM:
         client.verify()
         owners = [self.primary]
         pair.add_owners(owners, pair.events(self.name), self.since_us)
-        frames = detector.all_frames(mac(self.name))
+        frames = read_frames(mac(self.name))
         detector.assert_no_double_run(frames, owners, self.since_us)
         if self.kind == "shared":  # Only the lab's storage server has a log.
             writes = detector.all_writes(self.name)
