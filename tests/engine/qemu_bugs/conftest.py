@@ -20,7 +20,7 @@ STOCK = "KEMARI_QEMU_STOCK"
 def pytest_runtest_setup(item):
     """Builds stock QEMU. A fixture would do that on the nested KVM host."""
     if STOCK not in os.environ and any(
-            other.path == item.path and other.name.endswith("[stock]")
+            other.path == item.path and "[stock" in other.name
             for other in item.session.items):
         os.environ[STOCK] = subprocess.check_output(
             [build.TOP / "qemu-patches/build", "--pristine"],

@@ -54,8 +54,9 @@ class InnerRun:
             directory = stack.enter_context(tempfile.TemporaryDirectory())
             command = [*PYTEST, *nodeids, f"--results={directory}/results",
                        f"--seed={config.option.seed}"]
-            if config.option.runs:
-                command.append(f"--runs={config.option.runs}")
+            for name in "runs", "repeat":
+                if count := config.getoption(name):
+                    command.append(f"--{name}={count}")
             self.host = nested.Host(directory, command, model, config.rootpath)
             stack.callback(self.host.close)
             self.close = stack.pop_all().close
