@@ -13,8 +13,8 @@ from kmrtest import build
 from kmrtest.engine import bare_metal, two_vcpus
 from kmrtest.engine.bare_metal import counters, wait_progress
 from kmrtest.engine.machine import PAGE
-from kmrtest.engine.migration import (migrate, save, switchover, wait_migrated,
-                                      wait_status)
+from kmrtest.engine.migration import (BANDWIDTH, migrate, save, switchover,
+                                      wait_migrated, wait_status)
 from kmrtest.engine.qtest import INCOMING, TIMEOUT_S
 from kmrtest.engine.two_vcpus import CMD_COALESCED, CMD_INIT, CMD_SIPI, CMD_SMI
 from kmrtest.qmp import QemuError
@@ -209,16 +209,14 @@ def test_unflushed_ring(qemu, firmware, workdir, bug):
                   f"loader,file={workdir}/data,addr={1 << 20},force-raw=on")
     guest.prepare_coalesced_writes()
     source, target = guest.primary, guest.start_target()
-    # The start of a migration flushes the ring, so the writes must come later.
-    # The data does not fit into the socket of a frozen target.
-    uri = "unix:" + qemu.path("stream")
-    target.command("migrate-incoming", uri=uri)
-    target.freeze()
-    source.command("migrate-set-parameters", downtime_limit=0)
-    source.command("migrate", uri=uri)
+    migrate(qemu, source, target, bandwidth=PAGE)
     wait_status(source, "active")
+    # The start of a migration flushes the ring. So does the RCU callback that
+    # frees the old memory map, and a failed device_add waits for that.
+    with pytest.raises(QemuError):
+        source.command("device_add", driver="none")
     guest.send(CMD_COALESCED)
-    target.thaw()
+    source.command("migrate-set-parameters", max_bandwidth=BANDWIDTH)
     wait_migrated(source, target)
     guest.primary = target
     with bug():
