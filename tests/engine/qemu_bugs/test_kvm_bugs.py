@@ -204,6 +204,7 @@ def test_parked_smi(qemu, firmware, bug):
 
 def test_unflushed_ring(qemu, firmware, workdir, bug):
     """A migration loses the writes in KVM's coalesced MMIO ring."""
+    # At a low bandwidth, this data keeps the migration from completing.
     (workdir / "data").write_bytes(b"x" * (1 << 20))
     guest = Guest(qemu, firmware, *two_vcpus.E1000, "-device",
                   f"loader,file={workdir}/data,addr={1 << 20},force-raw=on")
