@@ -5,6 +5,7 @@
 """
 
 import re
+import struct
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,10 @@ pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1800)]
 
 # A peer must not be able to allocate memory that it does not fill.
 OPTIONS = "-timeout=60", "-rss_limit_mb=768", "-malloc_limit_mb=16"
+
+# A zstd frame with one byte, and a frame of zstd 0.7 with a window of 128 MiB
+SHORT_FRAME = bytes.fromhex("28b52ffd 20 01 090000") + b"K"
+LEGACY_FRAME = bytes.fromhex("27b52ffd 00 88 400001") + b"K"
 
 
 @pytest.fixture(scope="module")
@@ -54,6 +59,17 @@ def test_corpus_has_each_kind_of_message(fuzzer, workdir):
     inputs = sorted(Path(f"{fuzzer}-corpus").iterdir())
     assert inputs
     assert " 0 " not in accepted(run(fuzzer, *OPTIONS, *inputs, cwd=workdir))
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("fuzzer", ["delta"], indirect=True)
+@pytest.mark.parametrize("before", [[], [SHORT_FRAME]], ids=["first", "second"])
+def test_legacy_zstd_frame_allocates_no_window(fuzzer, workdir, before):
+    """The target fills in the checksum of each chunk."""
+    stream = workdir / "stream"
+    stream.write_bytes(b"".join(struct.pack(">II", len(frame), 0) + frame
+                                for frame in [*before, LEGACY_FRAME]))
+    run(fuzzer, *OPTIONS, stream, cwd=workdir)
 
 
 @pytest.mark.ci

@@ -16,6 +16,8 @@
 /*
  * A guest copies most data within its RAM, so the window spans several
  * checkpoints.  The standby refuses a larger one, which bounds its memory.
+ * libzstd ignores that limit for a frame in a legacy format, so the standby
+ * accepts only one frame, and checks its format.
  */
 #define WINDOW_LOG 22
 
@@ -62,6 +64,11 @@ size_t kemari_decompress(const KemariChunk *chunk, void *data, Error **errp)
         return 0;
     }
     if (!decoder) {
+        if (in.size < sizeof(uint32_t) ||
+            ldl_le_p(chunk->data) != ZSTD_MAGICNUMBER) {
+            error_setg(errp, "the compressed stream has an unknown format");
+            return 0;
+        }
         decoder = ZSTD_createDCtx();
         if (!decoder) {
             error_setg(errp, "there is no memory to decompress the stream");
@@ -72,6 +79,8 @@ size_t kemari_decompress(const KemariChunk *chunk, void *data, Error **errp)
     ret = ZSTD_decompressStream(decoder, &out, &in);
     if (ZSTD_isError(ret)) {
         why = ZSTD_getErrorName(ret);
+    } else if (!ret) {
+        why = "its frame has ended";
     } else if (!out.pos || out.pos == out.size || in.pos < in.size) {
         why = "a chunk is empty or too large";
     } else {

@@ -1,7 +1,7 @@
 /*
  * Kemari: compression of the primary's side of the stream
  *
- * The bytes form one zstd stream, so a checkpoint can refer to earlier ones.
+ * The bytes form one zstd frame, so a checkpoint can refer to earlier ones.
  * It is sent in chunks, each of which is flushed.  The checksum of zstd would
  * come only at the end of the stream, so each chunk has its own.
  *
