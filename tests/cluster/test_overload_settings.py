@@ -40,7 +40,8 @@ def vm_class():
 
 def wait_without_overload(node):
     def settled():
-        *_, last = (each for each in pair.events() if each["from"] != "memory")
+        # Reports on memory and disks can follow the last change of the phase.
+        *_, last = (each for each in pair.events() if each["to"].isupper())
         if last["to"] != "PROTECTED" or now_us() < last["mono_us"] + SETTLE_US:
             return None
         engine = pair.qmp(node, "query-kemari")
