@@ -453,7 +453,10 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_text(walk, msg->address, sizeof(msg->address));
         walk_u32(walk, &msg->staging_mib);
         if (walk->version >= 18) {
-            walk_bool(walk, &(bool){ false }); /* reserved */
+            bool reserved = false;
+
+            walk_bool(walk, &reserved);
+            walk->bad |= reserved;
             walk_u8(walk, &msg->sync_channels);
             walk_bool(walk, &msg->compares_ram);
         }

@@ -283,7 +283,8 @@ static void test_corrupted_byte(void **state)
         for (size_t at = 0; at < len; at++) {
             uint8_t was = buf[at];
 
-            for (int value = 0; value < 256; value += 5) {
+            /* Flags and enums have small values, so none is left out. */
+            for (int value = 0; value < 256; value += value < 10 ? 1 : 5) {
                 buf[at] = (uint8_t)value;
                 decodes(buf, len);
             }
