@@ -103,17 +103,20 @@ class Checks:
 
     def move_standby(self, host):
         def is_moving(pair):
-            # kemarid ignores the request while it avoids that host.
+            # The request expires unless it is repeated.
             if same := vm.has_same_standby(pair):
-                cluster.request("move-standby", vm.name, host)
+                cluster.request(*move)
             return not same
 
         vm = self.vm
         if vm.standby == host:
             return
+        move = ("move", vm.name, f"from={vm.standby}",
+                f"id={vm.standby_instance}", f"to={host}")
         with self.under_load("move-standby", f"Move the standby to {host}"):
             vm.wait(f"{host} to accept a standby", is_moving)
             vm.settle(vm.primary)
+            cluster.request(*move, "cancel=1")
             if vm.standby != host:
                 raise Failure(f"{host} cannot run the standby; see the "
                               "report's events")

@@ -89,7 +89,7 @@ class VM:
         # The guest's kernel needs the rest.
         self.used_mib = (options.memory - 160) * 3 // 4
         self.primary = options.hosts[0]
-        self.standby = self._standby_instance = None
+        self.standby = self.standby_instance = None
         self._signals = signals
         self._others = {pair["name"] for pair
                         in cluster.request("status")["pairs"]
@@ -164,7 +164,7 @@ class VM:
 
     def has_same_standby(self, pair):
         return (pair["state"] == "protected" and pair["standby"]
-                and pair["standby"]["instance"] == self._standby_instance)
+                and pair["standby"]["instance"] == self.standby_instance)
 
     def check_undisturbed(self):
         if not self.has_same_standby(self.status()):
@@ -179,7 +179,7 @@ class VM:
             and pair["network"]["state"] in ("ok", "unchecked")))
         self.primary = pair["primary"]["node"]
         self.standby = pair["standby"]["node"]
-        self._standby_instance = pair["standby"]["instance"]
+        self.standby_instance = pair["standby"]["instance"]
         if self.primary != primary:
             raise Failure(f"the guest runs on {self.primary}, not on {primary}")
         self.wait(f"Pacemaker to promote {primary}", lambda _:
