@@ -46,15 +46,20 @@ def switch(source, target):
     target.guest.wait_running()
 
 
-def test_vm_leaves_and_returns(on_failure):
+@pytest.fixture
+def sites(on_failure):
     with two_sites.running(VM, first_options=nfs.ONE_CLIENT) as sites:
         on_failure(sites.keep_evidence)
-        a, b = sites
-        deploy(sites)
-        for version in nfs.VERSIONS:
-            use_version(a, version)
-            switch(a, b)
-            switch(b, a)
-        a.net.degrade("node1", "storage", ["delay=50", "loss=1"])
+        yield sites
+
+
+def test_vm_leaves_and_returns(sites):
+    a, b = sites
+    deploy(sites)
+    for version in nfs.VERSIONS:
+        use_version(a, version)
         switch(a, b)
         switch(b, a)
+    a.net.degrade("node1", "storage", ["delay=50", "loss=1"])
+    switch(a, b)
+    switch(b, a)
