@@ -100,7 +100,7 @@ class Lifecycle:
         backup = Backup(self.primary, self.ledgers)
         assert f"{kind} backup" in backup.printed
         assert "crash-consistent" not in backup.printed
-        assert not pair.transitions(since_us), "the VM must stay protected"
+        assert not pair.disturbances(since_us), "the VM must stay protected"
         self.record(f"{kind}_backup_mib", backup.mib)
         return backup
 

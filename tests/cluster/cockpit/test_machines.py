@@ -76,7 +76,7 @@ def count_on_console(node, text):
 
 def assert_undisturbed(vm):
     vm.client.wait_for_answers()
-    assert not pair.transitions(vm.since_us)
+    assert not pair.disturbances(vm.since_us)
     assert pair.roles() == (vm.primary, vm.standby)
 
 
@@ -140,7 +140,7 @@ def test_force_reboot_keeps_the_standby(vm, page):
     wait_for("the guest to boot",
              lambda: count_on_console(vm.primary, "ready on port") > boots,
              180, 1)
-    assert not pair.transitions(vm.since_us)
+    assert not pair.disturbances(vm.since_us)
     vm.start_client()
 
 

@@ -106,7 +106,7 @@ class Run:
 def qualify(request, lab, vm, final_check):
     def assert_unchanged():
         assert_state(before)
-        assert [event for event in pair.transitions(vm.since_us)
+        assert [event for event in pair.disturbances(vm.since_us)
                 if event["node"] != vm.third] == []  # That one may be fenced.
         assert pair.failed_actions() == []
 

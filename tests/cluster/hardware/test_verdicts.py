@@ -138,7 +138,7 @@ def test_promoting_a_node_without_a_standby_does_nothing(vm, mced):
         crm_resource --wait""")
     protected.wait_stable()
     assert pair.sides() == (vm.primary, vm.standby)
-    assert not pair.transitions(at_us)
+    assert not pair.disturbances(at_us)
     pair.shell(vm.primary, "crm_resource --clear --resource vm0-clone")
 
 

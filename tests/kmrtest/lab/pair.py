@@ -174,6 +174,15 @@ def transitions(since_us, *states, vm="vm0", reason=""):
             and reason in event["reason"]]
 
 
+def disturbances(since_us):
+    """Returns the events since `since_us` that a stable pair does not have.
+
+    kemarid polls the disks, so it can report them in sync after PROTECTED.
+    """
+    return [event for event in transitions(since_us)
+            if (event["from"], event["to"]) != ("disk", "in-sync")]
+
+
 def wait_protected_again(since_us):
     """Waits for protection by a standby that is newer than `since_us`."""
     wait_for("a new standby to be in sync",
