@@ -4,6 +4,8 @@
 See docs/operate/changes.md.
 """
 
+import json
+
 import pytest
 
 from kmrtest.lab import cluster, configure, devices, disks, faults
@@ -94,6 +96,24 @@ def test_removed_devices_stay_away(vm):
     change(vm, "cd vm0 sda --eject")
     found = assert_survives_takeover_and_boot(vm)
     assert not found.keys() & {SECOND, "vdc"} and not found["sda"]
+
+
+@pytest.mark.disks("replicated")
+def test_open_tray_takes_a_cd_after_a_takeover(vm):
+    """The new primary's libvirt has not seen the tray open."""
+    drive, = (each for each in pair.qmp(vm.primary, "query-block")
+              if each["removable"])
+    pair.on(vm.primary, "virsh", "qemu-monitor-command", "vm0", json.dumps(
+        {"execute": "blockdev-open-tray", "arguments": {"id": drive["qdev"]}}))
+    vm.client.wait_for_answers()  # A checkpoint now has the open tray.
+    faults.signal_qemu(vm.primary)
+    vm.assert_recovers(on=vm.standby)
+    vm.start_client()
+    assert any(each.get("tray_open")
+               for each in pair.qmp(vm.primary, "query-block"))
+    iso = devices.iso("after_takeover")
+    change(vm, f"cd vm0 sda {iso}")
+    assert devices.listed(vm.primary, "vm0")["sda"] == iso
 
 
 @pytest.mark.disks("replicated")
