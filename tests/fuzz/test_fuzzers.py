@@ -77,5 +77,6 @@ def test_mutations(fuzz):
     fuzz(30)
 
 
-def test_many_mutations(fuzz, runs):
-    fuzz(runs or 500)
+def test_many_mutations(fuzzer, fuzz, runs):
+    # delta is much slower than the others, and would exceed the timeout.
+    fuzz(runs or (100 if fuzzer.name == "delta" else 500))
