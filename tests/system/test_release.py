@@ -82,6 +82,7 @@ def test_update_reads_the_security_archive(tmp_path):
     assert "trixie-security/main Sources" in log
 
 
+@pytest.mark.ci
 def test_refusals(checkout, tmp_path):
     def refusal(key=KEY):
         return run(checkout / "packaging/release", "--key", key,
