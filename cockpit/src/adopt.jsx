@@ -17,6 +17,10 @@ const OPTIONS = {
         "Reboot the guest",
         "Without this, the adoption is refused if the guest has to reboot.",
     ],
+    "--save": [
+        "Pause the guest while its memory is saved and restored",
+        "Without this, the adoption is refused if a live migration is impossible.",
+    ],
     "--allow-guest-changes": [
         "Allow changes that the guest can see",
         "An example is the replacement of QXL video.",

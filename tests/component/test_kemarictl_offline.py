@@ -70,6 +70,20 @@ def test_man_page_has_all_commands_and_options():
             assert option in section
 
 
+@cases("file, omitted",
+       ansible=("cluster-configs/ansible/roles/kemari/meta/argument_specs.yml",
+                ()),
+       cockpit=("cockpit/src/adopt.jsx", ("--disks=",)))
+def test_front_end_has_the_options_of_adopt(file, omitted):
+    """Without a terminal, only an option can give adopt a consent."""
+    def options(text):
+        return {option for option in re.findall(r"--[a-z][a-z=-]+", text)
+                if not option.startswith(("--dry-run", *omitted))}
+
+    assert (options((build.TOP / file).read_text())
+            == options(kemarictl("adopt", "--help")))
+
+
 def test_help_hides_internal_commands():
     assert {"start", "stop"} < set(commands("--help"))
     assert not {"resource", "node-task", "evacuate"} & set(commands("--help"))

@@ -26,6 +26,7 @@ VM = "small0"
 ROW = f"[data-vm={VM}]"
 MAX_AGE_S = 10
 HOSTILE = "<img src=x onerror=alert(1)>$(id);'"
+PREALLOCATED = "<memoryBacking><allocation mode='immediate'/></memoryBacking>"
 # Only these parts say something about the present.
 CLAIMS = ":is(#verdict, #hosts, .state) [aria-label=ok], .mark"
 SPAWN = """cockpit.spawn(arguments[0], {superuser: arguments[1], err: "out"})
@@ -218,9 +219,13 @@ def test_adoption_outlives_its_session(page, server):
     guest.define()
     guest.install(NODE)
     guest.qemu_io(NODE, "write 32M 32M")  # Holes would take no time below.
+    pair.on(NODE, "sed", "-i", f"s|<vcpu>|{PREALLOCATED}&|", guest.xml)
     pair.shell(NODE, f"virsh define {guest.xml}; virsh start plain")
     page.click("button", "Adopt a VM")
     page.wait("#domain:enabled").send_keys("plain")
+    page.wait("[role=dialog]", "cannot be migrated live")
+    page.click("#adopt--save")
+    page.wait("[role=dialog]", "adopt plain --save")
     page.wait("[role=dialog]", "The checks have passed")
     with wrapped("adopt", "echo held; until [ -e /run/go ]; do sleep 1; done"):
         page.click("#confirm")

@@ -160,6 +160,7 @@ def test_several_vms_are_adopted_with_sudo(lab):
         guest.install(node)
         pair.shell(node, f"virsh define {guest.xml}; virsh start {guest.name}")
     vms = [{"name": guest.name, "node": node} for node, guest in guests.items()]
+    vms[0]["adopt_options"] = ["--save", "--allow-host-network"]
 
     assert project.play("site.yml", kemari_vms=vms) == len(vms)
 

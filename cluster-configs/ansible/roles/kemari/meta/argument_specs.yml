@@ -127,7 +127,9 @@ argument_specs:
             elements: str
             choices:
               - --allow-guest-changes
+              - --allow-host-network
               - --disks=replicated
               - --disks=reserved
               - --disks=shared
               - --reboot
+              - --save

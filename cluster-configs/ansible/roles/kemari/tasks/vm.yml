@@ -27,7 +27,7 @@
         creates: /etc/libvirt/qemu/{{ __kemari_vm.name }}.xml
       register: __kemari_define
 
-# Without a terminal, adopt refuses a reboot instead of asking for it.
+# Without a terminal, adopt refuses a reboot or a save instead of asking.
 - name: Adopt {{ __kemari_vm.name }}
   ansible.builtin.command:
     cmd: >-
