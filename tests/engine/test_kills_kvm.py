@@ -66,6 +66,7 @@ def test_host_memory_error(boot_guest, run_scenario, settings):
         run.work()
         frame = primary.random_frame(pair.config.memory_mib << 20, run.rng)
         run.mark_fault()
+        primary.allow_crash()  # The page may belong to the guest's kernel.
         CORRUPT_PFN.write_text(f"{frame:#x}\n")
         try:
             primary.wait_state("memory-lost")

@@ -48,6 +48,7 @@ class Machine(Monitor):
         self.bitmap_events = []  # the data of each KEMARI_BITMAP_FILE
         self._prefix = prefix = os.path.join(directory, name)
         self.console = prefix + ".console"
+        self._console_end = None
         self.side = 0
         with open(prefix + ".stderr", "w") as stderr:
             # The test workload's load=port writes to the second serial port.
@@ -265,10 +266,14 @@ class Machine(Monitor):
         """Waits until the guest prints `text` once more."""
         self.wait_console(text, timeout, self.console_text().count(text) + 1)
 
+    def allow_crash(self):
+        """Makes console_errors() ignore what the guest prints from now on."""
+        self._console_end = len(self.console_text())
+
     def console_errors(self):
         """Returns the lines of the console that report an error."""
-        return [line for line in self.console_text().splitlines()
-                if CONSOLE_ERRORS.search(line)]
+        lines = self.console_text()[:self._console_end].splitlines()
+        return [line for line in lines if CONSOLE_ERRORS.search(line)]
 
 
 def assert_same_memory(one, other, mib):
