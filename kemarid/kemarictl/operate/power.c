@@ -73,7 +73,9 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
     printf("Plan: %s %s.\n", vm->name,
            vm->resource.active ? "shuts down, and stays off" : "stays off");
     if (vm->primary[0]) {
-        puts("If it ignores the power button, it is killed after shutdown_ms.");
+        printf("It is killed if it still runs after three quarters of the "
+               "resource's %s timeout.\n",
+               vm->resource.clone[0] ? "demote" : "stop");
     }
     return 0;
 }
