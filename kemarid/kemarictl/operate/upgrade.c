@@ -135,6 +135,14 @@ static int check_handover(const struct kmr_ctl_vm *vm, char **ret_error)
                             ? kmr_ctl_pair_status_mismatch(vm->pair)
                             : kmr_ctl_pair_status_network_fault(vm->pair);
 
+    if (!*kmr_ctl_pair_status_mismatch(vm->pair) &&
+        kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
+        return kmr_ctl_error_set(
+            ret_error, -EIO,
+            "%s; to get the new build of its QEMU release anyway, run this "
+            "twice: kemarictl handover %s",
+            fault, vm->name);
+    }
     return *fault ? kmr_ctl_error_set(ret_error, -EIO, "%s", fault) : 0;
 }
 
@@ -147,6 +155,11 @@ static int check_pair(const struct kmr_ctl_operation *op, char **ret_error)
         kmr_ctl_pair_status_is(vm->pair, "failed")) {
         return kmr_ctl_error_set(ret_error, -EAGAIN, "it has no standby: %s",
                                  kmr_ctl_pair_status_reason(vm->pair));
+    }
+    if ((!runs_target(op, "standby") || !runs_target(op, "primary")) &&
+        !kmr_ctl_pair_status_network_is_pending(vm->pair) &&
+        (err = check_handover(vm, ret_error))) {
+        return err;
     }
     /* The node of each QEMU that is replaced has to admit a new standby. */
     if ((!runs_target(op, "standby") &&

@@ -5,7 +5,8 @@ import pytest
 
 from kmrtest import build
 from kmrtest.engine import series
-from kmrtest.lab import admin, base, cluster, emulators, faults, pair, spares
+from kmrtest.lab import (admin, base, cluster, emulators, faults, ledger, pair,
+                         spares)
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us, wait_for
 
@@ -75,6 +76,30 @@ def test_security_update(vm):
     assert len(pair.transitions(vm.since_us, "INVITING",
                                 reason="to the spare")) == 2
     assert "old emulator" not in pair.output(vm.third, "kemarictl status")
+
+
+class NatVM(ledger.LedgerVM):
+    def create(self):
+        nic = "<interface type='user'><model type='virtio'/></interface>"
+        for node in ledger.NODES:
+            pair.on(node, "sed", "-i", f"s|</devices>|{nic}&|", self.xml)
+        super().create()
+
+
+def test_two_handovers_upgrade_a_guest_behind_nat(vm):
+    ledger.assemble()
+    guest = NatVM("nat")
+    guest.deploy()
+    emulators.install(build.emulator())
+    for command in "upgrade nat --dry-run", "upgrade nat":
+        pair.assert_kemarictl(vm.third, command, 1, "kemarictl handover nat")
+
+    for command in ["handover nat", "protect nat"] * 2:
+        pair.assert_kemarictl(vm.third, command, 0)
+
+    assert_upgrades(vm.third)
+    guest.write()
+    guest.delete()
 
 
 def test_failed_update_falls_back_to_the_previous_build(vm, tmp_path):
