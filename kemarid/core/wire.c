@@ -323,6 +323,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_u8(walk, &pair->stream.period_ms);
         kmr_wire_spare_status(walk, &pair->spare);
         walk_network(walk, &pair->spare_network);
+        walk_text(walk, pair->resource, sizeof(pair->resource));
     }
     end_part(walk, part);
 }

@@ -142,6 +142,8 @@ struct kmr_node_health {
     char replication_address[KMR_NODE_MAX];
 };
 
+#define KMR_RESOURCE_MAX 128 /* with the NUL */
+
 /* One node's status of one VM, in a STATUS message. */
 struct kmr_pair_status {
     char vm[KMR_VM_MAX];
@@ -174,6 +176,7 @@ struct kmr_pair_status {
     bool no_space;                 /* likewise */
     struct kmr_spare_status spare;
     struct kmr_network_report spare_network; /* the owner's, toward the spare */
+    char resource[KMR_RESOURCE_MAX];         /* its ID in Pacemaker, or "" */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */

@@ -172,6 +172,18 @@ const struct kmr_pair_status *kmr_status_of_member(const struct kmr_vm *vm,
     return vm->status->members[member];
 }
 
+const char *kmr_status_resource(const struct kmr_vm *vm)
+{
+    for (unsigned i = 0; !vm->resource[0] && i < KMR_GROUP_MAX; i++) {
+        const struct kmr_pair_status *status = vm->status->members[i];
+
+        if (status && status->resource[0]) {
+            return status->resource;
+        }
+    }
+    return vm->resource;
+}
+
 const struct kmr_pair_status *kmr_status_of_instance(const struct kmr_vm *vm,
                                                      const char *id)
 {
@@ -251,6 +263,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
     add_storage_fault(vm, ret);
+    strcpy(ret->resource, vm->resource);
     ret->since_us = kmr_persist_since_us(vm);
     ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());
     ret->binary = kmr_qemu_binary_running(vm);

@@ -85,6 +85,12 @@ void kmr_status_set_member(struct kmr_vm *vm, unsigned member,
 const struct kmr_pair_status *kmr_status_of_member(const struct kmr_vm *vm,
                                                    unsigned member);
 
+/*
+ * Returns the ID of the VM's resource, or "". A node on which Pacemaker never
+ * runs the agent, such as a vote-only one, learns it from its peers.
+ */
+const char *kmr_status_resource(const struct kmr_vm *vm);
+
 /* Returns the last report from the node of the instance `id`, or NULL. */
 const struct kmr_pair_status *kmr_status_of_instance(const struct kmr_vm *vm,
                                                      const char *id);

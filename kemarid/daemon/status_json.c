@@ -267,8 +267,9 @@ static json_t *pair_json(struct kmr_vm *vm)
         " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I,"
         " s:b, s:o, s:o, s:o, s:b, s:i, s:o, s:o}",
         "name", kmr_json_text(vm->pair.vm), "resource",
-        kmr_json_text(vm->resource), "state", kmr_vm_state_text(view.state),
-        "since", since[0] ? json_string(since) : json_null(), "progress",
+        kmr_json_text(kmr_status_resource(vm)), "state",
+        kmr_vm_state_text(view.state), "since",
+        since[0] ? json_string(since) : json_null(), "progress",
         view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)sender->progress,
         "reason", kmr_json_text(cause->reason), "generation",
         (json_int_t)best->record.generation, "transport", transport_json(&view),

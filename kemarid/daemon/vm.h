@@ -38,7 +38,7 @@ struct kmr_vm {
 
     /* Each of these strings is empty while its value is unknown. */
     char xml_path[256];              /* the resource's `config` parameter */
-    char resource[128];              /* the Pacemaker resource's ID */
+    char resource[KMR_RESOURCE_MAX]; /* the Pacemaker resource's ID */
     char replica_uuid[KMR_UUID_MAX]; /* QEMU's ID for the local disk replica */
 
     struct kmr_verify_run verify; /* the current or last online verify */

@@ -102,6 +102,7 @@ static void check_message(const struct kmr_msg *msg, const uint8_t *data,
         CHECK_TEXT(pairs[i].instance);
         CHECK_TEXT(pairs[i].reason);
         CHECK_TEXT(pairs[i].voter);
+        CHECK_TEXT(pairs[i].resource);
         check(pairs[i].phase < KMR_PHASE_COUNT, "phase");
         check_record(&pairs[i].record);
     }

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from kmrtest.lab import admin, cluster, configure, faults, pair, plain
-from kmrtest.lab.protected import ProtectedVM
+from kmrtest.lab import admin, cluster, configure, faults, ledger, pair, plain
+from kmrtest.lab.protected import ProtectedVM, create_command
 from kmrtest.lab.two_hosts import VOTER, assert_standby_waits
 
 pytestmark = [
@@ -38,6 +38,26 @@ def test_tools_expect_no_hypervisor(vm):
     assert "libvirt" not in pair.on(VOTER, "kemarictl", "metrics")
     pair.assert_kemarictl(VOTER, "resource start vm0 --config=/none", 5,
                           "only votes")
+
+
+class RenamedVM(ledger.LedgerVM):
+    def create(self):
+        words = create_command("replicated", self.name)
+        words[words.index(self.name)] = "other"
+        self.resource = "other-clone"
+        pair.on("node1", *words)
+
+
+def test_voter_learns_the_id_of_a_resource(vm):
+    ledger.assemble()
+    guest = RenamedVM("web")
+    guest.deploy()
+    guest.stop()
+    pair.assert_kemarictl(VOTER, "status web", 0, "stopped")
+    pair.shell("node1", "pcs constraint location other-clone avoids node1 "
+               "node2; pcs resource enable other-clone")
+    pair.assert_kemarictl(VOTER, "status web", 2, "stopped")
+    guest.delete()
 
 
 def test_upgrade_ignores_its_emulator(lab):
