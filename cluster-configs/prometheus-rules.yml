@@ -5,11 +5,14 @@
 groups:
   - name: kemari
     rules:
+      # The verdict 3, unknown, counts only if no node knows better.
       - record: kemari:vm_verdict
-        expr: max by (vm) (kemari_vm_verdict and on (instance) kemari_quorate == 1)
+        expr: >-
+          max by (vm) (kemari_vm_verdict < 3 and on (instance) kemari_quorate == 1)
+          or max by (vm) (kemari_vm_verdict and on (instance) kemari_quorate == 1)
 
       - alert: KemariVmDown
-        expr: kemari:vm_verdict == 2
+        expr: kemari:vm_verdict >= 2
         for: 1m
         labels:
           severity: critical

@@ -131,6 +131,30 @@ tests:
         alertname: KemariVmDown
         exp_alerts: []
 
+  - name: two VMs are stopped, and only one node knows that one is disabled
+    interval: 15s
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x20'
+      - series: 'kemari_quorate{instance="node2"}'
+        values: '1x20'
+      - series: 'kemari_vm_verdict{instance="node1",vm="vm0"}'
+        values: '3x20'
+      - series: 'kemari_vm_verdict{instance="node1",vm="vm1"}'
+        values: '3x20'
+      - series: 'kemari_vm_verdict{instance="node2",vm="vm1"}'
+        values: '0x20'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KemariVmDown
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              vm: vm0
+            exp_annotations:
+              summary: "vm0 is down, or its output is blocked"
+              description: "For details, run on a cluster node: kemarictl status vm0"
+
   - name: a VM that is down, a kemarid that is gone, a host that fails
     interval: 15s
     input_series:

@@ -34,11 +34,11 @@ NODE = """<node id="{0}" uname="node{0}"><instance_attributes id="g{0}">
 </instance_attributes></node>"""
 
 
-def set_status(**changes):
+def set_status(quorate=True, **changes):
     """By default, vm0 is protected. node3 only votes."""
     path = Path("/run/stub-status.new")
     path.write_text(json.dumps({
-        "node": "node3", "quorate": True, "nodes": NODES,
+        "node": "node3", "quorate": quorate, "nodes": NODES,
         "members": [{"name": name, "id": number, "corosync": True,
                      "responsive": True, "vote_only": name == "node3"}
                     for number, name in enumerate(NODES, 1)],
@@ -140,6 +140,29 @@ def test_protect_waits_for_a_fresh_report(spawn):
     command.wait_output("unknown: kemarid does not report")
     set_status()
     command.wait_output("vm0 is protected")
+
+
+def test_stopped_vm_is_unknown_without_pacemaker(fake_command):
+    fake_command("crm_mon", "exit 102")
+    set_status(state="stopped", primary=None, standby=None)
+    for command in ["status"], ["status", "vm0"]:
+        assert "Pacemaker does not answer" in kemarictl(*command, status=3)
+    assert 'kemari_vm_verdict{vm="vm0"} 3' in kemarictl("metrics")
+    assert overview()["verdict"] == "unknown"
+
+
+@cases("state, status", holding=("holding", 2), degraded=("degraded", 1))
+def test_guest_of_an_unknown_resource_is_judged(pacemaker, state, status):
+    """A kemarid of release 0.1 does not tell its peers the resource's ID."""
+    pacemaker(CLONE.replace("vm0", "other"))
+    set_status(state=state, standby=None, resource="")
+    kemarictl("status", status=status)
+    kemarictl("status", "vm0", status=status)
+
+
+def test_one_vm_is_critical_without_quorum():
+    set_status(quorate=False)
+    assert "no quorum" in kemarictl("status", "vm0", status=2)
 
 
 def test_metrics_show_a_stale_state_as_unknown():

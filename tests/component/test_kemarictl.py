@@ -51,8 +51,8 @@ def pacemaker(fake_command, set_output):
 
 def test_status_table(monkeypatch):
     monkeypatch.setenv("TZ", "UTC-1")
-    text = kemarictl("status", status=1)
-    assert "WARNING: 1 of 2 VMs protected; 2 nodes, quorate" in text
+    text = kemarictl("status", status=3)
+    assert "UNKNOWN: 1 of 2 VMs protected, 1 stopped; 2 nodes, quorate" in text
     assert "vm0  syncing 40%  node1  " in text
     assert "  a <b> & c" in text
     assert ("vm1  protected    node1    node2    3 ms  2026-02-03 15:02:11"

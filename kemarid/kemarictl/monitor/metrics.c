@@ -166,7 +166,8 @@ static void print_vms(const json_t *pairs)
                      kmr_ctl_json_bool(pair, "stale"));
     }
     print_family("kemari_vm_verdict", "gauge",
-                 "Monitoring verdict: 0 OK, 1 no usable standby, 2 down.");
+                 "Monitoring verdict: 0 OK, 1 no usable standby, 2 down, "
+                 "3 unknown.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_verdict", pair, NULL, NULL,
                      kmr_ctl_pair_status_verdict(pair));

@@ -76,11 +76,6 @@ static void annotate_pair(json_t *pair, bool quorate)
     time_t backup = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
     enum kmr_ctl_verdict verdict = kmr_ctl_summary_verdict(pair);
 
-    /* Only Pacemaker knows whether a stopped VM should run. */
-    if (kmr_ctl_pair_status_is(pair, "stopped") &&
-        kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_UNKNOWN) {
-        verdict = KMR_CTL_UNKNOWN;
-    }
     if (!quorate || kmr_ctl_json_bool(pair, "stale")) {
         set_string(pair, "state", "unknown");
         verdict = KMR_CTL_UNKNOWN;
@@ -105,12 +100,6 @@ static bool tolerates_a_failure(const json_t *hosts)
     return true;
 }
 
-static void add_warning(struct kmr_ctl_summary *summary, const char *text)
-{
-    summary->verdict = MAX(summary->verdict, KMR_CTL_WARNING);
-    g_strlcat(summary->text, text, sizeof(summary->text));
-}
-
 static json_t *describe(const json_t *status, const json_t *health,
                         const char *votes)
 {
@@ -122,19 +111,15 @@ static json_t *describe(const json_t *status, const json_t *health,
     bool has_pacemaker = kmr_ctl_pacemaker_section("resources") != NULL;
 
     if (summary.verdict == KMR_CTL_OK && !tolerates_a_failure(hosts)) {
-        add_warning(&summary, "; a node's failure would cause an outage");
+        summary.verdict = KMR_CTL_WARNING;
+        g_strlcat(summary.text, "; a node's failure would cause an outage",
+                  sizeof(summary.text));
     }
     if (!has_pacemaker) {
-        add_warning(&summary, "; Pacemaker does not answer");
+        summary.verdict = MAX(summary.verdict, KMR_CTL_WARNING);
     }
     for (size_t i = 0; i < json_array_size(pairs); i++) {
-        json_t *pair = json_array_get(pairs, i);
-
-        annotate_pair(pair, quorate);
-        if (!has_pacemaker && summary.verdict != KMR_CTL_CRITICAL &&
-            kmr_ctl_pair_status_is(pair, "stopped")) {
-            summary.verdict = KMR_CTL_UNKNOWN;
-        }
+        annotate_pair(json_array_get(pairs, i), quorate);
     }
     set_string(overview, "node", kmr_ctl_json_str(status, "node"));
     set_string(overview, "verdict",

@@ -430,13 +430,21 @@ static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
     const json_t *pair = vm ? kmr_ctl_pair_status_find(reply, vm) : NULL;
+    enum kmr_ctl_verdict verdict;
 
     if (!pair) {
         return print_table(reply, kmr_ctl_command_flag(args, "--all"));
     }
     print_details(pair);
+    verdict = kmr_ctl_summary_verdict(pair);
+    if (!kmr_ctl_json_bool(reply, "quorate")) {
+        printf("  %-9s this node has no quorum\n", "CRITICAL");
+        verdict = KMR_CTL_CRITICAL;
+    } else if (verdict == KMR_CTL_UNKNOWN) {
+        printf("  %-9s Pacemaker does not answer\n", "UNKNOWN");
+    }
     print_sites(vm);
-    return kmr_ctl_summary_verdict(pair);
+    return verdict;
 }
 
 static void add_critical_nodes(json_t *reply)
@@ -561,7 +569,8 @@ KMR_CTL_COMMAND(status) = {
     .details =
         "Exit status: 0 OK, 1 WARNING (for example, no standby), "
         "2 CRITICAL (a VM is\n"
-        "down, or there is no quorum), 3 UNKNOWN (no reply from kemarid).",
+        "down, or there is no quorum), 3 UNKNOWN (kemarid does not answer, or a\n"
+        "VM is stopped and Pacemaker does not answer).",
     .unprivileged = true,
     .main = status_main,
 };

@@ -208,7 +208,9 @@ static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
     totals->at_risk += kmr_ctl_summary_critical_nodes(pair) > 0;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
-    if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
+    if (verdict == KMR_CTL_UNKNOWN) {
+        totals->unknown++;
+    } else if (target == KMR_CTL_TARGET_NONPROMOTABLE) {
         totals->nonpromotable++;
     } else if (verdict != KMR_CTL_OK ||
                kmr_ctl_pair_status_is(pair, "protected")) {
@@ -220,7 +222,7 @@ static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
 
 /*
  * Counts the resources that no kemarid knows yet. A running VM that matches no
- * resource may be one of them, because not every node learns the resource's ID.
+ * resource may be one of them, because release 0.1 does not send its ID.
  */
 static unsigned count_not_started(const json_t *pairs)
 {
@@ -280,12 +282,14 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
         totals.protected = 0; /* No standby can take over. */
     }
     totals.verdict = !quorate || totals.down ? KMR_CTL_CRITICAL
+                     : totals.unknown        ? KMR_CTL_UNKNOWN
                      : totals.unprotected || totals.mismatched || totals.at_risk
                          ? KMR_CTL_WARNING
                          : KMR_CTL_OK;
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
                     totals.expected);
     append_count(text, totals.down, "down");
+    append_count(text, totals.unknown, "stopped");
     append_count(text, totals.at_risk, "that one more failure would stop");
     append_count(text, count_unfinished(pairs, &totals.verdict),
                  "with an unfinished operation");
@@ -299,6 +303,9 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
                                nodes == 1 ? "" : "s");
     }
     g_string_append(text, quorate ? "quorate" : "NO QUORUM on this node");
+    if (!kmr_ctl_pacemaker_section("resources")) {
+        g_string_append(text, "; Pacemaker does not answer");
+    }
     g_strlcpy(totals.text, text->str, sizeof(totals.text));
     return totals;
 }

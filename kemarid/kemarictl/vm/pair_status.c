@@ -137,12 +137,14 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
                    : KMR_CTL_OK;
     }
     /* Nothing is expected of a disabled or deleted resource. */
-    if (target == KMR_CTL_TARGET_STOPPED || target == KMR_CTL_TARGET_NONE) {
+    if (target == KMR_CTL_TARGET_STOPPED ||
+        kmr_ctl_pair_status_is_deleted(pair)) {
         return KMR_CTL_OK;
     }
     if (kmr_ctl_pair_status_is(pair, "stopped")) {
         /* Only Pacemaker knows whether the VM should be running. */
-        return target == KMR_CTL_TARGET_UNKNOWN ? KMR_CTL_OK : KMR_CTL_CRITICAL;
+        return target == KMR_CTL_TARGET_UNKNOWN ? KMR_CTL_UNKNOWN
+                                                : KMR_CTL_CRITICAL;
     }
     /* A "holding" guest has lost its standby, and its output is blocked. */
     if (kmr_ctl_pair_status_is(pair, "holding") ||

@@ -23,7 +23,7 @@ enum kmr_ctl_verdict {
     KMR_CTL_OK = 0,
     KMR_CTL_WARNING = 1,  /* The VM runs, but lacks a usable standby. */
     KMR_CTL_CRITICAL = 2, /* The VM should serve clients, but does not. */
-    KMR_CTL_UNKNOWN = 3,
+    KMR_CTL_UNKNOWN = 3,  /* A daemon that would know does not answer. */
 };
 
 /* Returns the pair of `vm` in the reply `status`, or NULL. */
