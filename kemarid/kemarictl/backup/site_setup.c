@@ -193,7 +193,7 @@ KMR_CTL_COMMAND(site_setup) = {
     .operands = "VM IN OUT",
     .options = options,
     .group = KMR_CTL_GROUP_BACKUP,
-    .summary = "Keep a copy of a VM at a second site",
+    .summary = "Keep a copy of a VM at a second site (experimental)",
     .details =
         "This site receives copies in the directory IN, and sends them to OUT.",
     .needs = KMR_CTL_NEEDS_DEFINITION,
