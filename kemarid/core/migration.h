@@ -74,6 +74,7 @@ struct kmr_postcopy {
     char source[KMR_UUID_MAX]; /* the instance that has the pages */
     uint64_t due_ms;           /* the time of the next DROP or QUERY, or 0 */
     uint32_t query_tag;        /* of the QUERY after the source's death, or 0 */
+    bool starved;              /* That QUERY has failed, and QEMU is silent. */
 
     bool dropped; /* On the source: the target has reported its completion. */
 };

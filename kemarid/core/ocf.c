@@ -133,6 +133,10 @@ int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason)
     if (guest_is_running(pair) && !kmr_postcopy_lacks_pages(pair)) {
         return KMR_OCF_SUCCESS;
     }
+    if (pair->postcopy.starved) {
+        set_reason(ret_reason, "", kmr_pair_reason(pair));
+        return KMR_OCF_ERR_GENERIC;
+    }
     set_reason(ret_reason, "the guest does not run here: ", pair->reason);
     /* A synchronized standby will learn of the new record in a moment. */
     return kmr_phase_has_qemu(pair->phase) && pair->phase != KMR_PHASE_KILLING
@@ -197,6 +201,11 @@ static int monitor_nonpromotable(const struct kmr_pair *pair, char *ret_reason)
                  kmr_inst_is(&pair->consensus.record.owner, pair->instance) &&
                  !pair->consensus.record.owner.dead;
 
+    /* After an aborted transition, Pacemaker may skip migrate_from. */
+    if (pair->postcopy.starved) {
+        set_reason(ret_reason, "", kmr_pair_reason(pair));
+        return KMR_OCF_ERR_GENERIC;
+    }
     set_reason(ret_reason, "", pair->reason);
     /* After kemarid's restart, trust the stored role until QEMU answers. */
     return owner || (pair->phase == KMR_PHASE_ADOPTING &&

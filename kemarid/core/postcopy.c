@@ -27,6 +27,7 @@ void kmr_postcopy_on_engine(struct kmr_step *step)
                      engine->unsolicited ? step->pair->peer : engine->peer);
     }
     postcopy->status = engine->postcopy;
+    postcopy->starved = false;
 }
 
 /* Returns the earlier owner `id`, or NULL if it is confirmed dead. */
@@ -144,16 +145,19 @@ void kmr_postcopy_reconcile_target(struct kmr_step *step)
 
 bool kmr_postcopy_on_done(struct kmr_step *step)
 {
-    const struct kmr_pair *pair = step->pair;
+    struct kmr_pair *pair = step->pair;
     const struct kmr_event_done *done = &step->event->done;
 
-    /*
-     * An ACTIVE engine is still reading what the source has sent. A timeout
-     * proves nothing, so a silent QEMU is left to Pacemaker's stop.
-     */
     if (done->tag != pair->postcopy.query_tag ||
-        !kmr_postcopy_lacks_pages(pair) || !done->ok ||
-        pair->postcopy.status == KMR_POSTCOPY_ACTIVE) {
+        !kmr_postcopy_lacks_pages(pair)) {
+        return false;
+    }
+    /*
+     * A timeout proves nothing, so a silent QEMU only fails the monitor. An
+     * ACTIVE engine is still reading what the source has sent.
+     */
+    pair->postcopy.starved = !done->ok;
+    if (!done->ok || pair->postcopy.status == KMR_POSTCOPY_ACTIVE) {
         return false;
     }
     kmr_step_kill(step, "the source of the post-copy migration died, and a "

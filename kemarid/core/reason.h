@@ -34,7 +34,7 @@
     X(POSTCOPY, "postcopy")                                                 \
     /* The connection of that post-copy migration is broken. */             \
     X(POSTCOPY_PAUSED, "postcopy-paused")                                   \
-    /* QEMU has stopped the guest, as for an I/O error or a panic. */       \
+    /* A fault has stopped the guest, such as an I/O error or a panic. */   \
     X(GUEST_FAULT, "guest-fault")                                           \
     /* The storage of an image does not answer the guest's node. */         \
     X(STORAGE, "storage")                                                   \

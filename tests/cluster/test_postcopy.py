@@ -3,6 +3,7 @@
 
 import contextlib
 import random
+import signal
 import time
 
 import pytest
@@ -153,12 +154,23 @@ def test_doctor_names_an_invalid_mode(verified):
     pair.assert_kemarictl("node1", "doctor", None, "kemari-migration=post-copy")
 
 
-@pytest.mark.parametrize("side", ["source", "target"])
+def starve_target(move):
+    """SIGSTOP stands for a main loop that waits for a page of the source."""
+    faults.signal_qemu(move.target, signal.SIGSTOP)
+    faults.signal_qemu(move.source)
+    move.wait_reason("guest-fault")
+    pair.assert_kemarictl(move.third, "status", 2, "does not answer")
+
+
+@pytest.mark.parametrize("side", ["source", "target", "silent_target"])
 def test_killed_qemu_causes_one_boot(client, side):
     move = Move()
     move.wait_reason("postcopy")
     kemarid.wait_event(move.since_us, "DEGRADED", "took over")
-    faults.signal_qemu(getattr(move, side))
+    if side == "silent_target":
+        starve_target(move)
+    else:
+        faults.signal_qemu(getattr(move, side))
     client.child.kill()
     client.child.wait()
     boot = kemarid.wait_event(move.since_us, "BOOTING", timeout=180)

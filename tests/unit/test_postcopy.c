@@ -38,6 +38,11 @@ static int migrate_from(void)
     return kmr_ocf_migrate_from(scenario_pair(TARGET), reason);
 }
 
+static int monitor_target(void)
+{
+    return kmr_ocf_monitor(scenario_pair(TARGET), false, reason);
+}
+
 /* The guest runs on the target, and lacks pages. */
 static int switch_over(void **state)
 {
@@ -135,6 +140,46 @@ static void test_source_dies_after_last_page(void **state)
     assert_completes();
 }
 
+/* The source dies, and the target's main loop does not answer in time. */
+static void starve_target(void)
+{
+    sim.node[TARGET].script.hung = true;
+    scenario_kill_qemu(SOURCE);
+    scenario_run(5000);
+    assert_int_equal(monitor_target(), KMR_OCF_SUCCESS);
+    sim.node[TARGET].script.hung = false;
+    scenario_step(TARGET,
+                  &(struct kmr_event){ .type = KMR_EVENT_DONE,
+                                       .done.command = KMR_COMMAND_QUERY,
+                                       .done.tag = scenario_pair(TARGET)->tag,
+                                       .done.uncertain = true });
+}
+
+/* After an aborted transition, Pacemaker may never run migrate_from. */
+static void test_silent_target_fails_its_monitor(void **state)
+{
+    (void)state;
+    starve_target();
+    assert_int_equal(monitor_target(), KMR_OCF_ERR_GENERIC);
+    assert_int_equal(migrate_from(), KMR_OCF_ERR_GENERIC);
+    assert_int_equal(kmr_pair_reason_code(scenario_pair(TARGET)),
+                     KMR_REASON_GUEST_FAULT);
+    assert_int_equal(scenario_pair(TARGET)->phase, KMR_PHASE_DEGRADED);
+}
+
+static void test_silent_target_recovers_with_all_pages(void **state)
+{
+    struct sim_inst *target = scenario_qemu(TARGET);
+
+    (void)state;
+    target->missing = 0;
+    target->pages_ms = 0;
+    target->postcopy = KMR_POSTCOPY_COMPLETED;
+    starve_target();
+    assert_completes();
+    assert_int_equal(monitor_target(), KMR_OCF_SUCCESS);
+}
+
 static void test_failure_falls_back_to_precopy(void **state)
 {
     (void)state;
@@ -185,6 +230,10 @@ int main(void)
                                switch_over),
         cmocka_unit_test(test_either_death_ends_both),
         cmocka_unit_test_setup(test_source_dies_after_last_page, switch_over),
+        cmocka_unit_test_setup(test_silent_target_fails_its_monitor,
+                               switch_over),
+        cmocka_unit_test_setup(test_silent_target_recovers_with_all_pages,
+                               switch_over),
         cmocka_unit_test_setup(test_failure_falls_back_to_precopy, boot),
         cmocka_unit_test_setup(test_fallback_ends, boot),
         cmocka_unit_test(test_red_node_is_left_by_postcopy),
