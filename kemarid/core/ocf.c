@@ -128,14 +128,20 @@ int kmr_ocf_migrate_to(const struct kmr_pair *pair, const char *instance,
     return KMR_OCF_PENDING;
 }
 
+static int fail_starved(char *ret_reason)
+{
+    set_reason(ret_reason, "the source of the post-copy migration died, ",
+               "and QEMU does not answer");
+    return KMR_OCF_ERR_GENERIC;
+}
+
 int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason)
 {
     if (guest_is_running(pair) && !kmr_postcopy_lacks_pages(pair)) {
         return KMR_OCF_SUCCESS;
     }
     if (pair->postcopy.starved) {
-        set_reason(ret_reason, "", kmr_pair_reason(pair));
-        return KMR_OCF_ERR_GENERIC;
+        return fail_starved(ret_reason);
     }
     set_reason(ret_reason, "the guest does not run here: ", pair->reason);
     /* A synchronized standby will learn of the new record in a moment. */
@@ -203,8 +209,7 @@ static int monitor_nonpromotable(const struct kmr_pair *pair, char *ret_reason)
 
     /* After an aborted transition, Pacemaker may skip migrate_from. */
     if (pair->postcopy.starved) {
-        set_reason(ret_reason, "", kmr_pair_reason(pair));
-        return KMR_OCF_ERR_GENERIC;
+        return fail_starved(ret_reason);
     }
     set_reason(ret_reason, "", pair->reason);
     /* After kemarid's restart, trust the stored role until QEMU answers. */

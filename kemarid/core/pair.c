@@ -57,9 +57,6 @@ bool kmr_pair_hosts_standby(const struct kmr_pair *pair)
            pair->phase == KMR_PHASE_SYNCHRONIZED;
 }
 
-static const char starved_text[] =
-    "the source of the post-copy migration died, and QEMU does not answer";
-
 /*
  * The cases are in order of urgency: a second copy of the VM, a guest that has
  * stopped for a fault, tampered images, a failed boot or promote, and a network
@@ -72,9 +69,6 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
 
     if (pair->duplicate_warning[0] != '\0') {
         return pair->duplicate_warning;
-    }
-    if (pair->postcopy.starved) {
-        return starved_text;
     }
     if (pair->fault_text[0] != '\0') {
         return pair->fault_text;
@@ -101,8 +95,8 @@ enum kmr_reason_code kmr_pair_reason_code(const struct kmr_pair *pair)
 {
     const char *shown = kmr_pair_reason(pair);
 
-    /* The pointer tells which text was chosen. Only four have a code. */
-    if (shown == pair->fault_text || shown == starved_text) {
+    /* The pointer tells which text was chosen. Only three have a code. */
+    if (shown == pair->fault_text) {
         return KMR_REASON_GUEST_FAULT;
     }
     if (shown == pair->reason) {

@@ -34,6 +34,7 @@
 #include "daemon/qemu_binary.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/storage_watch.h"
+#include "hypervisor/qmp_client.h"
 #include "hypervisor/smc.h"
 
 #define COALESCE_MS 5u /* Changes within this time share a message. */
@@ -237,9 +238,11 @@ bool kmr_status_get_stream(const struct kmr_vm *vm,
     return true;
 }
 
-/* The fault replaces each reason that does not itself stop the guest. */
-static void add_storage_fault(const struct kmr_vm *vm,
-                              struct kmr_pair_status *status)
+/*
+ * Reports hung storage, or else a hung QEMU. Either replaces each reason that
+ * does not itself stop the guest.
+ */
+static void add_hang(const struct kmr_vm *vm, struct kmr_pair_status *status)
 {
     const char *fault = kmr_storage_watch_fault(vm);
     bool stops_guest = status->reason_code == KMR_REASON_BLOCKED ||
@@ -253,6 +256,11 @@ static void add_storage_fault(const struct kmr_vm *vm,
         status->reason_code = kmr_pair_owns(&vm->pair)
                                   ? KMR_REASON_STORAGE
                                   : KMR_REASON_STANDBY_STORAGE;
+    } else if (!stops_guest && kmr_pair_owns(&vm->pair) &&
+               kmr_qmp_client_is_silent(vm->monitor)) {
+        kmr_text_set(status->reason, sizeof(status->reason),
+                     "QEMU does not answer");
+        status->reason_code = KMR_REASON_GUEST_FAULT;
     }
 }
 
@@ -262,7 +270,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     const struct kmr_pair *pair = &vm->pair;
 
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
-    add_storage_fault(vm, ret);
+    add_hang(vm, ret);
     strcpy(ret->resource, vm->resource);
     ret->since_us = kmr_persist_since_us(vm);
     ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Pacemaker starts, migrates, restarts and stops a VM that has no standby."""
 
+from signal import SIGCONT, SIGSTOP
+
 import pytest
 
 from kmrtest.lab import cluster, detector, disks, faults, pacemaker, pair
@@ -59,6 +61,16 @@ def test_restart_after_qemu_is_killed(node):
     faults.signal_qemu(node)
     wait_for("a new QEMU", lambda: instance() not in (None, old), 60, 0.3)
     wait_running()
+    assert_served(start_client())
+
+
+def test_hung_qemu_is_critical(node):
+    other = pair.others(node)[0]
+    faults.signal_qemu(node, SIGSTOP)
+    pair.wait_for_output(other, "kemarictl status", "QEMU does not answer", 60)
+    pair.assert_kemarictl(other, "status", 2)
+    faults.signal_qemu(node, SIGCONT)
+    pair.wait_for_output(other, "kemarictl status", "OK:", 60)
     assert_served(start_client())
 
 

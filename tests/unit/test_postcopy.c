@@ -162,8 +162,6 @@ static void test_silent_target_fails_its_monitor(void **state)
     starve_target();
     assert_int_equal(monitor_target(), KMR_OCF_ERR_GENERIC);
     assert_int_equal(migrate_from(), KMR_OCF_ERR_GENERIC);
-    assert_int_equal(kmr_pair_reason_code(scenario_pair(TARGET)),
-                     KMR_REASON_GUEST_FAULT);
     assert_int_equal(scenario_pair(TARGET)->phase, KMR_PHASE_DEGRADED);
 }
 
