@@ -70,7 +70,9 @@ def test_cut_at_completion(qemu, bug):
     with connect(target, "migrate-incoming") as far, \
             connect(source, "migrate") as near:
         source.command("migrate-start-postcopy")
-        while target.run_state() != "running":
+        # QEMU 10.2 gets there only after a reply from the target.
+        while (status(source) != "postcopy-active"
+               or target.run_state() != "running"):
             for end in select.select([near, far], [], [], 0.1)[0]:
                 (far if end is near else near).sendall(end.recv(16 * KIB))
         # The link drops the rest, and breaks when the source has sent it all.
