@@ -87,7 +87,7 @@ def test_cut_at_completion(qemu, bug):
 
 
 def test_nothing_to_discard(qemu, bug):
-    """The target exits if no page is dirty when post-copy starts."""
+    """The target fails if no page is dirty when post-copy starts."""
     source, target = start_pair(qemu, "-blockdev", "null-co,node-name=disk")
     # Only this bitmap keeps pre-copy from completing.
     source.command("block-dirty-bitmap-add", node="disk", name="bitmap")
@@ -99,20 +99,22 @@ def test_nothing_to_discard(qemu, bug):
     wait_for("the last page", lambda: has_sent_all(source), TIMEOUT_S)
     source.command("migrate-start-postcopy")
     wait_for("the target to react", lambda: target.stderr_text()
-             or status(source) == "completed", TIMEOUT_S)
-    with bug(match="wrong postcopy state"):
-        assert not target.stderr_text(), target.stderr_text()
+             or source.stderr_text() or status(source) == "completed",
+             TIMEOUT_S)
+    with bug(match="wrong postcopy state|Sibling indicated error"):
+        errors = target.stderr_text() + source.stderr_text()
+        assert not errors, errors
         wait_migrated(source, target)
 
 
 def test_colo_deadlock(qemu, bug):
-    """Under TCG, COLO's primary hangs in a checkpoint."""
+    """Under TCG, COLO's primary hangs in a checkpoint. QEMU 10.2 aborts."""
     arguments = "-accel", "tcg", "-M", "pc", "-m", "16"
     source, target = qemu.start(*arguments), qemu.start(*arguments, *INCOMING)
     enable("x-colo", source, target)
     source.command("migrate-set-parameters", x_checkpoint_delay=10)
     migrate(qemu, source, target)
     source.wait_event("RESUME", TIMEOUT_S)
-    with bug(QemuError, "timed out"):
+    with bug(QemuError, "timed out|monitor closed"):
         for _ in range(20):
             source.wait_event("RESUME")
