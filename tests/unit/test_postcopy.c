@@ -127,15 +127,20 @@ static void test_either_death_ends_both(void **state)
     }
 }
 
-/* The event of the completion is lost, and the source dies before a poll. */
-static void test_source_dies_after_last_page(void **state)
+static void complete_without_event(void)
 {
     struct sim_inst *target = scenario_qemu(TARGET);
 
-    (void)state;
     target->missing = 0;
     target->pages_ms = 0;
     target->postcopy = KMR_POSTCOPY_COMPLETED;
+}
+
+/* The event of the completion is lost, and the source dies before a poll. */
+static void test_source_dies_after_last_page(void **state)
+{
+    (void)state;
+    complete_without_event();
     scenario_kill_qemu(SOURCE);
     assert_completes();
 }
@@ -167,12 +172,8 @@ static void test_silent_target_fails_its_monitor(void **state)
 
 static void test_silent_target_recovers_with_all_pages(void **state)
 {
-    struct sim_inst *target = scenario_qemu(TARGET);
-
     (void)state;
-    target->missing = 0;
-    target->pages_ms = 0;
-    target->postcopy = KMR_POSTCOPY_COMPLETED;
+    complete_without_event();
     starve_target();
     assert_completes();
     assert_int_equal(monitor_target(), KMR_OCF_SUCCESS);
