@@ -74,7 +74,8 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
            vm->resource.active ? "shuts down, and stays off" : "stays off");
     if (vm->primary[0]) {
         printf("It is killed if it still runs after three quarters of the "
-               "resource's %s timeout.\n",
+               "resource's %s timeout, or after shutdown_ms if that is "
+               "shorter.\n",
                vm->resource.clone[0] ? "demote" : "stop");
     }
     return 0;

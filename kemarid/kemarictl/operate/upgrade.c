@@ -140,8 +140,8 @@ static int check_handover(const struct kmr_ctl_vm *vm, char **ret_error)
         return kmr_ctl_error_set(
             ret_error, -EIO,
             "%s; to get the new build of its QEMU release anyway, run this "
-            "twice: kemarictl handover %s",
-            fault, vm->name);
+            "twice: kemarictl handover %s && kemarictl protect %s",
+            fault, vm->name, vm->name);
     }
     return *fault ? kmr_ctl_error_set(ret_error, -EIO, "%s", fault) : 0;
 }

@@ -92,7 +92,8 @@ def test_two_handovers_upgrade_a_guest_behind_nat(vm):
     guest.deploy()
     emulators.install(build.emulator())
     for command in "upgrade nat --dry-run", "upgrade nat":
-        pair.assert_kemarictl(vm.third, command, 1, "kemarictl handover nat")
+        pair.assert_kemarictl(vm.third, command, 1,
+                              "kemarictl handover nat && kemarictl protect nat")
 
     for command in ["handover nat", "protect nat"] * 2:
         pair.assert_kemarictl(vm.third, command, 0)
