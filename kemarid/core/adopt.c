@@ -155,3 +155,12 @@ void kmr_adopt_on_engine(struct kmr_step *step)
                             "stream from its primary");
     }
 }
+
+void kmr_adopt_on_done(struct kmr_step *step)
+{
+    if (!step->event->done.ok && kmr_pair_hosts_guest(step->pair)) {
+        kmr_step_set_reason(step->pair, KMR_REASON_GUEST_FAULT,
+                            "QEMU does not answer");
+    }
+    kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
+}

@@ -14,4 +14,7 @@
 /* Handles ENGINE in ADOPTING: enters the matching phase, or kills QEMU. */
 void kmr_adopt_on_engine(struct kmr_step *step);
 
+/* Handles DONE for a query that has not ended the adoption. */
+void kmr_adopt_on_done(struct kmr_step *step);
+
 #endif

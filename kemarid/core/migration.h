@@ -67,7 +67,6 @@ static inline bool kmr_postcopy_is_incomplete(enum kmr_postcopy_status status)
 
 /* All members are zero unless the local QEMU is one side of a post-copy. */
 struct kmr_postcopy {
-    /* A restarted kemarid restores only whether this was NONE. */
     enum kmr_postcopy_status status;
 
     /* The target uses these members. */

@@ -233,7 +233,7 @@ static void reconcile_adopting(struct kmr_step *step)
                   "not respond");
     } else if (pair->command == KMR_COMMAND_NONE &&
                (pair->deadline_ms == 0 || kmr_step_expired(step))) {
-        kmr_step_command(step, KMR_COMMAND_QUERY, 0);
+        kmr_postcopy_query(step);
         pair->deadline_ms = 0;
     }
 }

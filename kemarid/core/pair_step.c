@@ -267,7 +267,7 @@ static void on_done(struct kmr_step *step)
     if (kmr_phase_is_owner(pair->phase)) {
         kmr_owner_engine_on_done(step);
     } else if (pair->phase == KMR_PHASE_ADOPTING) {
-        kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
+        kmr_adopt_on_done(step);
     } else {
         kmr_standby_on_done(step);
     }

@@ -74,6 +74,32 @@ bool kmr_postcopy_lacks_pages(const struct kmr_pair *pair)
            kmr_postcopy_is_incomplete(pair->postcopy.status);
 }
 
+struct kmr_postcopy kmr_postcopy_persistent(const struct kmr_pair *pair)
+{
+    struct kmr_postcopy saved = { 0 };
+
+    if (pair->postcopy.status != KMR_POSTCOPY_NONE) {
+        saved.status = KMR_POSTCOPY_ACTIVE;
+    }
+    if (kmr_postcopy_lacks_pages(pair)) {
+        kmr_text_set(saved.source, sizeof(saved.source), pair->postcopy.source);
+    }
+    return saved;
+}
+
+void kmr_postcopy_query(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_record *record = &pair->consensus.record;
+
+    kmr_step_command(step, KMR_COMMAND_QUERY, 0);
+    if (kmr_postcopy_lacks_pages(pair) &&
+        kmr_inst_is(&record->owner, pair->instance) &&
+        !find_alive(record, pair->postcopy.source)) {
+        pair->postcopy.query_tag = pair->tag;
+    }
+}
+
 static void show_status(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -134,8 +160,7 @@ void kmr_postcopy_reconcile_target(struct kmr_step *step)
                      "the target has all pages");
     } else if (pair->command == KMR_COMMAND_NONE) {
         /* The last page may have arrived since the engine's last report. */
-        kmr_step_command(step, KMR_COMMAND_QUERY, 0);
-        postcopy->query_tag = pair->tag;
+        kmr_postcopy_query(step);
     } else {
         postcopy->due_ms = 0;
         return;

@@ -23,6 +23,15 @@ bool kmr_postcopy_may_be_serving(const struct kmr_pair *pair);
 /* Returns true if the local QEMU is a target that lacks pages. */
 bool kmr_postcopy_lacks_pages(const struct kmr_pair *pair);
 
+/*
+ * Returns the state that a restarted kemarid needs while QEMU is silent. The
+ * status is NONE or ACTIVE, and the source is set only if pages are missing.
+ */
+struct kmr_postcopy kmr_postcopy_persistent(const struct kmr_pair *pair);
+
+/* Queries the engine, and notes whether a needed source is dead by now. */
+void kmr_postcopy_query(struct kmr_step *step);
+
 /* Returns true if a superseded owner's QEMU has to stay alive. */
 bool kmr_postcopy_reconcile_source(struct kmr_step *step);
 

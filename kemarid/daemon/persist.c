@@ -33,6 +33,7 @@
 #include "common/proc.h"
 #include "core/consensus.h"
 #include "core/process.h"
+#include "core/postcopy.h"
 #include "core/text.h"
 #include "core/vm_state.h"
 #include "core/vote_queue.h"
@@ -81,6 +82,7 @@ static void write_pid_file(struct kmr_vm *vm)
     struct kmr_persist *persist = vm->persist;
     const struct kmr_pair *pair = &vm->pair;
     const char *want = kmr_want_text(pair->want);
+    struct kmr_postcopy postcopy = kmr_postcopy_persistent(pair);
     char text[KMR_STATEFILE_MAX] = "";
     char name[KMR_VM_MAX + 8];
 
@@ -100,8 +102,11 @@ static void write_pid_file(struct kmr_vm *vm)
         /* kemarictl needs this for a monitor action while kemarid is down. */
         kmr_stateformat_add(text, "want=%s\n", want);
     }
-    if (pair->postcopy.status != KMR_POSTCOPY_NONE) {
+    if (postcopy.status != KMR_POSTCOPY_NONE) {
         kmr_stateformat_add(text, "postcopy=1\n");
+    }
+    if (postcopy.source[0] != '\0') {
+        kmr_stateformat_add(text, "postcopy_source=%s\n", postcopy.source);
     }
     if (pair->suspended_until_ms) {
         kmr_stateformat_add(text, "suspended=%" PRIu64 "\n",
@@ -363,6 +368,11 @@ static void adopt_from_text(struct kmr_vm *vm, const char *text)
         kmr_statefile_get(text, "assumed", value, sizeof(value));
     if (kmr_statefile_get(text, "postcopy", value, sizeof(value))) {
         pair->postcopy.status = KMR_POSTCOPY_ACTIVE;
+    }
+    if (kmr_statefile_get(text, "postcopy_source", value, sizeof(value)) &&
+        kmr_text_is_uuid(value)) {
+        kmr_text_set(pair->postcopy.source, sizeof(pair->postcopy.source),
+                     value);
     }
     kmr_qemu_adopt(vm, &event);
 }

@@ -350,7 +350,10 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
             continue;
         }
         phase = (enum kmr_phase)view->phase;
-        if (kmr_phase_is_owner(phase) &&
+        /* An owner that hangs stays in ADOPTING after kemarid's restart. */
+        if ((kmr_phase_is_owner(phase) ||
+             (phase == KMR_PHASE_ADOPTING &&
+              view->reason_code == KMR_REASON_GUEST_FAULT)) &&
             kmr_inst_is(&view->record.owner, view->instance)) {
             /* A failed owner's report stays until corosync drops the node. */
             if (ret->best &&

@@ -64,9 +64,12 @@ def test_restart_after_qemu_is_killed(node):
     assert_served(start_client())
 
 
-def test_hung_qemu_is_critical(node):
+@pytest.mark.parametrize("kemarid", ["running", "restarted"])
+def test_hung_qemu_is_critical(node, kemarid):
     other = pair.others(node)[0]
     faults.signal_qemu(node, SIGSTOP)
+    if kemarid == "restarted":
+        faults.systemctl(node, "restart", "kemarid")
     pair.wait_for_output(other, "kemarictl status", "QEMU does not answer", 60)
     pair.assert_kemarictl(other, "status", 2)
     faults.signal_qemu(node, SIGCONT)

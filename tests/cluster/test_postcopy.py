@@ -154,21 +154,25 @@ def test_doctor_names_an_invalid_mode(verified):
     pair.assert_kemarictl("node1", "doctor", None, "kemari-migration=post-copy")
 
 
-def starve_target(move):
+def starve_target(move, restart):
     """SIGSTOP stands for a main loop that waits for a page of the source."""
     faults.signal_qemu(move.target, signal.SIGSTOP)
+    if restart:
+        faults.signal_service(move.target, "kemarid")
+        faults.systemctl(move.target, "restart", "kemarid")
     faults.signal_qemu(move.source)
     move.wait_reason("guest-fault")
     pair.assert_kemarictl(move.third, "status", 2, "does not answer")
 
 
-@pytest.mark.parametrize("side", ["source", "target", "silent_target"])
+@pytest.mark.parametrize("side", ["source", "target", "silent_target",
+                                  "adopted_silent_target"])
 def test_killed_qemu_causes_one_boot(client, side):
     move = Move()
     move.wait_reason("postcopy")
     kemarid.wait_event(move.since_us, "DEGRADED", "took over")
-    if side == "silent_target":
-        starve_target(move)
+    if side.endswith("silent_target"):
+        starve_target(move, restart=side.startswith("adopted"))
     else:
         faults.signal_qemu(getattr(move, side))
     client.child.kill()

@@ -2,7 +2,8 @@
 /*
  * A Promela model of one post-copy migration (R10 in docs/design/ownership.md,
  * and kemarid/core/postcopy.c). The record already names the target as the
- * standby. The link can be cut at any time, so no page has to arrive.
+ * standby. The link can be cut at any time, so no page has to arrive. Pacemaker
+ * may skip migrate_from. A query times out only if the target lacks a page.
  *
  * SINGLE: at most one guest runs, and the target resumes the source's last
  *         state.
@@ -26,6 +27,7 @@ bool claimed;  /* The target's node has proposed a takeover. */
 /* These follow the last page, which a broken connection can lose. */
 bool sent, arrived;
 bool reported; /* The target's kemarid knows that it has arrived. */
+bool silent;   /* The target's main loop waits for a page. */
 
 /* ---- each clause, and the -D that leaves it out ---- */
 #ifdef RESUME_ON_ERROR
@@ -56,6 +58,11 @@ bool reported; /* The target's kemarid knows that it has arrived. */
 #else
 #define STARVED (!source && !sent && !arrived)
 #endif
+#ifdef NO_MONITOR
+#define MONITOR_FAILS false
+#else
+#define MONITOR_FAILS silent
+#endif
 
 #define SINGLE assert(source_runs + target_runs + fresh_runs == 1)
 
@@ -70,7 +77,8 @@ active proctype cluster()
     :: d_step { target && switched && !loaded -> loaded = true }
     :: d_step { source && target && loaded && !sent -> sent = true }
     :: d_step { sent && !arrived -> sent = false }
-    :: d_step { target && sent && !arrived -> arrived = true }
+    :: d_step { target_runs && !arrived && !silent -> silent = true }
+    :: d_step { target && sent && !arrived -> arrived = true; silent = false }
     :: d_step { target && arrived && !reported -> reported = true }
 
     /* The claims. One that was proposed can be decided at any later time. */
@@ -93,14 +101,14 @@ active proctype cluster()
         target_runs = true; SINGLE; assert(!diverged)
     }
 
-    /* kemarid's kills */
+    /* The kills. Only a target that answers is killed by kemarid itself. */
     :: d_step {
         source && record == TARGET && SERVED ->
         assert(arrived || !target); /* KEPT */
         source = false; source_runs = false
     }
     :: d_step {
-        target && record == TARGET && STARVED ->
+        target && record == TARGET && STARVED && (!silent || MONITOR_FAILS) ->
         assert(!arrived); /* KEPT */
         target = false; target_runs = false
     }

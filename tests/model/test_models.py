@@ -186,6 +186,7 @@ BROKEN = [
     "postcopy SERVE_THE_DEAD",
     "postcopy NO_QUERY",
     "postcopy WAIT_FOREVER",
+    "postcopy NO_MONITOR",
     "bitmap_file SLOW MARK_LATE",
     "bitmap_file SLOW ANY_WRITE",
     "bitmap_file SLOW TARGET_UNMARKED",

@@ -12,6 +12,7 @@
 #include "core/message.h"
 #include "core/placement.h"
 #include "core/sync_queue.h"
+#include "core/postcopy.h"
 #include "core/text.h"
 #include "corosync.h"
 #include "heartbeat.h"
@@ -129,7 +130,7 @@ static void state_write(struct sim *sim, unsigned n)
         node->pid_want = node->pair.want;
         node->pid_suspended_until_ms = node->pair.suspended_until_ms;
         node->pid_nonpromotable = node->pair.nonpromotable;
-        node->pid_postcopy = node->pair.postcopy.status != KMR_POSTCOPY_NONE;
+        node->pid_postcopy = kmr_postcopy_persistent(&node->pair);
     }
     snapshot(node, &now);
     if (node->changed || memcmp(&now, &node->submitted, sizeof(now)) != 0) {
@@ -364,7 +365,7 @@ void sim_daemon_kill(struct sim *sim, unsigned n)
         node->pid_want = node->pair.want;
         node->pid_suspended_until_ms = node->pair.suspended_until_ms;
         node->pid_nonpromotable = node->pair.nonpromotable;
-        node->pid_postcopy = node->pair.postcopy.status != KMR_POSTCOPY_NONE;
+        node->pid_postcopy = kmr_postcopy_persistent(&node->pair);
     }
     /* A write in progress may have reached the disk. */
     if (node->writing && !node->disk_full && sim_rng_chance(sim, 50)) {
@@ -479,8 +480,7 @@ static void load_state(struct sim *sim, unsigned n)
         return;
     }
     node->pair.suspended_until_ms = node->pid_suspended_until_ms;
-    node->pair.postcopy.status =
-        node->pid_postcopy ? KMR_POSTCOPY_ACTIVE : KMR_POSTCOPY_NONE;
+    node->pair.postcopy = node->pid_postcopy;
     sim_qemu_uuid(sim, inst, event.adopt.id);
     node->poll_ms = sim->now_ms + 500;
     sim_libvirt_adopt(sim, n, &event);

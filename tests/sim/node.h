@@ -55,7 +55,8 @@ struct sim_node {
     bool run_pid; /* The file also names a process. */
     enum kmr_want pid_want;
     uint64_t pid_suspended_until_ms;
-    bool pid_nonpromotable, pid_postcopy;
+    bool pid_nonpromotable;
+    struct kmr_postcopy pid_postcopy;
     bool has_unsaved;
     struct kmr_unsaved unsaved;
 

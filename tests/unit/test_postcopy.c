@@ -145,11 +145,9 @@ static void test_source_dies_after_last_page(void **state)
     assert_completes();
 }
 
-/* The source dies, and the target's main loop does not answer in time. */
-static void starve_target(void)
+/* The pending QUERY of a hung target times out. */
+static void time_out_query(void)
 {
-    sim.node[TARGET].script.hung = true;
-    scenario_kill_qemu(SOURCE);
     scenario_run(5000);
     assert_int_equal(monitor_target(), KMR_OCF_SUCCESS);
     sim.node[TARGET].script.hung = false;
@@ -158,6 +156,24 @@ static void starve_target(void)
                                        .done.command = KMR_COMMAND_QUERY,
                                        .done.tag = scenario_pair(TARGET)->tag,
                                        .done.uncertain = true });
+}
+
+static void starve_target(void)
+{
+    sim.node[TARGET].script.hung = true;
+    scenario_kill_qemu(SOURCE);
+    time_out_query();
+}
+
+/* Pacemaker has started the target, instead of running migrate_from. */
+static void adopt_hung_target(void)
+{
+    scenario_step(TARGET, &(struct kmr_event){ .type = KMR_EVENT_START,
+                                               .start.nonpromotable = true });
+    scenario_run(100);
+    sim.node[TARGET].script.hung = true;
+    scenario_kill_daemon(TARGET);
+    scenario_start_daemon(TARGET);
 }
 
 /* After an aborted transition, Pacemaker may never run migrate_from. */
@@ -177,6 +193,36 @@ static void test_silent_target_recovers_with_all_pages(void **state)
     starve_target();
     assert_completes();
     assert_int_equal(monitor_target(), KMR_OCF_SUCCESS);
+}
+
+static void test_adopted_silent_target_fails_its_monitor(void **state)
+{
+    (void)state;
+    sim.node[TARGET].script.hung = true;
+    scenario_kill_qemu(SOURCE);
+    scenario_run(5000);
+    adopt_hung_target();
+    time_out_query();
+    assert_int_equal(monitor_target(), KMR_OCF_ERR_GENERIC);
+}
+
+/* Its source is either alive, or no longer needed. */
+static void test_adopted_silent_target_may_recover(void **state)
+{
+    for (int completed = 0; completed <= 1; completed++) {
+        switch_over(state);
+        if (completed) {
+            assert_completes();
+        }
+        adopt_hung_target();
+        time_out_query();
+        assert_int_equal(monitor_target(), KMR_OCF_SUCCESS);
+        assert_int_equal(kmr_pair_reason_code(scenario_pair(TARGET)),
+                         KMR_REASON_GUEST_FAULT);
+        assert_completes();
+        assert_int_not_equal(kmr_pair_reason_code(scenario_pair(TARGET)),
+                             KMR_REASON_GUEST_FAULT);
+    }
 }
 
 static void test_failure_falls_back_to_precopy(void **state)
@@ -233,6 +279,9 @@ int main(void)
                                switch_over),
         cmocka_unit_test_setup(test_silent_target_recovers_with_all_pages,
                                switch_over),
+        cmocka_unit_test_setup(test_adopted_silent_target_fails_its_monitor,
+                               switch_over),
+        cmocka_unit_test(test_adopted_silent_target_may_recover),
         cmocka_unit_test_setup(test_failure_falls_back_to_precopy, boot),
         cmocka_unit_test_setup(test_fallback_ends, boot),
         cmocka_unit_test(test_red_node_is_left_by_postcopy),
