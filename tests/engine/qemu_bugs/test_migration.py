@@ -271,39 +271,53 @@ def test_uninitialized_ppi(start_with_tpm, monkeypatch, bug):
         assert bus("readb", tpm.WIPE_FLAG) == 0
 
 
-def load_repeatedly(qemu, count, interface, *more):
-    """Returns a paused machine that has loaded a snapshot `count` times."""
+def start_with_snapshots(qemu, *more, interface="none", bus=None):
+    """Returns a paused machine that can save snapshots."""
     image = qemu.image("snapshots", 64 << 10, "qcow2")
-    machine = qemu.start(*PAUSED_PC, *more,
-                         "-drive", f"if={interface},file={image}")
+    return qemu.start(*(bus.arguments[len(QTEST):] if bus else ()), *PAUSED_PC,
+                      *more, "-drive", f"if={interface},file={image}")
+
+
+def load_repeatedly(machine, count):
+    """Saves a snapshot, and loads it `count` times."""
     for command in ["savevm"] + ["loadvm"] * count:
         assert machine.hmp(f"{command} state", TIMEOUT_S) == ""
-    return machine
 
 
 def test_reloaded_flash(qemu, bug):
     """A VM with pflash crashes if it resumes after two loads."""
-    machine = load_repeatedly(qemu, 2, "pflash")
+    machine = start_with_snapshots(qemu, interface="pflash")
+    load_repeatedly(machine, 2)
     with bug(QemuError, "monitor closed"):
         machine.command("cont")
 
 
 @pytest.fixture
-def assert_loads_leak_nothing(qemu, monkeypatch, bug):
-    def leaks(*devices):
-        machine = load_repeatedly(qemu, LOADS, "none", *devices)
+def leaks(qemu, monkeypatch):
+    """Counts the objects that LOADS loads leak after `prepare(bus)`."""
+    def count(*devices, prepare=None):
+        bus = qemu.bus() if prepare else None
+        machine = start_with_snapshots(qemu, *devices, bus=bus)
+        if prepare:
+            prepare(bus)
+        load_repeatedly(machine, LOADS)
         machine.process.terminate()
         machine.process.wait(TIMEOUT_S)
         return sum(map(int, re.findall(r"Direct leak .* in (\d+) object",
                                        machine.stderr_text())))
 
+    monkeypatch.setenv("LD_PRELOAD", subprocess.check_output(
+        ["gcc", "-print-file-name=liblsan.so"], text=True).strip())
+    return count
+
+
+@pytest.fixture
+def assert_loads_leak_nothing(leaks, bug):
     def check(*devices):
         leaked = leaks(*devices) - leaks()  # loadvm has a leak of its own.
         with bug():
             assert leaked < LOADS / 2
 
-    monkeypatch.setenv("LD_PRELOAD", subprocess.check_output(
-        ["gcc", "-print-file-name=liblsan.so"], text=True).strip())
     return check
 
 
@@ -316,3 +330,19 @@ def test_reloaded_port(assert_loads_leak_nothing):
 def test_reloaded_vmxnet3(assert_loads_leak_nothing):
     """An inactive vmxnet3 leaks memory at each load."""
     assert_loads_leak_nothing("-device", "vmxnet3,romfile=")
+
+
+def test_leaked_multicast_list(leaks, bug):
+    """vmxnet3 leaks its multicast list at each load."""
+    def set_list(bus):
+        bus.write_config(5, 0, {0x14: BAR, 0x04: 6})
+        bus("writew", MIB + 124, 6)  # mfTableLen is that of one address.
+        # the address of the shared memory, and UPDATE_MAC_FILTERS
+        for register, value in (0x10, MIB), (0x18, 0), (0x20, 0xcafe0004):
+            bus("writel", BAR + register, value)
+
+    device = "-device", "vmxnet3,addr=5,romfile="
+    # The difference excludes the leak of reloaded_vmxnet3.
+    leaked = leaks(*device, prepare=set_list) - leaks(*device)
+    with bug():
+        assert leaked < LOADS / 2
