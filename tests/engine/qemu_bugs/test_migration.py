@@ -17,6 +17,7 @@ from kmrtest.engine.migration import (migrate, save, status, switchover,
 from kmrtest.engine.qtest import (INCOMING, PORT, PORT_QUEUE, QTEST, TIMEOUT_S,
                                   AhciCdrom, SerialPort, submit)
 from kmrtest.engine.replicated import GIB, MIB, differing
+from kmrtest.engine.vnc import Screen
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
@@ -290,6 +291,27 @@ def test_reloaded_flash(qemu, bug):
     load_repeatedly(machine, 2)
     with bug(QemuError, "monitor closed"):
         machine.command("cont")
+
+
+def test_stale_picture(qemu, bug):
+    """bochs-display does not redraw after a load with the same video mode."""
+    path, side, registers = qemu.path("vnc"), 64, BAR + 32 * MIB
+    bus = qemu.bus()
+    machine = start_with_snapshots(qemu, "-vnc", f"unix:{path}", "-device",
+                                   "bochs-display,addr=5,romfile=", bus=bus)
+    bus.write_config(5, 0, {0x10: BAR, 0x18: registers, 0x04: 2})
+    # XRES, YRES, BPP and ENABLE
+    for index, value in (1, side), (2, side), (3, 32), (4, 1):
+        bus("writew", registers + 0x500 + 2 * index, value)
+    assert machine.hmp("savevm black", TIMEOUT_S) == ""
+    bus("memset", BAR, 4 * side * side, 0xff)
+    # The VNC server keeps its copy of the picture only while it has a client.
+    with contextlib.closing(Screen(path)) as before:
+        assert before.lit() == side * side
+        assert machine.hmp("loadvm black", TIMEOUT_S) == ""
+        assert bus("readl", BAR) == 0
+        with contextlib.closing(Screen(path)) as after, bug():
+            assert not after.lit(), "VNC shows the picture from before the load"
 
 
 @pytest.fixture
