@@ -4,7 +4,7 @@
 import pytest
 
 from kmrtest.engine.ata import FUA, LBA, SataVm
-from kmrtest.engine.faulty_disk import FailingDisk, ScriptedDisk
+from kmrtest.engine.faulty_disk import HANG, FailingDisk, ScriptedDisk
 from kmrtest.engine.qtest import INCOMING, poll
 from kmrtest.engine.replicated import MIB, SECTOR, Node
 
@@ -56,3 +56,28 @@ def test_retry_after_reset(qemu, bug):
             node.machine.command(command)
     with bug():
         assert not any(node.content()), "the write was retried"
+
+
+def test_late_completion(qemu, bug):
+    """AHCI reports a queued command late if it completes during a reset."""
+    node = sata_node(qemu)
+    with ScriptedDisk.attach(node) as disk:
+        vm = SataVm(node)
+        # The read ends only when QEMU's trace shows that the reset has begun.
+        node.machine.command("trace-event-set-state", name="ahci_reset",
+                             enable=True)
+        trace = qemu.path(f"{node.machine.name}.stderr")
+        disk.set_rule(f"while [ -s $f.rule ] && ! grep -q ahci_reset {trace}; "
+                      "do sleep 0.05; done")
+        vm.issue("read_ncq", 0, 1, slot=0)
+        vm.reset()
+        disk.set_rule(f"[ $1 != pwrite ] || {HANG}")
+        vm.issue("write_ncq", 0, 1, DATA, slot=0)
+        disk.wait_hung()
+        vm.issue("read_ncq", 8, 1, slot=1)
+        poll("the read to complete", lambda: not vm.is_busy() & 1 << 1)
+        write_is_pending = vm.is_busy()
+        disk.resume()
+        node.machine.command("stop")  # This waits for the write.
+    with bug():
+        assert write_is_pending, "AHCI reports the hung write as complete"
