@@ -226,6 +226,27 @@ def test_stalled_ehci(qemu, bug):
         assert target_bus("readl", BAR + 0x2c), "FRINDEX does not advance"
 
 
+@pytest.mark.parametrize("variant", ["stock"])
+@pytest.mark.timeout(3600)
+def test_mixed_scanouts(qemu, bug):
+    """Not fixed: unrelated memory selects the format of virtio-gpu's heads."""
+    def state_bytes(heads, version):
+        machine, _ = start_device(
+            qemu, f"virtio-gpu-pci,max_outputs={heads}", "-global",
+            f"virtio-gpu-device.x-scanout-vmstate-version={version}")
+        return len(save(machine, qemu.path(f"{machine.name}.state")))
+
+    def added_by_version_2(heads):
+        return state_bytes(heads, 2) - state_bytes(heads, 1)
+
+    assert (each := added_by_version_2(1)) > 0
+    # The second head takes its version from a heap address, which can match by
+    # chance. The third takes it from a pointer that is always NULL here.
+    added = added_by_version_2(3)
+    with bug():
+        assert added == 3 * each, "some heads ignore the version"
+
+
 def test_lost_sse_flags(qemu, bug):
     """TCG does not save the exception flags that the guest has not read."""
     arguments = "-accel", "tcg", "-m", "16", "-bios", bare_metal.assemble(
