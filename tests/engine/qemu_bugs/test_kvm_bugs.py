@@ -4,13 +4,12 @@
 import contextlib
 import ctypes
 import os
-import struct
 import time
 
 import pytest
 
 from kmrtest import build
-from kmrtest.engine import bare_metal, two_vcpus
+from kmrtest.engine import bare_metal, saved_state, two_vcpus
 from kmrtest.engine.bare_metal import counters, wait_progress
 from kmrtest.engine.machine import PAGE
 from kmrtest.engine.migration import (BANDWIDTH, migrate, save, switchover,
@@ -27,6 +26,8 @@ WAIT_ALL = 0x40000000  # With __WALL, waitpid() also waits for threads.
 PAUSE_ONCE, PAUSE_REPEATEDLY = "o/b 0x81 1", "o/b 0x81 2"  # See pause.S.
 # With a kvmclock, the command cont waits for the thread of each vCPU.
 NO_KVMCLOCK = "-M", "pc-i440fx-5.1", "-cpu", "host,kvm=off"
+PM_PORT = 0xb000
+KVMCLOCK = "kvmclock 0:clock"
 
 
 @pytest.fixture
@@ -123,6 +124,17 @@ class Guest(two_vcpus.Guest):
         migrate(self.qemu, source, self.primary)
         wait_migrated(source, self.primary)
         self.primary.command("cont")
+
+    def wait_run_state(self, wanted):
+        wait_for(f"the run state {wanted}",
+                 lambda: self.primary.run_state() == wanted, TIMEOUT_S)
+
+    def enter_s3(self):
+        for register, value in (0x40, PM_PORT), (0x80, 1):  # of the PIIX4
+            self.out(0xcf8, 0x80000b00 | register, "w")
+            self.out(0xcfc, value, "w")
+        self.out(PM_PORT + 4, 0x2400, "h")  # PM1a_CNT: SLP_EN, and type 1
+        self.wait_run_state("suspended")
 
     @contextlib.contextmanager
     def second_vcpu_late(self):
@@ -224,20 +236,51 @@ def test_unflushed_ring(qemu, firmware, workdir, bug):
         guest.assert_coalesced_writes()
 
 
+def saved(machine, path, field):
+    """Migrates to a file, and returns the value of one field."""
+    return int(saved_state.parse(save(machine, path))[field], 16)
+
+
 def test_resaved_kvmclock(qemu, firmware, bug):
     """A paused guest loses its kvmclock in its second migration."""
-    def saved_clock(machine, name):
-        section = save(machine, qemu.path(name)).partition(b"\x08kvmclock")[2]
-        return struct.unpack_from(">8xQ", section)[0]
-
     guest = Guest(qemu, firmware)
     guest.primary.command("stop")
-    first, target = saved_clock(guest.primary, "first"), guest.start_target()
+    first = saved(guest.primary, qemu.path("first"), KVMCLOCK)
+    target = guest.start_target()
     target.command("migrate-incoming", uri="file:" + qemu.path("first"))
     wait_status(target, "completed")
-    second = saved_clock(target, "second")
+    second = saved(target, qemu.path("second"), KVMCLOCK)
     with bug():
         assert second == first
+
+
+def test_stale_kvmclock(qemu, firmware, bug):
+    """A VM that is saved without a stop has the kvmclock of its last pause."""
+    guest = Guest(qemu, firmware)
+    guest.primary.command("stop")
+    paused = saved(guest.primary, qemu.path("first"), KVMCLOCK)
+    guest.primary.command("cont")
+    # A migration stops a running VM. A reset in S3 halts it without a stop.
+    guest.enter_s3()
+    guest.primary.command("system_reset")
+    guest.wait_run_state("prelaunch")
+    later = saved(guest.primary, qemu.path("second"), KVMCLOCK)
+    with bug():
+        assert later > paused
+
+
+def test_stale_tsc(qemu, firmware, bug):
+    """If the registers were read in S3, a later migration has an old TSC."""
+    guest = Guest(qemu, firmware)
+    guest.enter_s3()
+    guest.primary.hmp("info registers")
+    commands = guest.count("COMMANDS")
+    guest.primary.command("system_wakeup")  # This resets the TSC.
+    guest.expect("COMMANDS", commands + 1)
+    time.sleep(1)
+    tsc = saved(guest.primary, qemu.path("state"), "cpu 0:env.tsc")
+    with bug():
+        assert tsc > 10**8  # Each TSC is faster than 100 MHz.
 
 
 def test_remapped_ram(qemu, firmware, bug, record_property):

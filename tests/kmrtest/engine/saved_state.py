@@ -63,6 +63,20 @@ def _split(description, data, at, path, fields):
     return at
 
 
+def parse(data):
+    """Returns {"SECTION INSTANCE:FIELD": hex digits} of a migration stream."""
+    fields = {}
+    # A migration ends with a description of its sections.
+    end = data.rindex(b'{"configuration"')
+    for section in json.loads(data[end:])["devices"]:
+        name, instance = section["name"], section["instance_id"]
+        header = struct.pack(f">{len(name) + 1}pI", name.encode(), instance)
+        at = data.rindex(header, 0, end) + len(header) + 4
+        at = _split(section, data, at, f"{name} {instance}", fields)
+        assert data[at] == SECTION_FOOTER, f"cannot parse the section {name}"
+    return fields
+
+
 def _final_state(qemu, machine):
     """Ends a paused QEMU. Returns {"SECTION INSTANCE:FIELD": value}."""
     # No field has the memory map, which devices derive from their registers.
@@ -75,15 +89,7 @@ def _final_state(qemu, machine):
     machine.kill()
     data = path.read_bytes()
     path.unlink()
-    # A migration ends with a description of its sections.
-    end = data.rindex(b'{"configuration"')
-    for section in json.loads(data[end:])["devices"]:
-        name, instance = section["name"], section["instance_id"]
-        header = struct.pack(f">{len(name) + 1}pI", name.encode(), instance)
-        at = data.rindex(header, 0, end) + len(header) + 4
-        at = _split(section, data, at, f"{name} {instance}", fields)
-        assert data[at] == SECTION_FOOTER, f"cannot parse the section {name}"
-    return fields
+    return fields | parse(data)
 
 
 def _take_over(qemu, standby):
