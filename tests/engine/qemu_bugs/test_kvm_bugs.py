@@ -137,10 +137,11 @@ class Guest(two_vcpus.Guest):
         self.wait_run_state("suspended")
 
     @contextlib.contextmanager
-    def second_vcpu_late(self):
-        """Reads the registers. Only the first vCPU runs again in the body."""
+    def second_vcpu_late(self, read_registers=True):
+        """Stops the guest. Only the first vCPU runs again in the body."""
         self.primary.command("stop")
-        self.primary.hmp("info registers -a")
+        if read_registers:
+            self.primary.hmp("info registers -a")
         thread = self.primary.command("query-cpus-fast")[1]["thread-id"]
         time.sleep(1)  # The thread must be asleep, and not hold a lock.
         suspend(thread)
@@ -172,6 +173,25 @@ def test_stale_vcpu(qemu, firmware, bug):
     guest.move()
     with bug(Timeout):
         guest.expect("STARTS", 2)
+
+
+def test_repeated_init(qemu, firmware, bug):
+    """KVM and QEMU both apply an INIT that is pending during a read."""
+    guest = Guest(qemu, firmware, *NO_KVMCLOCK)
+    with guest.second_vcpu_late(read_registers=False):
+        guest.send(CMD_INIT, CMD_SIPI)
+        guest.primary.send("stop")
+        time.sleep(2)  # The main thread now waits for the late vCPU.
+    guest.primary.receive("stop")
+    assert guest.count("STARTS") == 1
+    commands = guest.count("COMMANDS")
+    guest.primary.hmp("info registers -a")
+    guest.primary.command("cont")
+    # A vCPU that begins at the reset vector counts a command.
+    wait_for("the second vCPU to run", lambda: guest.count("STARTS") == 2
+             or guest.count("COMMANDS") > commands, TIMEOUT_S)
+    with bug():
+        assert guest.count("COMMANDS") == commands, "an INIT undid the SIPI"
 
 
 def test_init_in_smm(qemu, firmware, bug):
