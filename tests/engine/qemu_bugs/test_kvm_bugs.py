@@ -9,7 +9,7 @@ import time
 import pytest
 
 from kmrtest import build
-from kmrtest.engine import bare_metal, saved_state, two_vcpus
+from kmrtest.engine import bare_metal, nested, saved_state, two_vcpus
 from kmrtest.engine.bare_metal import counters, wait_progress
 from kmrtest.engine.machine import PAGE
 from kmrtest.engine.migration import (BANDWIDTH, migrate, save, switchover,
@@ -323,6 +323,12 @@ def test_remapped_ram(qemu, firmware, bug, record_property):
         assert again * PAGE < (guest.mib << 20) / 4
 
 
+def reset(machine):
+    machine.command("system_reset")
+    wait_for("the reset", lambda: machine.run_state()
+             and "RESET" in machine.event_names, TIMEOUT_S)
+
+
 def test_reset_synic(qemu, bug):
     """The dirty log misses that a reset clears the SynIC's pages."""
     address = 0x1000
@@ -337,9 +343,26 @@ def test_reset_synic(qemu, bug):
     source.command("stop")
     source.command("migrate-set-parameters", downtime_limit=0)
     with switchover(qemu, source, target):
-        source.command("system_reset")
-        wait_for("the reset", lambda: source.run_state()
-                 and "RESET" in source.event_names, TIMEOUT_S)
+        reset(source)
     target.command("cont")
     with bug(match="the error 3"):  # This is WRONG_EVENT_PAGE.
         bare_metal.assert_iterates(target, 2, address)
+
+
+def test_replaced_page(qemu, firmware, bug):
+    """The dirty log misses that a reset replaces a poisoned page."""
+    address = two_vcpus.COUNTERS["COMMANDS"]
+    guest = Guest(qemu, firmware)
+    source, target = guest.primary, guest.start_target()
+    source.command("stop")
+    source.command("migrate-set-parameters", downtime_limit=0)
+    # QEMU refuses to start a migration while a page is poisoned.
+    with switchover(qemu, source, target):
+        nested.poison(int(source.hmp(f"gpa2hpa {address}").split()[-1], 16)
+                      // PAGE)
+        wait_for("QEMU to notice the memory error",
+                 lambda: "Guest MCE" in source.stderr_text(), TIMEOUT_S)
+        reset(source)
+    assert not any(source.memory(PAGE, address))
+    with bug():
+        assert not any(target.memory(PAGE, address)), "the page is the old one"

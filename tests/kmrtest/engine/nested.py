@@ -80,6 +80,12 @@ def vendor():
     return os.environ["NESTED_VENDOR"]
 
 
+def poison(frame):
+    """Injects a memory error into a page frame of the L1 host."""
+    assert is_inside(), "this would damage a real machine"
+    Path("/sys/kernel/debug/hwpoison/corrupt-pfn").write_text(f"{frame:#x}\n")
+
+
 @contextlib.contextmanager
 def trace(event, until=None):
     """Traces a KVM event on the L1 host, up to the first event `until`.
