@@ -6,12 +6,11 @@ A starved L1 host spends its time on timer interrupts, so this file runs alone.
 
 import dataclasses
 import itertools
-from pathlib import Path
 
 import pytest
 
 from kmrtest import build
-from kmrtest.engine import kills, trial
+from kmrtest.engine import kills, nested, trial
 from kmrtest.engine.pair import SYNC_S
 from kmrtest.engine.vmconfig import BOARDS, RANDOM_LOADS, VmConfig
 from kmrtest.qmp import QemuError
@@ -22,7 +21,6 @@ pytestmark = [pytest.mark.nested_kvm, pytest.mark.timeout(900)]
 GUEST = VmConfig(accel="kvm", board="q35", load="writer")
 # Linux uses the Hyper-V interface only if KVM's own is hidden.
 EVMCS = "host,kvm=off,hv-time,hv-frequencies,hv-vpindex,hv-vapic,hv-evmcs"
-CORRUPT_PFN = Path("/sys/kernel/debug/hwpoison/corrupt-pfn")
 
 
 @pytest.mark.ci
@@ -67,7 +65,7 @@ def test_host_memory_error(boot_guest, run_scenario, settings):
         frame = primary.random_frame(pair.config.memory_mib << 20, run.rng)
         run.mark_fault()
         primary.allow_crash()  # The page may belong to the guest's kernel.
-        CORRUPT_PFN.write_text(f"{frame:#x}\n")
+        nested.poison(frame)
         try:
             primary.wait_state("memory-lost")
             last = primary.kemari()["checkpoint"]
