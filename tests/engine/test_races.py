@@ -71,11 +71,11 @@ def innermost_function(stack):
 
 
 def is_patched(stack, patched_lines):
-    """The series calls QEMU's pre-copy from a wrapper, which does not count."""
+    """A call of QEMU's pre-copy or of an ordinary stop does not count."""
     for frame in stack:
         if (frame.file, frame.line) in patched_lines:
             return True
-        if frame.function == "migration_iteration_run":
+        if frame.function in ("migration_iteration_run", "vm_stop"):
             break
     return False
 
