@@ -97,15 +97,18 @@ def test_full_primary_disk_moves_the_guest(vm):
 def test_slow_copy_shows_progress_and_interruption(vm):
     vm.verify()
     image = disks.image("node1")
-    configure.kemarid("node2", "[replication]", "sync_rate_mib_s = 4")
+    copy_memory = "[timeouts]", "kept_memory_ms = 0"
+    configure.kemarid("node2", *copy_memory,
+                      "[replication]", "sync_rate_mib_s = 4")
     # Copying the memory takes longer, and the standby has to wait for it.
-    configure.kemarid("node1", "[timeouts]", "standby_ready_ms = 5000")
+    configure.kemarid("node1", *copy_memory, "standby_ready_ms = 5000")
     pair.on("node1", "rm", image)
     wait_for("the end of the pair", lambda: not pair.roles(), 90, 0.3)
     earlier = count_events("is resynchronizing")
     vm.add_replica("node1")
     pair.on("node2", "kemarictl", "resync", "vm0")
-    pair.wait_for_output(VOTER, ATTRIBUTES, "of 64.0 MiB, about 1 min left")
+    assert "% of 64.0 MiB" in pair.wait_for_output(VOTER, ATTRIBUTES,
+                                                   "about 1 min left")
     pair.wait_for_output(VOTER, STATUS, "s left")
     wait_for("an event about the copy",
              lambda: count_events("is resynchronizing") > earlier, 90, 0.3)
