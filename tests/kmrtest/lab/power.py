@@ -129,6 +129,7 @@ def environment(node):
             "LAB_HERE": base.HERE, "LAB_RUN": base.RUN, "LAB_DATA": DATA,
             "LAB_NODE": node, "LAB_NUMBER": str(base.number_of(node)),
             "LAB_NODES": str(chosen["nodes"]),
+            "LAB_BOOT_TOGETHER": "" if chosen["vm_nodes"] else "yes",
             "LAB_TOKEN": str(chosen["token_ms"]),
             "LAB_TOKEN_ROTATIONS": str(chosen["token_rotations"]),
             "LAB_TWO_LINKS": "yes" if chosen["two_links"] else "",
