@@ -162,6 +162,9 @@ void kmr_disk_report_attribute(const struct kmr_vm *vm,
     for (unsigned i = 0; i < disks->count; i++) {
         const struct kmr_disk_status *disk = &disks->list[i];
 
+        if (disk->state != KMR_DISK_RESYNCING) {
+            continue; /* Its counters are those of an earlier resync. */
+        }
         total += disk->total;
         done += disk->done;
         left_ms = MAX(left_ms, disk->left_ms);

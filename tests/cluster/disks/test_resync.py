@@ -4,6 +4,8 @@
 See docs/design/replicated-disks.md.
 """
 
+import re
+
 import pytest
 
 from kmrtest.lab import cluster, configure, disks, faults, pacemaker, pair
@@ -60,6 +62,13 @@ def count_events(text):
     return pair.output(VOTER, EVENTS).count(text)
 
 
+def published_percentages():
+    """Returns each progress that node1's attribute has had, oldest first."""
+    log = pair.output(VOTER, "grep -F 'Setting kemari-vm0-disks[node1]' "
+                      "/var/log/pacemaker/pacemaker.log")
+    return [int(percent) for percent in re.findall(r"-> resyncing (\d+)%", log)]
+
+
 @pytest.mark.ci
 def test_qcow2_and_raw_replicas_are_in_sync(vm):
     vm.assert_in_sync()
@@ -105,6 +114,7 @@ def test_slow_copy_shows_progress_and_interruption(vm):
     pair.on("node1", "rm", image)
     wait_for("the end of the pair", lambda: not pair.roles(), 90, 0.3)
     earlier = count_events("is resynchronizing")
+    earlier_steps = len(published_percentages())
     vm.add_replica("node1")
     pair.on("node2", "kemarictl", "resync", "vm0")
     assert "% of 64.0 MiB" in pair.wait_for_output(VOTER, ATTRIBUTES,
@@ -113,6 +123,9 @@ def test_slow_copy_shows_progress_and_interruption(vm):
     wait_for("an event about the copy",
              lambda: count_events("is resynchronizing") > earlier, 90, 0.3)
     pair.wait_for_output(VOTER, ATTRIBUTES, "newest")
+    # The previous resync's 100% must not appear at the start of this one.
+    steps = published_percentages()[earlier_steps:]
+    assert steps and steps == sorted(steps)
 
     pair.on("node1", "mv", image, image + ".away")
     pair.wait_for_output(VOTER, ATTRIBUTES, "stale, inconsistent")
