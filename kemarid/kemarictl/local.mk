@@ -46,6 +46,7 @@ kemarictl_SOURCES = \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \
 	%D%/vm/unfinished.c %D%/vm/unfinished.h \
+	%D%/vm/uptime.c %D%/vm/uptime.h \
 	%D%/vm/virtual_domain.c %D%/vm/virtual_domain.h \
 	%D%/vm/vm.c %D%/vm/vm.h \
 	%D%/vm/vm_resource.c %D%/vm/vm_resource.h \

@@ -34,8 +34,7 @@ struct drain {
     json_t *moving;   /* for each other VM, the last line about its progress */
     json_t *stuck;    /* since when a VM has had an obstacle */
     uint64_t renewed_ms;
-    json_t *checked;       /* the overview on which the plan rests */
-    char down[KMR_VM_MAX]; /* a VM whose guest has ended since, or "" */
+    json_t *checked; /* the overview on which the plan rests */
 };
 
 static const json_t *find_host(const json_t *overview, const char *node)
@@ -299,12 +298,6 @@ static void request_moves(struct drain *drain, const json_t *status,
     }
 }
 
-static bool is_down(const json_t *pair)
-{
-    return !pair || kmr_ctl_pair_status_is(pair, "stopped") ||
-           kmr_ctl_pair_status_is(pair, "failed");
-}
-
 /*
  * Renews the requests, or cancels them before a signal ends the command. This
  * goes on during a question, so that a late answer costs no copy of hours.
@@ -354,7 +347,7 @@ static int follow(struct kmr_ctl_operation *op, const json_t *pair,
         return 0;
     }
     if (kmr_ctl_pair_status_is(pair, "stopped")) {
-        g_strlcpy(drain->down, vm, sizeof(drain->down));
+        printf("%s has stopped\n", vm);
     } else if (protected && !uses(pair, node)) {
         printf("%s is protected on %s and %s\n", vm,
                kmr_ctl_pair_status_node(pair, "primary"),
@@ -424,10 +417,6 @@ static char *list_remaining(struct drain *drain, const char *node)
     json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
         const char *vm = kmr_ctl_json_str(pair, "name");
 
-        if (is_down(pair) &&
-            !is_down(kmr_ctl_pair_status_find(drain->checked, vm))) {
-            g_strlcpy(drain->down, vm, sizeof(drain->down));
-        }
         if (uses(pair, node) || has_role(pair, "spare", node) ||
             is_unsettled(pair)) {
             g_string_append_printf(text, "%s%s", text->len ? ", " : "", vm);
@@ -453,13 +442,6 @@ static int wait_until_empty(struct drain *drain, const char *node,
     while (kmr_ctl_wait_next(&wait)) {
         g_autofree char *remaining = list_remaining(drain, node);
 
-        if (!*remaining && drain->down[0]) {
-            return kmr_ctl_error_set(
-                ret_error, -EIO,
-                "%s is empty, but the guest of %s has stopped meanwhile; "
-                "see: kemarictl status %s",
-                node, drain->down, drain->down);
-        }
         if (!*remaining) {
             printf("%s is drained; to undo this, run: kemarictl drain %s "
                    "--cancel\n",
@@ -612,6 +594,7 @@ KMR_CTL_COMMAND(drain) = {
     .unprivileged = true,
     /* Two drains could each count on the node that the other one empties. */
     .lock = KMR_CTL_LOCK_CLUSTER,
+    .moves_guests = true,
     .state_size = sizeof(struct drain),
     .parse = parse,
     .check = check,

@@ -14,7 +14,6 @@
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
-#define MOVE_WAIT_MS 25000 /* kemarid gives up first. */
 /* A longer downtime indicates that the clocks of the nodes differ. */
 #define PLAUSIBLE_DOWNTIME_S 60
 
@@ -35,8 +34,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 static int move(struct kmr_ctl_operation *op, char **ret_error)
 {
-    return kmr_ctl_client_call(KMR_ARGV(op->args->command->name, op->vm.name),
-                               MOVE_WAIT_MS, NULL, ret_error);
+    return kmr_ctl_vm_move(&op->vm, op->args->command->name, ret_error);
 }
 
 KMR_CTL_COMMAND(handover) = {
@@ -47,6 +45,7 @@ KMR_CTL_COMMAND(handover) = {
     .summary = "Move a VM to its standby node (switchover)",
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
+    .moves_guests = true,
     .check = check,
     .run = move,
 };
@@ -58,14 +57,16 @@ KMR_CTL_COMMAND(takeover) = {
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Make the standby take over, if that is safe (failover)",
     .lock = KMR_CTL_LOCK_NONE,
+    .moves_guests = true,
     .check = check,
     .run = move,
 };
 
 /*
  * Returns the seconds from the start of the last handover until the guest
- * resumed, or a negative value if unknown. The two timestamps are from
- * different nodes, so the result includes their clock offset.
+ * resumed, or a negative value if unknown or if the guest has booted since. The
+ * two timestamps are from different nodes, so the result includes their clock
+ * offset.
  */
 static double handover_downtime_s(const char *vm)
 {
@@ -81,6 +82,9 @@ static double handover_downtime_s(const char *vm)
 
         if (kmr_ctl_json_is(event, "to", "HANDING_OVER")) {
             start_s = when;
+            seconds = -1;
+        } else if (kmr_ctl_json_is(event, "to", "BOOTING")) {
+            start_s = 0;
             seconds = -1;
         } else if (kmr_ctl_json_is(event, "from", "TAKING_OVER") &&
                    start_s != 0 && seconds < 0) {
@@ -117,7 +121,7 @@ static int drill(struct kmr_ctl_operation *op, char **ret_error)
     signal(SIGHUP, SIG_DFL);
     if ((err = kmr_ctl_protection_wait(&op->vm, ret_error)) ||
         (err = refuse_host_only(&op->vm, ret_error)) ||
-        (err = kmr_ctl_vm_hand_over(&op->vm, ret_error))) {
+        (err = kmr_ctl_vm_move(&op->vm, "handover", ret_error))) {
         return err;
     }
     err = kmr_ctl_protection_wait(&op->vm, ret_error);
@@ -135,6 +139,7 @@ KMR_CTL_COMMAND(drill) = {
     .summary = "Test a handover, and measure the downtime",
     .unprivileged = true,
     .lock = KMR_CTL_LOCK_NONE,
+    .moves_guests = true,
     .check = check_drill,
     .run = drill,
 };

@@ -306,7 +306,7 @@ static int advance(struct move *move, bool *ret_done, char **ret_error)
         return 0;
     }
     printf("Handing %s over to %s\n", vm->name, vm->standby);
-    return kmr_ctl_vm_hand_over(vm, ret_error);
+    return kmr_ctl_vm_move(vm, "handover", ret_error);
 }
 
 static int run(struct kmr_ctl_operation *op, char **ret_error)
@@ -361,6 +361,7 @@ KMR_CTL_COMMAND(move_disk) = {
     .needs = KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_DEFINITION,
     .leaves = KMR_CTL_UNFINISHED_DEVICE,
     .finishes = KMR_CTL_UNFINISHED_DEVICE,
+    .moves_guests = true,
     .state_size = sizeof(struct move),
     .parse = parse,
     .check = check,

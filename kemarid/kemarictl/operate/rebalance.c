@@ -87,7 +87,7 @@ static int make_move(struct kmr_ctl_vm *vm, const json_t *move,
     if (!kmr_ctl_json_is(move, "role", "primary")) {
         err = kmr_ctl_move_replace(vm, "standby", kmr_ctl_json_str(move, "to"),
                                    ret_error);
-    } else if (!(err = kmr_ctl_vm_hand_over(vm, ret_error))) {
+    } else if (!(err = kmr_ctl_vm_move(vm, "handover", ret_error))) {
         err = kmr_ctl_protection_wait_replaced(vm, generation, ret_error);
     }
     kmr_ctl_error_prefix(ret_error, err,
@@ -200,6 +200,7 @@ KMR_CTL_COMMAND(rebalance) = {
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Spread the guests and standbys evenly over the nodes",
     .unprivileged = true,
+    .moves_guests = true,
     .check = check,
     .run = rebalance,
 };

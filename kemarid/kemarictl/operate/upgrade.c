@@ -348,6 +348,7 @@ KMR_CTL_COMMAND(upgrade) = {
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Move running guests to the newest installed QEMU",
     .needs = KMR_CTL_NEEDS_RESOURCE,
+    .moves_guests = true,
     .state_size = sizeof(struct target),
     .selects = is_running,
     .parse = parse,

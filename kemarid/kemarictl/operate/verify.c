@@ -111,7 +111,7 @@ static int repair(struct kmr_ctl_operation *op, const char *node,
     /* A repair copies only from the primary. */
     if (strcmp(vm->primary, node) != 0) {
         printf("%s: handing over to %s\n", vm->name, node);
-        err = kmr_ctl_vm_hand_over(vm, ret_error);
+        err = kmr_ctl_vm_move(vm, "handover", ret_error);
     }
     if (!err && strcmp(vm->primary, node) != 0) {
         return kmr_ctl_error_set(
@@ -231,6 +231,7 @@ KMR_CTL_COMMAND(verify) = {
     .summary = "Compare or repair the disk replicas of a running VM",
     .unprivileged = true,
     .needs = KMR_CTL_NEEDS_GUEST,
+    .moves_guests = true,
     .selects = selects,
     .parse = parse,
     .check = check,

@@ -107,6 +107,7 @@ struct kmr_ctl_command {
     const char *waits_for; /* a command whose lock is awaited, or NULL */
     unsigned needs;        /* of enum kmr_ctl_need */
     bool destructive;      /* It has the option --accept-data-loss. */
+    bool moves_guests;     /* It fails if its guests do not keep running. */
     /* These three are sets of enum kmr_ctl_unfinished_kind. */
     unsigned leaves;    /* at most one kind, if `run` is interrupted */
     unsigned finishes;  /* It finishes or undoes these. */

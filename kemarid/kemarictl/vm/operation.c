@@ -14,6 +14,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/vm/uptime.h"
 
 #define CLUSTER_LOCK "standby-mode"
 #define PREVIEW_FILE KMR_CTL_RUN_DIR "/%s.preview"
@@ -231,6 +232,10 @@ static int apply(struct kmr_ctl_operation *op, char **ret_error)
     struct kmr_ctl_unfinished *record = &op->record;
     int err;
 
+    if (command->moves_guests &&
+        (err = kmr_ctl_uptime_begin(op->vm.name, &op->boots, ret_error))) {
+        return err;
+    }
     if (record->kind) {
         g_strlcpy(record->vm, op->vm.name, sizeof(record->vm));
         g_strlcpy(record->node, op->vm.node, sizeof(record->node));
@@ -312,6 +317,11 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
         kmr_ctl_operation_hold_signals(false);
         status = exit_status(kmr_ctl_protection_wait(&op.vm, &error));
     }
+    if (status == KMR_CTL_SUCCESS) {
+        status = exit_status(kmr_ctl_uptime_check(op.boots, &error));
+        op.halt |= status != KMR_CTL_SUCCESS;
+    }
+    json_decref(op.boots);
     kmr_ctl_error_exit_status(error);
     if (command->clear) {
         command->clear(state);

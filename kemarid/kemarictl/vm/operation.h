@@ -14,7 +14,9 @@
  * 5. ends a dry run, or one that lacks the consent to a loss of data;
  * 6. records the operation if it `leaves` something, and calls `run`, or
  *    `resume` if the command has that phase and finishes earlier work;
- * 7. deletes the record, unlocks, and waits for the protection if asked to.
+ * 7. deletes the record, unlocks, and waits for the protection if asked to;
+ * 8. fails a command that `moves_guests` if its VM has stopped meanwhile, or
+ *    any VM if the command names none.
  *
  * From step 2 until it unlocks, a lost terminal has no effect. Any other signal
  * is like a crash, so each step of `run` must be repeatable.
@@ -45,6 +47,7 @@ struct kmr_ctl_operation {
 
     struct kmr_ctl_lock *lock; /* private */
     GString *losses;           /* private */
+    json_t *boots;             /* private */
 };
 
 /* Runs the command, with --all once for each VM. Returns the exit status. */

@@ -398,17 +398,18 @@ int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
                                       ret_error);
 }
 
-int kmr_ctl_vm_hand_over(struct kmr_ctl_vm *vm, char **ret_error)
+int kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request,
+                    char **ret_error)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = HANDOVER_TIMEOUT_MS,
                                  .interval_ms = 50 };
     g_autofree char *before = g_strdup(vm->instance);
-    int err = kmr_ctl_client_call(KMR_ARGV("handover", vm->name),
+    int err = kmr_ctl_client_call(KMR_ARGV(request, vm->name),
                                   HANDOVER_TIMEOUT_MS, NULL, ret_error);
 
     if (err) {
         return kmr_ctl_error_prefix(ret_error, err,
-                                    "the handover of %s failed: ", vm->name);
+                                    "the %s of %s failed: ", request, vm->name);
     }
     while (kmr_ctl_wait_next(&wait) &&
            !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
@@ -420,7 +421,8 @@ int kmr_ctl_vm_hand_over(struct kmr_ctl_vm *vm, char **ret_error)
         }
     }
     return err ? err
-               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                                   "%s has not moved; see: kemarictl events %s",
-                                   vm->name, vm->name);
+               : kmr_ctl_error_set(
+                     ret_error, -ETIMEDOUT,
+                     "%s has not resumed on its standby; see: kemarictl events %s",
+                     vm->name, vm->name);
 }

@@ -114,8 +114,10 @@ int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
                            char **ret_error);
 
 /*
- * Moves the guest to its standby, and refreshes the view until it shows that.
+ * Moves the guest to its standby by `request`, "handover" or "takeover", and
+ * refreshes the view until another QEMU runs it.
  */
-int kmr_ctl_vm_hand_over(struct kmr_ctl_vm *vm, char **ret_error);
+int kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request,
+                    char **ret_error);
 
 #endif

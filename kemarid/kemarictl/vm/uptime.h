@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_UPTIME_H
+#define KMR_KEMARICTL_VM_UPTIME_H
+
+/*
+ * Tells whether guests have kept running. Pacemaker boots a lost guest again
+ * within seconds, and its status then looks like that after a move. Only the
+ * event log shows the difference. The functions block, and follow error.h.
+ */
+
+#include <jansson.h>
+
+/*
+ * Notes the last boot of the guest `vm` if it runs, or with NULL that of each
+ * running guest. `*ret_boots` is for json_decref(), also after an error.
+ */
+int kmr_ctl_uptime_begin(const char *vm, json_t **ret_boots, char **ret_error);
+
+/* Fails if one of these guests has stopped since. NULL means no guests. */
+int kmr_ctl_uptime_check(json_t *boots, char **ret_error);
+
+#endif
