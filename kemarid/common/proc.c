@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -105,6 +104,15 @@ int kmr_proc_alive(const struct kmr_proc *proc)
 
     close(fd);
     return n == 0;
+}
+
+bool kmr_proc_is_stopped(pid_t pid)
+{
+    uint64_t start;
+    char state;
+
+    return read_stat(pid, &state, &start) == 0 &&
+           (state == 'T' || state == 't');
 }
 
 /* Checks for `-name guest=NAME`, and for an argument that contains `marker`. */

@@ -28,6 +28,7 @@
  * Safety rule R4 is defined in docs/design/ownership.md.
  */
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -54,6 +55,9 @@ int kmr_proc_of_domain(const char *rundir, const char *name, const char *marker,
 
 /* Returns 1 if the process is alive, 0 if it is dead, or -errno. */
 int kmr_proc_alive(const struct kmr_proc *proc);
+
+/* Returns true if a signal or a debugger has stopped the process `pid`. */
+bool kmr_proc_is_stopped(pid_t pid);
 
 /* Returns a pidfd for exactly this process, -ESRCH or another -errno. The
  * caller closes the descriptor. */

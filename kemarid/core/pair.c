@@ -87,6 +87,10 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     if (pair->network.reason[0] != '\0' && pair->phase == KMR_PHASE_PROTECTED) {
         return pair->network.reason;
     }
+    if (pair->phase == KMR_PHASE_BOOTING &&
+        pair->reason_code == KMR_REASON_OTHER) {
+        return "the guest does not run yet; waiting for libvirt to start QEMU";
+    }
     return healthy && pair->reason_code != KMR_REASON_BLOCKED ? ""
                                                               : pair->reason;
 }

@@ -324,6 +324,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         kmr_wire_spare_status(walk, &pair->spare);
         walk_network(walk, &pair->spare_network);
         walk_text(walk, pair->resource, sizeof(pair->resource));
+        walk_bool(walk, &pair->abstains);
     }
     end_part(walk, part);
 }

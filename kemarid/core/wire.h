@@ -177,6 +177,7 @@ struct kmr_pair_status {
     struct kmr_spare_status spare;
     struct kmr_network_report spare_network; /* the owner's, toward the spare */
     char resource[KMR_RESOURCE_MAX];         /* its ID in Pacemaker, or "" */
+    bool abstains; /* It cannot write its state file. */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */

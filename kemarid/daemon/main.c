@@ -214,6 +214,7 @@ static int start(struct kmr_daemon *daemon)
         kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, daemon);
     daemon->run_writer = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL);
     daemon->attr = kmr_attr_new("attrd_updater");
+    kmr_persist_start(daemon);
     kmr_peer_fence_start(daemon);
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
@@ -262,6 +263,7 @@ static void stop(struct kmr_daemon *daemon)
         kmr_frame_relay_close(daemon->vms[i]);
         kmr_persist_drop_votes(daemon->vms[i]);
     }
+    kmr_persist_stop(daemon);
     kmr_host_health_stop(daemon);
     kmr_cluster_task_stop(daemon);
     kmr_base_digest_stop(daemon);

@@ -43,6 +43,9 @@
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 #include "state/stateformat.h"
+#include "storage/filepoll.h"
+
+#define WATCH_INTERVAL_MS 2000u
 
 struct kmr_persist {
     bool loaded; /* Nothing is written before the old files were read. */
@@ -53,7 +56,9 @@ struct kmr_persist {
     char id[KMR_UUID_MAX];        /* this node's voter ID in that text */
     uint64_t id_ticket;           /* the first ticket with that ID */
     struct kmr_vote_queue votes;  /* messages that wait for a write */
-    bool abstains;                /* A failed write has been logged. */
+    uint64_t writing_ms;          /* since when no write has ended, or 0 */
+    int error;                    /* of the last write: 0 or -errno */
+    bool abstains;                /* See kmr_persist_abstains(). */
 
     bool pid_written;                 /* `pid_text` is valid. */
     char pid_text[KMR_STATEFILE_MAX]; /* the last text submitted for VM.pid */
@@ -215,6 +220,9 @@ void kmr_persist_save(struct kmr_vm *vm)
                                  g_free);
         persist->ticket =
             kmr_statefile_write(vm->daemon->state_writer, name, text);
+        if (persist->writing_ms == 0) {
+            persist->writing_ms = kmr_now_ms();
+        }
         if (strcmp(persist->id, consensus->id) != 0) {
             strcpy(persist->id, consensus->id);
             persist->id_ticket = persist->ticket;
@@ -241,6 +249,65 @@ const char *kmr_persist_voter_id(const struct kmr_vm *vm)
                                                           : "";
 }
 
+static void update_abstention(struct kmr_vm *vm)
+{
+    struct kmr_persist *persist = vm->persist;
+    bool hangs =
+        kmr_filepoll_is_unreachable(vm->daemon->state_poll) ||
+        (persist->writing_ms != 0 &&
+         kmr_now_ms() - persist->writing_ms >= KMR_FILEPOLL_TIMEOUT_MS);
+    g_autofree char *text = NULL;
+
+    if (persist->abstains == (hangs || persist->error != 0)) {
+        return;
+    }
+    persist->abstains = !persist->abstains;
+    text = persist->abstains
+               ? g_strdup_printf("%s cannot write to " KMR_STATE_DIR
+                                 ", and so does not vote: %s",
+                                 vm->pair.node,
+                                 persist->error
+                                     ? strerror(-persist->error)
+                                     : "the file system does not answer")
+               : g_strdup_printf("%s can vote again", vm->pair.node);
+    qb_log(persist->abstains ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm,
+           text);
+    kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage",
+                        persist->abstains ? "unreachable" : "ok", text);
+    vm->daemon->hooks->status_changed(vm->daemon);
+}
+
+bool kmr_persist_abstains(const struct kmr_vm *vm)
+{
+    return vm->persist->abstains;
+}
+
+/* A healthy pair writes nothing, so a hang would show only in a failover. */
+static void on_watch_timer(void *data)
+{
+    struct kmr_daemon *daemon = data;
+
+    kmr_timer_start(&daemon->state_timer, WATCH_INTERVAL_MS, on_watch_timer,
+                    daemon);
+    kmr_filepoll_next(daemon->state_poll);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        update_abstention(daemon->vms[i]);
+    }
+}
+
+void kmr_persist_start(struct kmr_daemon *daemon)
+{
+    daemon->state_poll =
+        kmr_filepoll_new(KMR_STATE_DIR, (struct kmr_imagestat){ 0 });
+    on_watch_timer(daemon);
+}
+
+void kmr_persist_stop(struct kmr_daemon *daemon)
+{
+    kmr_timer_stop(&daemon->state_timer);
+    g_clear_pointer(&daemon->state_poll, kmr_filepoll_free);
+}
+
 bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
                             uint64_t ticket, int err)
 {
@@ -257,16 +324,13 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
     }
     vm->lifecycle.unsaved = err != 0;
     write_pid_file(vm);
+    vm->persist->error = err;
+    vm->persist->writing_ms = ticket < vm->persist->ticket ? kmr_now_ms() : 0;
     if (!err) {
         /* Check whether this write is the first to put the voter ID on disk. */
         new_voter = vm->persist->written < vm->persist->id_ticket &&
                     ticket >= vm->persist->id_ticket;
         vm->persist->written = ticket;
-        if (vm->persist->abstains) {
-            vm->persist->abstains = false;
-            qb_log(LOG_NOTICE, "pair %s: the state file is writable again",
-                   vm_name);
-        }
         flush_votes(vm, vm->persist->written, true);
         kmr_qemu_on_state_saved(vm, vm->persist->written);
         return new_voter;
@@ -274,13 +338,6 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
     flush_votes(vm, ticket, false);
     /* Make the next step write the file again, even if nothing changes. */
     vm->persist->text[0] = '\0';
-    if (!vm->persist->abstains) {
-        vm->persist->abstains = true;
-        qb_log(LOG_ERR,
-               "pair %s: cannot write the state file, so this node does not "
-               "vote on where the VM runs: %s",
-               vm_name, strerror(-err));
-    }
     return false;
 }
 

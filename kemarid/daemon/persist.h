@@ -20,6 +20,10 @@
 #include "core/wire.h"
 #include "daemon/vm.h"
 
+/* These start and stop the watch over KMR_STATE_DIR. */
+void kmr_persist_start(struct kmr_daemon *daemon);
+void kmr_persist_stop(struct kmr_daemon *daemon);
+
 /* These create and destroy `vm->persist`; see struct kmr_vm. */
 void kmr_persist_attach(struct kmr_vm *vm);
 void kmr_persist_detach(struct kmr_vm *vm);
@@ -61,6 +65,12 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
 
 /* Returns this node's voter ID for the VM, or "" until the ID is on disk. */
 const char *kmr_persist_voter_id(const struct kmr_vm *vm);
+
+/*
+ * Returns true if this node cannot vote, because the state file's writes fail
+ * or hang. This is only for the status: the node remains a voter.
+ */
+bool kmr_persist_abstains(const struct kmr_vm *vm);
 
 /* Returns true if all state is on disk, so that the VM may be evicted. */
 bool kmr_persist_is_clean(struct kmr_vm *vm);

@@ -24,6 +24,7 @@
 #include "core/wire.h"
 #include "daemon/disk_report.h"
 #include "daemon/json_text.h"
+#include "daemon/persist.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "daemon/vm.h"
@@ -224,14 +225,32 @@ static json_t *bottleneck_json(const struct kmr_stream_load *load)
                  : json_null();
 }
 
-/* The local record is newer than the one in the owner's last report. */
-static json_t *voters_json(const struct kmr_pair *pair, bool only_missing)
+static bool abstains(const struct kmr_vm *vm, const char *node)
 {
+    if (strcmp(node, vm->pair.node) == 0) {
+        return kmr_persist_abstains(vm);
+    }
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_pair_status *report = kmr_status_of_member(vm, i);
+
+        if (report && report->abstains &&
+            strcmp(node, vm->daemon->group.members[i].name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The local record is newer than the one in the owner's last report. */
+static json_t *voters_json(const struct kmr_vm *vm, bool only_missing)
+{
+    const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
     json_t *voters = json_array();
 
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
-        if (!only_missing || !kmr_pair_can_vote(pair, &record->voters[i])) {
+        if (!only_missing || !kmr_pair_can_vote(pair, &record->voters[i]) ||
+            abstains(vm, record->voters[i].node)) {
             json_array_append_new(voters,
                                   kmr_json_text(record->voters[i].node));
         }
@@ -286,10 +305,10 @@ static json_t *pair_json(struct kmr_vm *vm)
         kmr_reason_code_text(cause->reason_code), "suspended_s",
         (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
         "stale", stale, "stream", stream_json(vm), "voters",
-        voters_json(&vm->pair, false), "bottleneck",
-        bottleneck_json(&best->stream), "compressed", best->stream.compressed,
-        "checkpoint_period_ms", best->stream.period_ms, "spare",
-        spare_json(vm, &view), "spare_plan", spare_plan_json(vm, &view));
+        voters_json(vm, false), "bottleneck", bottleneck_json(&best->stream),
+        "compressed", best->stream.compressed, "checkpoint_period_ms",
+        best->stream.period_ms, "spare", spare_json(vm, &view), "spare_plan",
+        spare_plan_json(vm, &view));
 }
 
 /*
@@ -371,7 +390,7 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
             json_object_set_new(pair, "unmanaged_on",
                                 kmr_json_text(unmanaged ? unmanaged : ""));
             json_object_set_new(pair, "missing_voters",
-                                voters_json(&daemon->vms[i]->pair, true));
+                                voters_json(daemon->vms[i], true));
             json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
             json_object_set_new(pair, "unprotected_ms",
                                 json_integer((json_int_t)unprotected_ms));

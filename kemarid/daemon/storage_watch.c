@@ -8,6 +8,7 @@
 #include <qb/qblog.h>
 
 #include "common/loop.h"
+#include "common/proc.h"
 #include "daemon/broadcast.h"
 #include "hypervisor/live_domain.h"
 #include "storage/filepoll.h"
@@ -92,20 +93,28 @@ static const char *probe_volumes(const struct kmr_vm *vm)
     return unreachable;
 }
 
+/* `path` is the unreachable file or volume, or NULL. */
 static void report(struct kmr_vm *vm, const char *path)
 {
-    char text[KMR_REASON_MAX] = "the storage answers again";
+    pid_t swtpm = vm->storage->live.swtpm;
+    char fault[KMR_REASON_MAX] = "";
 
     if (path) {
-        snprintf(text, sizeof(text),
+        snprintf(fault, sizeof(fault),
                  "%.63s cannot reach %.120s; check the storage and its path",
                  vm->pair.node, path);
+    } else if (kmr_proc_is_stopped(swtpm)) {
+        snprintf(fault, sizeof(fault),
+                 "swtpm on %.63s is stopped; there, run: kill -CONT %d",
+                 vm->pair.node, (int)swtpm);
     }
-    if (strcmp(vm->storage->fault, path ? text : "") != 0) {
-        strcpy(vm->storage->fault, path ? text : "");
-        qb_log(path ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
+    if (strcmp(vm->storage->fault, fault) != 0) {
+        const char *text = *fault ? fault : "the storage answers again";
+
+        strcpy(vm->storage->fault, fault);
+        qb_log(*fault ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
         kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage",
-                            path ? "unreachable" : "ok", text);
+                            *fault ? "unreachable" : "ok", text);
         vm->daemon->hooks->status_changed(vm->daemon);
     }
 }

@@ -6,6 +6,10 @@
  * Notices that the file system of an image or a shared block device hangs, or
  * that a standby has lost its path to a server. QEMU reports no error then: a
  * guest's requests just wait, and a standby makes none.
+ *
+ * The same goes for swtpm, the TPM's storage. It accepts only QEMU's connection,
+ * so it cannot be asked. But it is idle on a standby, and can then hang only by
+ * its file system, or by being stopped.
  */
 
 #include "daemon/vm.h"
@@ -14,7 +18,7 @@
 void kmr_storage_watch_attach(struct kmr_vm *vm);
 void kmr_storage_watch_detach(struct kmr_vm *vm);
 
-/* Says which image of the local QEMU is unreachable, or returns "". */
+/* Says which storage of the local QEMU is unreachable, or returns "". */
 const char *kmr_storage_watch_fault(const struct kmr_vm *vm);
 
 #endif

@@ -2,12 +2,17 @@
 /* Reads libvirt's status file of a domain. See live_domain.h. */
 #include "hypervisor/live_domain.h"
 
+#include <glob.h>
 #include <netinet/ether.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "common/file.h"
 #include "hypervisor/xmltree.h"
 
 #define STATUS_FILE "/run/libvirt/qemu/%s.xml"
+#define SWTPM_PID_FILE "/run/libvirt/qemu/swtpm/%s-*-swtpm.pid"
+#define SWTPM_DIRECTORY "/var/lib/libvirt/swtpm/%s/tpm2"
 #define NBD_PORT 10809
 #define CEPH_V1_PORT 6789
 #define CEPH_V2_PORT 3300
@@ -107,6 +112,31 @@ static char **list_sources(const xmlNode *domain, const char *predicate)
     return g_strv_builder_end(list);
 }
 
+static void add_swtpm(struct kmr_live_domain *live, const xmlNode *domain)
+{
+    g_autofree char *id = kmr_xml_text(kmr_xml_find(domain, "@id"));
+    g_autofree char *uuid = kmr_xml_text(kmr_xml_child(domain, "uuid"));
+    g_autofree char *pattern = NULL;
+    unsigned count = g_strv_length(live->files);
+    char pid[16];
+    glob_t found;
+
+    if (!id || !uuid ||
+        !kmr_xml_find(domain, "devices/tpm/backend[@type='emulator']")) {
+        return;
+    }
+    live->files = g_renew(char *, live->files, count + 2);
+    live->files[count] = g_strdup_printf(SWTPM_DIRECTORY, uuid);
+    live->files[count + 1] = NULL;
+    /* libvirt abbreviates the domain's name there, but its ID is unique. */
+    pattern = g_strdup_printf(SWTPM_PID_FILE, id);
+    if (glob(pattern, 0, NULL, &found) == 0) {
+        kmr_file_read(pid, sizeof(pid), "%s", found.gl_pathv[0]);
+        live->swtpm = atoi(pid);
+        globfree(&found);
+    }
+}
+
 void kmr_live_domain_clear(struct kmr_live_domain *live)
 {
     g_strfreev(live->files);
@@ -139,6 +169,7 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
         .volumes = list_sources(domain, "not(@file)"),
         .file = file,
     };
+    add_swtpm(live, domain);
     for (const xmlNode *n = kmr_xml_find(domain, "devices/interface");
          n && live->nic_count < KMR_NICS_MAX; n = n->next) {
         live->nic_count += kmr_xml_is(n, "interface") &&

@@ -9,6 +9,7 @@
  */
 
 #include <sys/stat.h>
+#include <sys/types.h>
 
 #include "core/network.h"
 
@@ -27,9 +28,10 @@ struct kmr_live_domain {
     bool host_only; /* A NIC's network ends at this host, as with NAT. */
     unsigned nic_count;
     struct kmr_live_nic nics[KMR_NICS_MAX];
-    char **files; /* the images of its hard disks, with their bases; or NULL */
-    char *
-        *volumes; /* its other hard disks, as in storage/pathprobe.h; or NULL */
+    /* The images of its hard disks with their bases, and swtpm's directory. */
+    char **files;     /* or NULL */
+    char **volumes;   /* its other hard disks (storage/pathprobe.h), or NULL */
+    pid_t swtpm;      /* or 0 */
     struct stat file; /* private */
 };
 

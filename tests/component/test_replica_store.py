@@ -279,3 +279,10 @@ def test_damaged_metadata_vouches_for_nothing():
     reply = close()
     assert not reply["done"]
     assert reply["replica"]["meta"]["instance"] == "0"
+
+
+def test_read_error_is_not_lost_metadata():
+    METADATA.symlink_to("/proc/self/mem")  # Its first page gives EIO.
+    assert "Input/output error" in kemarictl(
+        "replica", "vm", status=1,
+        input=json.dumps({"op": "inspect", "config": str(XML)}))

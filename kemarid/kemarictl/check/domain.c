@@ -17,6 +17,7 @@
 #include "kemarictl/check/libvirt.h"
 #include "kemarictl/check/machine.h"
 #include "kemarictl/check/tpm.h"
+#include "storage/filepoll.h"
 
 struct file_check {
     struct kmr_check check;
@@ -154,6 +155,34 @@ static void check_without_emulator(struct file_check *file)
     }
 }
 
+/* Reports the first image whose file system would block the other checks. */
+static bool images_answer(struct kmr_check *check)
+{
+    const xmlNode *source;
+    bool answers = true;
+
+    for (int i = 1;
+         answers &&
+         (source = kmr_xml_findf(check->root,
+                                 "(devices/disk//source[@file])[%d]", i));
+         i++) {
+        g_autofree char *path = kmr_xml_text(kmr_xml_find(source, "@file"));
+        struct kmr_filepoll *poll =
+            kmr_filepoll_new(path ? path : "", (struct kmr_imagestat){ 0 });
+
+        kmr_filepoll_next(poll);
+        answers = kmr_filepoll_wait(poll, KMR_FILEPOLL_TIMEOUT_MS);
+        kmr_filepoll_free(poll);
+        if (!answers) {
+            kmr_edit_manual(
+                kmr_check_error(check, source, "storage",
+                                "the file system of %s does not answer", path),
+                "check the storage and its path");
+        }
+    }
+    return answers;
+}
+
 /* ---- Entry points ---- */
 
 static void check_init(struct kmr_check *check, const struct kmr_domxml *dom)
@@ -194,6 +223,9 @@ static GPtrArray *check_all(const struct kmr_domxml *dom,
     bool trusted = true;
 
     check_init(&file.check, dom);
+    if (!images_answer(&file.check)) {
+        return check_finish(&file.check);
+    }
     file.check.replicated_disks = options->replicated_disks;
     file.check.libvirt_uri = geteuid() == 0 ? options->libvirt_uri : NULL;
     if (!file.emulator) {

@@ -89,12 +89,22 @@ static json_t *to_json(const struct store *store,
 
 /*
  * Reads VM.replica. An invalid file counts as absent. The images are then
- * unknown, and are neither booted nor overwritten without confirmation.
+ * unknown, and are neither booted nor overwritten without confirmation. An I/O
+ * error says nothing about the images, so it is printed, and returns false.
  */
-static void load(struct store *store)
+static bool load(struct store *store)
 {
-    json_auto_t *json = json_load_file(store->path, 0, NULL);
+    g_autoptr(GError) error = NULL;
+    g_autofree char *text = NULL;
+    json_auto_t *json = NULL;
+    gsize size;
 
+    if (g_file_get_contents(store->path, &text, &size, &error)) {
+        json = json_loadb(text, size, 0, NULL);
+    } else if (!g_error_matches(error, G_FILE_ERROR, G_FILE_ERROR_NOENT)) {
+        fprintf(stderr, "%s\n", error->message);
+        return false;
+    }
     store->recorded = json_object();
     if (json_integer_value(json_object_get(json, "format")) == FORMAT_VERSION &&
         json_object_update(store->recorded, json_object_get(json, "images")) ==
@@ -104,6 +114,7 @@ static void load(struct store *store)
         store->alive_ns = kmr_json_u64(json, "alive");
     }
     store->on_disk = to_json(store, &store->replica.meta, store->recorded);
+    return true;
 }
 
 /* Writes VM.replica. On success, `meta` becomes `store->replica.meta`. */
@@ -478,7 +489,9 @@ static int replica_main(const struct kmr_ctl_args *args)
               stderr);
         return KMR_CTL_FAILED;
     }
-    load(&store);
+    if (!load(&store)) {
+        return KMR_CTL_FAILED;
+    }
     done = kmr_ctl_json_is(request, "op", "forget") ? forget_disk(&store)
                                                     : execute(&store);
     if (done && store.replica.meta.open) {

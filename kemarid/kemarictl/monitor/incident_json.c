@@ -62,6 +62,8 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
         if (incident->running_s == 0 && incident->failure) {
             g_string_append_printf(text, "did not boot on %s", node);
             append_reason(text, incident->failure);
+        } else if (incident->running_s == 0) {
+            g_string_append_printf(text, "began to boot on %s", node);
         } else {
             g_string_append_printf(text, "booted on %s", node);
             append_standby(text, incident);

@@ -48,18 +48,18 @@ static void append_nodes(GString *text, const char *before, const json_t *nodes)
 
 char *kmr_ctl_summary_risk(const json_t *pair)
 {
-    GString *text;
+    const json_t *missing = json_object_get(pair, "missing_voters");
+    GString *text = g_string_new(NULL);
 
-    if (kmr_ctl_summary_critical_nodes(pair) == 0) {
-        return NULL;
+    if (kmr_ctl_summary_critical_nodes(pair) > 0) {
+        append_nodes(text, "a failure of ",
+                     json_object_get(pair, "critical_nodes"));
+        g_string_append(text, " would stop the guest");
+        append_nodes(text, "; no vote from ", missing);
+    } else if (kmr_ctl_pair_status_is(pair, "holding")) {
+        append_nodes(text, "no vote from ", missing);
     }
-    text = g_string_new(NULL);
-    append_nodes(text, "a failure of ",
-                 json_object_get(pair, "critical_nodes"));
-    g_string_append(text, " would stop the guest");
-    append_nodes(text, "; no vote from ",
-                 json_object_get(pair, "missing_voters"));
-    return g_string_free(text, false);
+    return g_string_free(text, text->len == 0);
 }
 
 static const json_t *operation_of(const json_t *pair)
@@ -128,6 +128,7 @@ static char *first_remark(const json_t *pair)
     long long throttle = kmr_ctl_json_int(pair, "throttle");
     bool protected = strcmp(kmr_ctl_pair_status_state(pair), "protected") == 0;
     const json_t *operation = operation_of(pair);
+    g_autofree char *risk = kmr_ctl_summary_risk(pair);
 
     if (operation && !kmr_ctl_json_bool(operation, "running")) {
         return g_strdup_printf("unfinished %s%s%s",
@@ -140,8 +141,12 @@ static char *first_remark(const json_t *pair)
     if (*kmr_ctl_pair_status_fencing_fault(pair)) {
         return g_strdup(kmr_ctl_pair_status_fencing_fault(pair));
     }
-    if (kmr_ctl_summary_critical_nodes(pair) > 0 && !*reason) {
-        return kmr_ctl_summary_risk(pair);
+    if (risk && !*reason) {
+        return g_strdup(risk);
+    }
+    if (risk && !protected &&
+        !kmr_ctl_json_is(pair, "reason_code", "blocked")) {
+        return g_strdup_printf("%s; %s", reason, risk);
     }
     if (protected && throttle > 0 && !*fault) {
         return g_strdup_printf("throttled %lld %% of the time", throttle);

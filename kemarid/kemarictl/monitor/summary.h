@@ -34,7 +34,10 @@ enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair);
 /* Counts the nodes that kmr_ctl_hosts_mark_critical() has given to `pair`. */
 size_t kmr_ctl_summary_critical_nodes(const json_t *pair);
 
-/* Returns a warning that names those nodes, to g_free(), or NULL. */
+/*
+ * Returns a warning that names those nodes, or the voters that a VM on hold
+ * lacks, to g_free(). Returns NULL if there are none.
+ */
 char *kmr_ctl_summary_risk(const json_t *pair);
 
 /* Returns "ok", "warning", "critical" or "unknown". */

@@ -60,6 +60,46 @@ def test_hung_replica_is_named(guest):
     guest.write()
 
 
+def test_check_gives_up_on_a_hung_image(guest):
+    guest.deploy()
+    with hung("node3", guest.directory):
+        assert_kemarictl("node3", f"check {guest.xml} --disks=replicated", 1,
+                         "does not answer")
+
+
+def test_hung_state_directory_is_a_missing_vote(guest):
+    def wait_missing(*nodes):
+        guest.wait(f"to lack the votes of {nodes}", lambda: (
+            sorted(guest.status()["missing_voters"]) == list(nodes)))
+
+    guest.deploy()
+    with hung("node3", "/var/lib/kemari"):
+        wait_missing("node3")
+        assert_kemarictl("node1", "status", 1, "no vote from node3")
+        assert_kemarictl("node1", f"events {guest.name}", 0,
+                         "node3 cannot write to /var/lib/kemari")
+        with hung("node2", "/var/lib/kemari"):
+            wait_missing("node2", "node3")
+            guest.kill("node2")
+            guest.wait("to hold", lambda: guest.status()["state"] == "holding")
+            assert_kemarictl("node1", "status", 2, "no vote from node")
+    wait_missing()
+    guest.write()
+
+
+def test_drill_reports_a_guest_that_boots_again(guest):
+    guest.deploy()
+    # node1 cannot start a new standby before the kill.
+    with hung("node1", "/var/lib/kemari"):
+        drill = cluster.spawn("node3", "kemarictl", "drill", guest.name)
+        guest.wait("to run on node2", lambda: "TAKING_OVER -> DEGRADED"
+                   in guest.output("node3", "events", "--verbose"))
+        guest.kill("node2")
+    output = drill.communicate(timeout=ledger.TIMEOUT_S)[0]
+    assert drill.returncode == 1 and "has stopped meanwhile" in output, output
+    assert "was paused" not in output
+
+
 def test_metrics_outlast_a_hung_state_directory(guest):
     guest.deploy()
     usage = "\nkemari_state_filesystem_used_ratio "

@@ -42,6 +42,34 @@ def test_drain(machine, guest):
     machine.run("verify")
 
 
+def test_stopped_swtpm_refuses_the_handover(machine, guest):
+    machine.deploy()
+    primary, standby = guest.wait_protected()
+    swtpms = machine.swtpms(standby)
+    pair.on(standby, "kill", "-STOP", *swtpms)
+    try:
+        guest.wait("to name swtpm", lambda: "swtpm" in guest.status()["reason"])
+        machine.run("status", 1, f"swtpm on {standby} is stopped")
+        machine.run("handover", 1, "is stopped")
+        machine.step(primary)
+    finally:
+        pair.on(standby, "kill", "-CONT", *swtpms)
+    guest.wait("to recover", lambda: not guest.status()["reason"])
+    machine.run("handover")
+    machine.step(standby)
+
+
+def test_failed_takeover_is_no_success(machine, guest):
+    machine.deploy()
+    _, standby = guest.wait_protected()
+    # swtpm blocks in open() when it gets the guest's state.
+    fifo = f"{machine.cache}/tpm2/TMP2-00.permall"
+    pair.on(standby, "mkfifo", "-m", "666", fifo)
+    machine.run("handover", 1, "has not resumed")
+    pair.shell(standby, f"pkill -KILL -f [d]ir={machine.cache}/; rm {fifo}")
+    machine.step(guest.wait_protected()[0])
+
+
 def test_live_adoption_and_release(machine, guest):
     machine.edit("cache='none'", "cache='writeback'")
     machine.start_in_libvirt()
