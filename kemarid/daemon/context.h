@@ -119,8 +119,6 @@ struct kmr_daemon {
     struct kmr_timer fencing_timer;             /* overdue_fencing.c */
     struct kmr_peer_fence *peer_fences;         /* peer_fence.c */
     struct kmr_pending_request *pending;        /* pending_request.c */
-    struct kmr_filepoll *state_poll;            /* persist.c */
-    struct kmr_timer state_timer;               /* persist.c */
     struct kmr_releases releases;               /* qemu_binary.c */
     struct kmr_job *emulator_job;               /* qemu_binary.c */
     struct kmr_emulator_scan *emulators;        /* qemu_binary.c */
@@ -132,6 +130,8 @@ struct kmr_daemon {
     struct kmr_timer queue_timer;               /* standby_queue.c */
     struct kmr_timer status_timer;              /* status.c */
     uint64_t status_received_ms[KMR_GROUP_MAX]; /* as in group.members */
+    struct kmr_filepoll *state_poll;            /* storage_watch.c */
+    struct kmr_timer state_timer;               /* storage_watch.c */
     GQueue deferred_events;                     /* vm.c */
     bool stepping;                              /* vm.c */
 };

@@ -51,6 +51,7 @@
 #include "daemon/self_fence.h"
 #include "daemon/settings.h"
 #include "daemon/standby_invite.h"
+#include "daemon/storage_watch.h"
 #include "daemon/vm.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/virt.h"
@@ -214,7 +215,7 @@ static int start(struct kmr_daemon *daemon)
         kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, daemon);
     daemon->run_writer = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL);
     daemon->attr = kmr_attr_new("attrd_updater");
-    kmr_persist_start(daemon);
+    kmr_storage_watch_start(daemon);
     kmr_peer_fence_start(daemon);
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
@@ -263,7 +264,7 @@ static void stop(struct kmr_daemon *daemon)
         kmr_frame_relay_close(daemon->vms[i]);
         kmr_persist_drop_votes(daemon->vms[i]);
     }
-    kmr_persist_stop(daemon);
+    kmr_storage_watch_stop(daemon);
     kmr_host_health_stop(daemon);
     kmr_cluster_task_stop(daemon);
     kmr_base_digest_stop(daemon);

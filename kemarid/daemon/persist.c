@@ -43,9 +43,6 @@
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 #include "state/stateformat.h"
-#include "storage/filepoll.h"
-
-#define WATCH_INTERVAL_MS 2000u
 
 struct kmr_persist {
     bool loaded; /* Nothing is written before the old files were read. */
@@ -58,7 +55,6 @@ struct kmr_persist {
     struct kmr_vote_queue votes;  /* messages that wait for a write */
     uint64_t writing_ms;          /* since when no write has ended, or 0 */
     int error;                    /* of the last write: 0 or -errno */
-    bool abstains;                /* See kmr_persist_abstains(). */
 
     bool pid_written;                 /* `pid_text` is valid. */
     char pid_text[KMR_STATEFILE_MAX]; /* the last text submitted for VM.pid */
@@ -249,63 +245,13 @@ const char *kmr_persist_voter_id(const struct kmr_vm *vm)
                                                           : "";
 }
 
-static void update_abstention(struct kmr_vm *vm)
+int kmr_persist_write_error(const struct kmr_vm *vm, uint32_t timeout_ms)
 {
-    struct kmr_persist *persist = vm->persist;
-    bool hangs =
-        kmr_filepoll_is_unreachable(vm->daemon->state_poll) ||
-        (persist->writing_ms != 0 &&
-         kmr_now_ms() - persist->writing_ms >= KMR_FILEPOLL_TIMEOUT_MS);
-    g_autofree char *text = NULL;
+    uint64_t since_ms = vm->persist->writing_ms;
 
-    if (persist->abstains == (hangs || persist->error != 0)) {
-        return;
-    }
-    persist->abstains = !persist->abstains;
-    text = persist->abstains
-               ? g_strdup_printf("%s cannot write to " KMR_STATE_DIR
-                                 ", and so does not vote: %s",
-                                 vm->pair.node,
-                                 persist->error
-                                     ? strerror(-persist->error)
-                                     : "the file system does not answer")
-               : g_strdup_printf("%s can vote again", vm->pair.node);
-    qb_log(persist->abstains ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm,
-           text);
-    kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage",
-                        persist->abstains ? "unreachable" : "ok", text);
-    vm->daemon->hooks->status_changed(vm->daemon);
-}
-
-bool kmr_persist_abstains(const struct kmr_vm *vm)
-{
-    return vm->persist->abstains;
-}
-
-/* A healthy pair writes nothing, so a hang would show only in a failover. */
-static void on_watch_timer(void *data)
-{
-    struct kmr_daemon *daemon = data;
-
-    kmr_timer_start(&daemon->state_timer, WATCH_INTERVAL_MS, on_watch_timer,
-                    daemon);
-    kmr_filepoll_next(daemon->state_poll);
-    for (unsigned i = 0; i < daemon->vm_count; i++) {
-        update_abstention(daemon->vms[i]);
-    }
-}
-
-void kmr_persist_start(struct kmr_daemon *daemon)
-{
-    daemon->state_poll =
-        kmr_filepoll_new(KMR_STATE_DIR, (struct kmr_imagestat){ 0 });
-    on_watch_timer(daemon);
-}
-
-void kmr_persist_stop(struct kmr_daemon *daemon)
-{
-    kmr_timer_stop(&daemon->state_timer);
-    g_clear_pointer(&daemon->state_poll, kmr_filepoll_free);
+    return since_ms != 0 && kmr_now_ms() - since_ms >= timeout_ms
+               ? -ETIMEDOUT
+               : vm->persist->error;
 }
 
 bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,

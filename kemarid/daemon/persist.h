@@ -20,10 +20,6 @@
 #include "core/wire.h"
 #include "daemon/vm.h"
 
-/* These start and stop the watch over KMR_STATE_DIR. */
-void kmr_persist_start(struct kmr_daemon *daemon);
-void kmr_persist_stop(struct kmr_daemon *daemon);
-
 /* These create and destroy `vm->persist`; see struct kmr_vm. */
 void kmr_persist_attach(struct kmr_vm *vm);
 void kmr_persist_detach(struct kmr_vm *vm);
@@ -67,10 +63,10 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
 const char *kmr_persist_voter_id(const struct kmr_vm *vm);
 
 /*
- * Returns true if this node cannot vote, because the state file's writes fail
- * or hang. This is only for the status: the node remains a voter.
+ * Returns -ETIMEDOUT if a write of the state file has taken `timeout_ms` so
+ * far, and otherwise the result of the last one: 0 or -errno.
  */
-bool kmr_persist_abstains(const struct kmr_vm *vm);
+int kmr_persist_write_error(const struct kmr_vm *vm, uint32_t timeout_ms);
 
 /* Returns true if all state is on disk, so that the VM may be evicted. */
 bool kmr_persist_is_clean(struct kmr_vm *vm);

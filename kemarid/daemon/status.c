@@ -271,7 +271,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
     add_hang(vm, ret);
-    ret->abstains = kmr_persist_abstains(vm);
+    ret->abstains = kmr_storage_watch_abstains(vm);
     strcpy(ret->resource, vm->resource);
     ret->since_us = kmr_persist_since_us(vm);
     ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());

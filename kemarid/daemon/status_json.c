@@ -24,9 +24,9 @@
 #include "core/wire.h"
 #include "daemon/disk_report.h"
 #include "daemon/json_text.h"
-#include "daemon/persist.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
+#include "daemon/storage_watch.h"
 #include "daemon/vm.h"
 #include "hypervisor/smc.h"
 #include "hypervisor/virt.h"
@@ -228,7 +228,7 @@ static json_t *bottleneck_json(const struct kmr_stream_load *load)
 static bool abstains(const struct kmr_vm *vm, const char *node)
 {
     if (strcmp(node, vm->pair.node) == 0) {
-        return kmr_persist_abstains(vm);
+        return kmr_storage_watch_abstains(vm);
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         const struct kmr_pair_status *report = kmr_status_of_member(vm, i);

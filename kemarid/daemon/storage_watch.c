@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Polls the disks of a VM's local QEMU; see storage_watch.h. */
+/* Polls the storage of the local QEMUs and of kemarid; see storage_watch.h. */
 #include "daemon/storage_watch.h"
 
+#include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #include <glib.h>
 #include <qb/qblog.h>
@@ -10,6 +12,7 @@
 #include "common/loop.h"
 #include "common/proc.h"
 #include "daemon/broadcast.h"
+#include "daemon/persist.h"
 #include "hypervisor/live_domain.h"
 #include "storage/filepoll.h"
 #include "storage/pathprobe.h"
@@ -23,6 +26,7 @@ struct kmr_storage_watch {
     GHashTable *polls;  /* path -> struct kmr_filepoll */
     GHashTable *probes; /* volume -> struct kmr_pathprobe */
     char fault[KMR_REASON_MAX];
+    bool abstains;
 };
 
 static gboolean is_unused(void *path, G_GNUC_UNUSED void *poll, void *files)
@@ -93,6 +97,14 @@ static const char *probe_volumes(const struct kmr_vm *vm)
     return unreachable;
 }
 
+static void announce(struct kmr_vm *vm, bool is_fault, const char *text)
+{
+    qb_log(is_fault ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
+    kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage",
+                        is_fault ? "unreachable" : "ok", text);
+    vm->daemon->hooks->status_changed(vm->daemon);
+}
+
 /* `path` is the unreachable file or volume, or NULL. */
 static void report(struct kmr_vm *vm, const char *path)
 {
@@ -109,14 +121,60 @@ static void report(struct kmr_vm *vm, const char *path)
                  vm->pair.node, (int)swtpm);
     }
     if (strcmp(vm->storage->fault, fault) != 0) {
-        const char *text = *fault ? fault : "the storage answers again";
-
         strcpy(vm->storage->fault, fault);
-        qb_log(*fault ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
-        kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage",
-                            *fault ? "unreachable" : "ok", text);
-        vm->daemon->hooks->status_changed(vm->daemon);
+        announce(vm, *fault, *fault ? fault : "the storage answers again");
     }
+}
+
+static void report_abstention(struct kmr_vm *vm)
+{
+    int err = kmr_filepoll_is_unreachable(vm->daemon->state_poll)
+                  ? -ETIMEDOUT
+                  : kmr_persist_write_error(vm, KMR_FILEPOLL_TIMEOUT_MS);
+    g_autofree char *text = NULL;
+
+    if (vm->storage->abstains == (err != 0)) {
+        return;
+    }
+    vm->storage->abstains = err != 0;
+    text = err ? g_strdup_printf("%s cannot write to " KMR_STATE_DIR
+                                 ", and so does not vote: %s",
+                                 vm->pair.node,
+                                 err == -ETIMEDOUT
+                                     ? "the file system does not answer"
+                                     : strerror(-err))
+               : g_strdup_printf("%s can vote again", vm->pair.node);
+    announce(vm, err != 0, text);
+}
+
+/* A healthy pair writes nothing, so a hang would show only in a failover. */
+static void on_state_timer(void *data)
+{
+    struct kmr_daemon *daemon = data;
+
+    kmr_timer_start(&daemon->state_timer, INTERVAL_MS, on_state_timer, daemon);
+    kmr_filepoll_next(daemon->state_poll);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        report_abstention(daemon->vms[i]);
+    }
+}
+
+void kmr_storage_watch_start(struct kmr_daemon *daemon)
+{
+    daemon->state_poll =
+        kmr_filepoll_new(KMR_STATE_DIR, (struct kmr_imagestat){ 0 });
+    on_state_timer(daemon);
+}
+
+void kmr_storage_watch_stop(struct kmr_daemon *daemon)
+{
+    kmr_timer_stop(&daemon->state_timer);
+    g_clear_pointer(&daemon->state_poll, kmr_filepoll_free);
+}
+
+bool kmr_storage_watch_abstains(const struct kmr_vm *vm)
+{
+    return vm->storage->abstains;
 }
 
 static void on_timer(void *data)

@@ -7,12 +7,16 @@
  * that a standby has lost its path to a server. QEMU reports no error then: a
  * guest's requests just wait, and a standby makes none.
  *
- * The same goes for swtpm, the TPM's storage. It accepts only QEMU's connection,
- * so it cannot be asked. But it is idle on a standby, and can then hang only by
- * its file system, or by being stopped.
+ * The same goes for swtpm, which stores the TPM. It accepts only QEMU's
+ * connection, so kemarid cannot ask it. But a standby's swtpm is idle, and
+ * hangs only if its file system does, or if the process is stopped.
  */
 
 #include "daemon/vm.h"
+
+/* These start and stop the watch over KMR_STATE_DIR. */
+void kmr_storage_watch_start(struct kmr_daemon *daemon);
+void kmr_storage_watch_stop(struct kmr_daemon *daemon);
 
 /* These create and destroy `vm->storage`; see struct kmr_vm. */
 void kmr_storage_watch_attach(struct kmr_vm *vm);
@@ -20,5 +24,11 @@ void kmr_storage_watch_detach(struct kmr_vm *vm);
 
 /* Says which storage of the local QEMU is unreachable, or returns "". */
 const char *kmr_storage_watch_fault(const struct kmr_vm *vm);
+
+/*
+ * Returns true if this node cannot vote, because the state file's writes fail
+ * or hang. This is only for the status: the node remains a voter.
+ */
+bool kmr_storage_watch_abstains(const struct kmr_vm *vm);
 
 #endif

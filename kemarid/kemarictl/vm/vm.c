@@ -423,6 +423,6 @@ int kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request,
     return err ? err
                : kmr_ctl_error_set(
                      ret_error, -ETIMEDOUT,
-                     "%s has not resumed on its standby; see: kemarictl events %s",
-                     vm->name, vm->name);
+                     "%s has not resumed; see: kemarictl events %s", vm->name,
+                     vm->name);
 }
