@@ -48,9 +48,13 @@ def growth(samples):
     """Returns the Usage that the last third has gained over the second one.
 
     The first third is the warm-up. The minimum of each third counts, because
-    a leak raises it, whereas a request in progress does not.
+    a leak raises it, whereas a request in progress does not. Descriptors must
+    also exceed the first third: after a restart of libvirtd, kemarid has one
+    less until a worker connects again.
     """
     assert len(samples) >= MIN_SAMPLES, f"{len(samples)} samples prove nothing"
     third = len(samples) // 3
-    return Usage(*(min(values[-third:]) - min(values[-2 * third:-third])
-                   for values in zip(*samples)))
+    first, second, last = (Usage(*map(min, zip(*part))) for part in (
+        samples[:third], samples[-2 * third:-third], samples[-third:]))
+    return Usage(last.kib - second.kib, last.fds - max(first.fds, second.fds),
+                 last.heap_kib - second.heap_kib)
