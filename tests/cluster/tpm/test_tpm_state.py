@@ -62,11 +62,12 @@ def test_stopped_swtpm_refuses_the_handover(machine, guest):
 def test_failed_takeover_is_no_success(machine, guest):
     machine.deploy()
     _, standby = guest.wait_protected()
+    swtpms = machine.swtpms(standby)
     # swtpm blocks in open() when it gets the guest's state.
     fifo = f"{machine.cache}/tpm2/TMP2-00.permall"
     pair.on(standby, "mkfifo", "-m", "666", fifo)
     machine.run("handover", 1, "has not resumed")
-    pair.shell(standby, f"pkill -KILL -f [d]ir={machine.cache}/; rm {fifo}")
+    pair.shell(standby, f"kill -KILL {' '.join(swtpms)}; rm {fifo}")
     machine.step(guest.wait_protected()[0])
 
 
