@@ -34,9 +34,9 @@ class Host:
         self.qemu = qemu.start(*self.bus.arguments, "-M", board, "-m", "32",
                                *swtpm.arguments(board), *arguments)
 
-    def command(self, name):
+    def command(self, name, generation=2):
         self.qemu.command(f"x-kemari-{name}", instance=self.qemu.instance,
-                          generation=2)
+                          generation=generation)
 
     def take_over(self, primary):
         primary.qemu.kill()
@@ -151,8 +151,7 @@ def test_reset_does_not_wait_for_a_held_write(primary, standby, workdir):
     poll("the reset", lambda: primary.qemu.kemari()
          and "RESET" in primary.qemu.event_names)
     assert (workdir / "tpm").read_bytes() == before
-    primary.qemu.command("x-kemari-release", instance=primary.qemu.instance,
-                         generation=3)
+    primary.command("release", 3)
     primary.tpm.run(tpm.STARTUP)
     assert primary.tpm.counter() == 2
 
@@ -204,6 +203,20 @@ def test_trial_load_finds_a_hung_swtpm(qemu, start):
     primary.command("confirm")
     standby.swtpm.process.send_signal(signal.SIGSTOP)
     primary.qemu.wait_state("holding")
+
+
+@pytest.mark.ci
+def test_handover_finds_a_hung_swtpm(qemu, start):
+    primary, standby = start(*SHORT_TIMEOUT), start(*INCOMING, *SHORT_TIMEOUT)
+    primary.tpm.create_counter()
+    synchronize(qemu, primary.qemu, standby.qemu)
+    primary.command("confirm")
+    standby.swtpm.process.send_signal(signal.SIGSTOP)
+    primary.command("handover", 3)
+    primary.qemu.wait_state("holding")
+    primary.command("release", 4)
+    primary.wait_run_state("running")
+    assert primary.tpm.counter() == 1
 
 
 def test_takeover_gives_up_on_a_hung_file_system_of_swtpm(qemu, start):

@@ -1,16 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """kemarid keeps working, and tells the truth, while things around it fail."""
 
-import contextlib
 import os
 import re
 
 import pytest
 
-from kmrtest.component import HANG
 from kmrtest.lab import (admin, base, cluster, configure, disks, faults,
                          kemarid, ledger, net, pair)
 from kmrtest.lab.backups import edit_xml
+from kmrtest.lab.faults import hung
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import assert_stays, now_us, wait_for
 
@@ -26,13 +25,6 @@ while b"KMRB" not in udp.recv(100):
     pass"""
 TRACE = """read -r pid _ </run/lab/kemarid
 strace -e trace=%file -o /run/calls -p $pid & cat; kill $!; wait"""
-
-
-@contextlib.contextmanager
-def hung(node, directory):
-    with cluster.spawn(node, "sh", "-ec", HANG, directory) as mount:
-        assert mount.stdout.readline()
-        yield
 
 
 def wait_reason(guest, code):

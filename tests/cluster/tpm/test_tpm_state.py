@@ -2,13 +2,14 @@
 """A guest keeps its TPM, whichever way it enters or leaves the cluster."""
 
 import base64
+import contextlib
 import json
 
 import pytest
 
 from kmrtest.engine import tpm
-from kmrtest.lab import (admin, backups, base, configure, intruder, kemarid,
-                         ledger, pacemaker, pair, spares)
+from kmrtest.lab import (admin, backups, base, cluster, configure, faults,
+                         intruder, kemarid, ledger, pacemaker, pair, spares)
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.lab.tpm_vm import TpmVM
@@ -59,15 +60,50 @@ def test_stopped_swtpm_refuses_the_handover(machine, guest):
     machine.step(standby)
 
 
-def test_failed_takeover_is_no_success(machine, guest):
+def test_hung_file_system_of_swtpm_is_named(machine, guest):
     machine.deploy()
     _, standby = guest.wait_protected()
-    swtpms = machine.swtpms(standby)
-    # swtpm blocks in open() when it gets the guest's state.
+    with faults.hung(standby, machine.cache):
+        guest.wait("to name the directory",
+                   lambda: machine.cache in guest.status()["reason"])
+        machine.run("handover", 1, "cannot reach")
+
+
+@contextlib.contextmanager
+def blocked_load(machine, node):
+    """swtpm blocks in open() when it gets the guest's state."""
+    swtpms = " ".join(machine.swtpms(node))
     fifo = f"{machine.cache}/tpm2/TMP2-00.permall"
-    pair.on(standby, "mkfifo", "-m", "666", fifo)
-    machine.run("handover", 1, "has not resumed")
-    pair.shell(standby, f"kill -KILL {' '.join(swtpms)}; rm {fifo}")
+    pair.on(node, "mkfifo", "-m", "666", fifo)
+    yield
+    pair.output(node, f"rm {fifo}; kill -KILL {swtpms}")
+
+
+def test_guest_outlives_a_handover_to_a_hung_swtpm(machine, guest):
+    machine.deploy()
+    primary, standby = guest.wait_protected()
+    with blocked_load(machine, standby):
+        machine.run("handover", 1, "not moved in time")
+        machine.step(primary)
+    assert guest.wait_protected()[0] == primary
+    machine.run("handover")
+    machine.step(standby)
+
+
+def test_failed_takeover_is_no_success(machine, guest):
+    """swtpm hangs after the trial load, while the standby awaits the votes."""
+    machine.deploy()
+    primary, standby = guest.wait_protected()
+    with contextlib.ExitStack() as stack:
+        with (faults.hung(standby, "/var/lib/kemari"),
+              faults.hung("node3", "/var/lib/kemari")):
+            handover = cluster.spawn(primary, "kemarictl", "handover",
+                                     guest.name)
+            guest.wait("to freeze", lambda: "-> HANDED_OVER"
+                       in guest.output(primary, "events", "--verbose"))
+            stack.enter_context(blocked_load(machine, standby))
+        output = handover.communicate(timeout=ledger.TIMEOUT_S)[0]
+    assert handover.returncode == 1 and "has not resumed" in output, output
     machine.step(guest.wait_protected()[0])
 
 

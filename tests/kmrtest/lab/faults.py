@@ -5,6 +5,7 @@ import contextlib
 import os
 import signal
 
+from kmrtest.component import HANG
 from kmrtest.lab import base, cluster, net, pair, power, timeline
 from kmrtest.wait import Timeout, wait_for
 
@@ -30,6 +31,14 @@ def install_wrapper(node, name, script):
     """Puts a script before the program `name` in the node's PATH."""
     pair.on(node, "sh", "-ec", 'echo "$1" >$0; chmod +x $0; sync $0',
             f"/usr/local/sbin/{name}", script)
+
+
+@contextlib.contextmanager
+def hung(node, directory):
+    """Covers `directory` with a file system that never answers."""
+    with cluster.spawn(node, "sh", "-ec", HANG, directory) as mount:
+        assert mount.stdout.readline()
+        yield
 
 
 def power_off(node):

@@ -60,6 +60,9 @@ void tpm_store_deliver_request(TPMBackendCmd *cmd);
 /* This waits for swtpm but not for the image, and in a checkpoint for none. */
 void tpm_store_finish_sync(void);
 
+/* Returns true if the machine has a store.  This needs no BQL. */
+bool tpm_store_exists(void);
+
 /* Returns false if the machine has a TPM that no store manages. */
 bool tpm_store_covers_machine(void);
 
@@ -73,6 +76,11 @@ void tpm_store_set_watchdog(bool armed);
 
 static inline void tpm_store_set_watchdog(bool armed)
 {
+}
+
+static inline bool tpm_store_exists(void)
+{
+    return false;
 }
 
 static inline bool tpm_store_covers_machine(void)

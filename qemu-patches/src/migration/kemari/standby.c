@@ -28,6 +28,7 @@
 #include "qemu/timer.h"
 #include "system/cpus.h"
 #include "system/runstate.h"
+#include "system/tpm_store.h"
 #include "backlog.h"
 #include "channel.h"
 #include "checkpoint.h"
@@ -200,6 +201,23 @@ static void trial_load_bh(void *opaque)
     qemu_sem_post(&kemari_standby.trial_done);
 }
 
+static bool needs_trial_load(const KemariCheckpoint *c)
+{
+    /* During a resync, only the first checkpoint is sure to have all pages. */
+    if (c->seq == 1 || c->flags & KEMARI_CKPT_UNSYNCED) {
+        return c->seq == 1;
+    }
+    /*
+     * swtpm can hang at any time, and only a load shows that.  Until the last
+     * checkpoint of a handover is acknowledged, the primary can still resume.
+     */
+    if (c->flags & KEMARI_CKPT_FINAL && tpm_store_exists()) {
+        return true;
+    }
+    return qemu_clock_get_ms(QEMU_CLOCK_REALTIME) -
+           kemari_standby.last_trial_ms >= kemari.trial_ms;
+}
+
 /*
  * Runs a trial load, and sends heartbeats meanwhile.  Returns false if it
  * fails.
@@ -282,7 +300,7 @@ static void send_deferred_ack(QIOChannel *ioc, const KemariCheckpoint *c,
  * of work can fail, and so defer the acknowledgement to the end:
  * - @records: replaying the guest's writes, except for the newest @limit;
  * - @flash: storing changed UEFI variables;
- * - @trial: a trial load, for the first checkpoint and then every trial-ms.
+ * - @trial: a trial load; see needs_trial_load().
  * A @large checkpoint defers it too.  Applying one may take long, and the
  * primary reads heartbeats only while it waits for an acknowledgement.
  */
@@ -296,11 +314,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     /* Note changed UEFI variables, but only once the disks are in sync. */
     bool flash = kemari_standby.replay && !unsynced &&
                  kemari_flash_note_pages(c);
-    /* During a resync, only the first checkpoint is sure to have all pages. */
-    bool trial = c->seq == 1 ||
-                 (!unsynced && qemu_clock_get_ms(QEMU_CLOCK_REALTIME) -
-                                       kemari_standby.last_trial_ms >=
-                                   kemari.trial_ms);
+    bool trial = needs_trial_load(c);
     int64_t begin, us;
 
     trace_kemari_received(c->seq, c->n_pages, c->device_len, c->packets_len);

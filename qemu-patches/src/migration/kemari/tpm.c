@@ -78,6 +78,11 @@ bool tpm_store_manages(TPMBackend *tb)
     return store && tpm_backend_get_type(tb) == TPM_TYPE_EMULATOR;
 }
 
+bool tpm_store_exists(void)
+{
+    return store;
+}
+
 bool tpm_store_covers_machine(void)
 {
     return !tpm_find() || (store && store->backend);
