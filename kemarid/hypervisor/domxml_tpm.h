@@ -17,6 +17,9 @@
 #define KMR_DOMXML_TPM_TARGET "vdtpm"
 #define KMR_DOMXML_TPM_BYTES (1 << 20)
 
+/* libvirt keeps the state of swtpm here, in a directory per domain UUID. */
+#define KMR_SWTPM_DIR "/var/lib/libvirt/swtpm"
+
 /* Returns the <tpm> element, or NULL. */
 xmlNode *kmr_domxml_tpm(const xmlNode *root);
 

@@ -8,11 +8,11 @@
 #include <string.h>
 
 #include "common/file.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 
 #define STATUS_FILE "/run/libvirt/qemu/%s.xml"
 #define SWTPM_PID_FILE "/run/libvirt/qemu/swtpm/%s-*-swtpm.pid"
-#define SWTPM_DIRECTORY "/var/lib/libvirt/swtpm/%s/tpm2"
 #define NBD_PORT 10809
 #define CEPH_V1_PORT 6789
 #define CEPH_V2_PORT 3300
@@ -126,7 +126,7 @@ static void add_swtpm(struct kmr_live_domain *live, const xmlNode *domain)
         return;
     }
     live->files = g_renew(char *, live->files, count + 2);
-    live->files[count] = g_strdup_printf(SWTPM_DIRECTORY, uuid);
+    live->files[count] = g_strdup_printf(KMR_SWTPM_DIR "/%s/tpm2", uuid);
     live->files[count + 1] = NULL;
     /* libvirt abbreviates the domain's name there, but its ID is unique. */
     pattern = g_strdup_printf(SWTPM_PID_FILE, id);

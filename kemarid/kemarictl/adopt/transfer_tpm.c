@@ -51,7 +51,7 @@ static int move_state(const char *xml, const char *uuid, char **ret_error)
         err = err ? err : kmr_ctl_tpm_image_erase(disk, ret_error);
     } else if (!err) {
         printf("The TPM state image is empty or missing, so libvirt "
-               "uses " KMR_CTL_SWTPM_DIR "/%s\n",
+               "uses " KMR_SWTPM_DIR "/%s\n",
                uuid);
         err = kmr_ctl_swtpm_recover(uuid, ret_error);
     }

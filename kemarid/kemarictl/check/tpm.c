@@ -4,7 +4,6 @@
 
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
-#include "kemarictl/disk/swtpm.h"
 
 static void check_image(struct kmr_check *check, const xmlNode *image)
 {
@@ -32,7 +31,7 @@ static void advise(json_t *edits, const xmlNode *tpm)
         kmr_edit_remove(edits);
     } else if (kmr_xml_find(tpm, "backend/source")) {
         kmr_edit_manual(edits,
-                        "move the stopped guest's state to " KMR_CTL_SWTPM_DIR
+                        "move the stopped guest's state to " KMR_SWTPM_DIR
                         "/UUID/tpm2, and remove <source>");
     } else {
         kmr_edit_manual(edits, "set the version that the guest uses");

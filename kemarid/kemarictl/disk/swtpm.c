@@ -11,13 +11,14 @@
 
 #include "common/file.h"
 #include "common/safepath.h"
+#include "hypervisor/domxml_tpm.h"
 #include "kemarictl/util/error.h"
 
-#define STATE_FILE KMR_CTL_SWTPM_DIR "/%s/tpm2/tpm2-00.permall"
-#define SPARE_FILE KMR_CTL_SWTPM_DIR "/%s.kemari-spare"
-#define CACHE_MARK KMR_CTL_SWTPM_DIR "/%s/kemari-cache"
+#define STATE_FILE KMR_SWTPM_DIR "/%s/tpm2/tpm2-00.permall"
+#define SPARE_FILE KMR_SWTPM_DIR "/%s.kemari-spare"
+#define CACHE_MARK KMR_SWTPM_DIR "/%s/kemari-cache"
 #define IN_USE "in use by "
-#define KEPT_FILE KMR_CTL_SWTPM_DIR "/%s.before-kemari-%.12s"
+#define KEPT_FILE KMR_SWTPM_DIR "/%s.before-kemari-%.12s"
 #define STATE_MAX_BYTES (512 << 10)
 
 /* swtpm's user owns the directory, so its symbolic links are not followed. */
@@ -59,7 +60,7 @@ static int write_file(const char *path, GBytes *state, char **ret_error)
         return kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
     }
     /* Each of the directories may be new. */
-    while (!err && g_str_has_prefix(name, KMR_CTL_SWTPM_DIR)) {
+    while (!err && g_str_has_prefix(name, KMR_SWTPM_DIR)) {
         *strrchr(name, '/') = '\0';
         err = kmr_file_sync(name);
     }
@@ -136,7 +137,7 @@ int kmr_ctl_swtpm_begin_cache(const char *uuid, const char *vm,
 void kmr_ctl_swtpm_end_cache(const char *vm)
 {
     g_autofree char *in_use = g_strconcat(IN_USE, vm, NULL);
-    g_autoptr(GDir) dir = g_dir_open(KMR_CTL_SWTPM_DIR, 0, NULL);
+    g_autoptr(GDir) dir = g_dir_open(KMR_SWTPM_DIR, 0, NULL);
     const char *uuid;
 
     while (dir && (uuid = g_dir_read_name(dir))) {

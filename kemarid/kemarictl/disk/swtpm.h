@@ -11,8 +11,6 @@
 
 #include <glib.h>
 
-#define KMR_CTL_SWTPM_DIR "/var/lib/libvirt/swtpm"
-
 /* Gets the file's content, or else its spare copy's, or else NULL. */
 int kmr_ctl_swtpm_read(const char *uuid, GBytes **ret_state, char **ret_error);
 

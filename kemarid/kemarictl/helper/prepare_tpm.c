@@ -75,7 +75,7 @@ static int install(const char *uuid, const char *holder, const char *digest,
         return kmr_ctl_error_set(
             ret_error, -EPERM,
             "the TPM's keys need encryption: a cluster key, and no Kemari 0.1; "
-            "copy " KMR_CTL_SWTPM_DIR "/%s from %s",
+            "copy " KMR_SWTPM_DIR "/%s from %s",
             uuid, holder);
     }
     return kmr_ctl_swtpm_write(uuid, state, ret_error);
@@ -111,7 +111,7 @@ static int fetch_state(const struct kmr_domxml *dom, const char *local,
             return kmr_ctl_error_set(
                 ret_error, -ESTALE,
                 EMPTY "%s and %s have different states; restore the image, "
-                      "or keep " KMR_CTL_SWTPM_DIR
+                      "or keep " KMR_SWTPM_DIR
                       "/%s only where the guest ran last",
                 holder, node, uuid);
         }
