@@ -112,6 +112,8 @@ static void test_failover(void **state)
 static void test_qemu_dies_before_the_guest_runs(void **state)
 {
     (void)state;
+    expect("1 node1 IDLE -> BOOTING (promoted by Pacemaker)\n",
+           "2026-02-03 12:00:01 vm0: began to boot on node1\n");
     expect("1 node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
            "2 node1 BOOTING -> IDLE (QEMU died)\n",
            "2026-02-03 12:00:01 vm0: did not boot on node1 (QEMU died)\n");

@@ -294,6 +294,21 @@ static void test_preemption_is_the_reason(void **state)
                         "waits for the storage to preempt the old primary");
 }
 
+static void test_pending_boot_is_the_reason(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_event(0, KMR_EVENT_START);
+    scenario_run(10);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    for (unsigned ms = 0; scenario_pair(0)->phase != KMR_PHASE_BOOTING; ms++) {
+        assert_true(ms < 1000);
+        scenario_run(1);
+    }
+    assert_non_null(
+        strstr(kmr_pair_reason(scenario_pair(0)), "does not run yet"));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -308,6 +323,7 @@ int main(void)
         cmocka_unit_test(test_memory_lost_without_standby),
         cmocka_unit_test(test_takeover_request_outlasts_adoption),
         cmocka_unit_test(test_preemption_is_the_reason),
+        cmocka_unit_test(test_pending_boot_is_the_reason),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
