@@ -32,7 +32,15 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+/*
+ * Before 1.34, nbdkit can abort if a client dies during parallel requests, as
+ * a primary does (nbdkit's commit 9d82aa4f). Connections remain parallel.
+ */
+#if NBDKIT_VERSION_MAJOR == 1 && NBDKIT_VERSION_MINOR < 34
+#define THREAD_MODEL NBDKIT_THREAD_MODEL_SERIALIZE_REQUESTS
+#else
 #define THREAD_MODEL NBDKIT_THREAD_MODEL_PARALLEL
+#endif
 
 #define REPLY_MAGIC (INT64_C(0x4b4d) << 48)
 #define GENERATION_LIMIT (UINT64_C(1) << 48)

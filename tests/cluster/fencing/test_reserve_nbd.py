@@ -116,6 +116,16 @@ def test_stale_command_is_refused_after_a_server_crash(server):
     assert succeeds(disk + "@b")
 
 
+def test_server_outlives_killed_clients(server):
+    """nbdkit 1.32 aborted after about 30 of these, with parallel requests."""
+    disk = server.start()
+    for _ in range(200):
+        base.run(["timeout", "--foreground", "--signal=KILL", "0.05",
+                  "qemu-img", "bench", "-f", "raw", "-c", "100000000", disk],
+                 check=False)
+    assert succeeds(disk), server.log.read_text()[-200:]
+
+
 def test_second_server_is_refused(server, workdir):
     server.start()
     with pytest.raises(base.LabError, match="another server"):

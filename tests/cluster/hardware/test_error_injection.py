@@ -231,7 +231,7 @@ def route_disk_through_device_mapper():
         dmsetup mknodes
         qemu-nbd --fork -t -e 8 -f raw --cache=none -b 127.0.0.1 -x vm0 \\
             /dev/mapper/vm0 &>/var/log/qemu-nbd-server.out""")
-    pair.shell(HEALTHY, f"nbdkit -i 127.0.0.1 nbd hostname={storage} "
+    pair.shell(HEALTHY, f"nbdkit -t 1 -i 127.0.0.1 nbd hostname={storage} "
                "export=vm0 </dev/null >/dev/null 2>&1")
     nested.edit_domain(f"s/{storage}/127.0.0.1/")
 

@@ -43,7 +43,7 @@ def prepare_nodes():
     storage = base.address("storage", 100)
     for node in base.nodes():
         pair.shell(node, f"""
-            nbdkit --filter=error -i 127.0.0.1 nbd hostname={storage} \\
+            nbdkit -t 1 --filter=error -i 127.0.0.1 nbd hostname={storage} \\
                 export=vm0 error-rate=100% error-file={PATH_FAILED} \\
                 </dev/null >/dev/null 2>&1
             sed -i -e "s/{storage}/127.0.0.1/; s#</devices>#{DEVICES}&#" \\

@@ -14,9 +14,11 @@ class Server:
         self.socket = directory / f"{name}.sock"
         log_path = directory / f"{name}.nbdkit"
         pid_file = directory / f"{name}.pid"
+        # With several threads, nbdkit 1.32 may abort when a client is killed.
         with open(log_path, "w") as log:
             self.process = subprocess.Popen(
-                ["nbdkit", "-f", "-U", self.socket, "-P", pid_file, *arguments],
+                ["nbdkit", "-f", "-U", self.socket, "-P", pid_file,
+                 "--threads=1", *arguments],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         wait_for("nbdkit to listen",
                  lambda: pid_file.exists() or self.process.poll() is not None,

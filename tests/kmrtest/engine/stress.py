@@ -44,11 +44,9 @@ class Guest(LinuxChain):
         self._replicated = False
         self.takeovers = self.checkpoints = 0
         self._spare = None
-        # With several threads, nbdkit 1.32 may abort when a client is killed.
         self.shared_disks = {
             bus: stack.enter_context(contextlib.closing(nbd.Server(
-                qemu.directory, bus, "--threads=1", "memory",
-                str(DISK_BYTES)))).socket
+                qemu.directory, bus, "memory", str(DISK_BYTES)))).socket
             for bus in BUSES}
         super().__init__(
             qemu, MODULES, "-M", "pc", *kept.keep_for(),

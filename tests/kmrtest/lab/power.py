@@ -147,8 +147,9 @@ def environment(node):
 
 
 def storage_server():
+    # With several threads, nbdkit 1.32 may abort when a client is killed.
     return ["nbdkit", "-f", "-i", base.address("storage", 100), "-p", "10809",
-            "--threads", "16", DATA + "/bin/kmrdisk.so", f"dir={DATA}/disks",
+            "--threads=1", DATA + "/bin/kmrdisk.so", f"dir={DATA}/disks",
             f"log={RECORDS}/storage.log", "size=64M"]
 
 
