@@ -59,6 +59,10 @@ class Campaign:
         yield
         self.guest.start()
 
+    def restore_backup(self, node):
+        """Uses each backup once, because Kemari keeps no discarded image."""
+        self.backups.pop(self.random.randrange(len(self.backups)))(node)
+
     def kill(self, _):
         node = self.random.choice(self.current)
         with self.ending_qemu(node):
@@ -70,7 +74,7 @@ class Campaign:
 
     def restore_running(self, node):
         with self.ending_qemu(node):
-            self.random.choice(self.backups)(node)
+            self.restore_backup(node)
         self.foreign[node] = self.guest.digest(node)
 
     def reinstall(self, node):
@@ -86,7 +90,7 @@ class Campaign:
 
     def restore(self, node):
         with self.stopped():
-            self.random.choice(self.backups)(node)
+            self.restore_backup(node)
             self.foreign[node] = self.guest.digest(node)
 
     def empty(self, node):
