@@ -105,7 +105,8 @@ def test_standby_that_does_not_read_is_kept_while_it_sends_heartbeats(qemu):
     vm = RelayedVm(a)
     vm.protect(b, max_in_flight=4, timeout_ms=STREAM_MS, interval_ms=10000,
                busy_timeout_ms=60000, staging=1024 * MIB)
-    a.bus("memset", 32 * MIB, 32 * MIB, 1)
+    # Each of the relay's two connections can buffer 36 MiB.
+    a.bus("memset", 16 * MIB, 96 * MIB, 1)
     b.machine.process.send_signal(signal.SIGSTOP)
     a.machine.command("stop")  # Its checkpoint exceeds the sockets' buffers.
 
