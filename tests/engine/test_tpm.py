@@ -92,6 +92,16 @@ def standby(qemu, start, primary):
     return host
 
 
+@pytest.fixture
+def short_timeout_pair(qemu, start):
+    """Two Hosts whose counter is 1, and that soon give up on their swtpm."""
+    primary, standby = start(*SHORT_TIMEOUT), start(*INCOMING, *SHORT_TIMEOUT)
+    primary.tpm.create_counter()
+    synchronize(qemu, primary.qemu, standby.qemu)
+    primary.command("confirm")
+    return primary, standby
+
+
 @pytest.mark.quick
 @both_models
 def test_trial_load_ignores_the_wipe_request(primary, standby):
@@ -172,11 +182,8 @@ def test_takeover_hides_a_failure_of_swtpm(primary, standby, fault):
     assert standby.tpm.counter() == 2
 
 
-def test_takeover_hides_a_hung_swtpm(qemu, start):
-    primary, standby = start(*SHORT_TIMEOUT), start(*INCOMING, *SHORT_TIMEOUT)
-    primary.tpm.create_counter()
-    synchronize(qemu, primary.qemu, standby.qemu)
-    primary.command("confirm")
+def test_takeover_hides_a_hung_swtpm(short_timeout_pair):
+    primary, standby = short_timeout_pair
     primary.swtpm.process.send_signal(signal.SIGSTOP)
     primary.tpm.send(tpm.INCREMENT)
     primary.wait_run_state("internal-error")
@@ -206,11 +213,8 @@ def test_trial_load_finds_a_hung_swtpm(qemu, start):
 
 
 @pytest.mark.ci
-def test_handover_finds_a_hung_swtpm(qemu, start):
-    primary, standby = start(*SHORT_TIMEOUT), start(*INCOMING, *SHORT_TIMEOUT)
-    primary.tpm.create_counter()
-    synchronize(qemu, primary.qemu, standby.qemu)
-    primary.command("confirm")
+def test_handover_finds_a_hung_swtpm(short_timeout_pair):
+    primary, standby = short_timeout_pair
     standby.swtpm.process.send_signal(signal.SIGSTOP)
     primary.command("handover", 3)
     primary.qemu.wait_state("holding")
