@@ -48,6 +48,9 @@ class Server:
         wait_for("nbdkit to listen", pid_file.exists, 30, 0.02)
         return f"nbd://127.0.0.1:{port}/vm"
 
+    def bytes_read(self):
+        return int(Path(f"/proc/{self.child.pid}/io").read_text().split()[1])
+
     def kill(self):
         self.child.kill()
         self.child.wait()
@@ -120,9 +123,13 @@ def test_server_outlives_killed_clients(server):
     """nbdkit 1.32 aborted after about 30 of these, with parallel requests."""
     disk = server.start()
     for _ in range(200):
-        base.run(["timeout", "--foreground", "--signal=KILL", "0.05",
-                  "qemu-img", "bench", "-f", "raw", "-c", "100000000", disk],
-                 check=False)
+        busy = server.bytes_read() + (1 << 20)
+        with subprocess.Popen(["qemu-img", "bench", "-q", "-f", "raw", "-c",
+                               "100000000", disk]) as client:
+            wait_for("the client's requests", lambda: client.poll() is not None
+                     or server.bytes_read() > busy, 30, 0.01)
+            client.kill()
+        assert client.returncode < 0, server.log.read_text()[-200:]
     assert succeeds(disk), server.log.read_text()[-200:]
 
 
