@@ -21,12 +21,13 @@ class _Server(contextlib.AbstractContextManager):
         with open(f"{path}.nbdkit", "w") as log:
             self._process = subprocess.Popen(
                 ["nbdkit", "-f", "--exit-with-parent", "-U", f"{path}.socket",
-                 "-P", f"{path}.pid", *plugin], stderr=log,
+                 "-P", f"{path}.pid", *plugin], stderr=log, process_group=0,
                 env={**os.environ, "TMPDIR": os.path.dirname(path)})
         poll("nbdkit to listen", Path(f"{path}.pid").exists)
 
     def __exit__(self, *error):
-        self._process.kill()
+        # A script that outlived nbdkit would create the deleted image again.
+        os.killpg(self._process.pid, signal.SIGKILL)
         self._process.wait()
 
     @classmethod
