@@ -94,7 +94,9 @@ def faults_with(start_workload, client, spawn):
         never_drains = COUNTER_OF_FAULT.get(fault) == "unanswered"
         client.start(PROXY_PORT, drain_ms=1000 if never_drains else 30000)
         proxy.wait_output("reply 39", count=2)
-        proxy.wait_output("request 41" if fault == "silence" else "request 40")
+        # The client ends with the last reply that it expects.
+        is_late = fault in ("silence", "twice", "reply-twice")
+        proxy.wait_output("request 41" if is_late else "request 40")
         return client.finish()
 
     return inject
