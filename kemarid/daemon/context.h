@@ -113,6 +113,7 @@ struct kmr_daemon {
     struct kmr_timer memory_timer;              /* memory_keeper.c */
     bool memory_is_short;                       /* memory_keeper.c */
     struct kmr_timer membership_timer;          /* membership.c */
+    uint64_t connected_mono_us;                 /* membership.c */
     struct kmr_timer network_timer;             /* network_watch.c */
     int probe_fd;                               /* network_watch.c */
     struct kmr_timer purge_timer;               /* node_attrs.c */

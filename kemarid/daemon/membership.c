@@ -158,6 +158,7 @@ void kmr_membership_on_quorum(bool quorate, const uint32_t *nodeids,
     if (quorate != daemon->group.quorate) {
         qb_log(quorate ? LOG_NOTICE : LOG_WARNING, "quorum %s",
                quorate ? "acquired" : "lost");
+        daemon->connected_mono_us = kmr_now_us();
     }
     kmr_group_set_quorum(&daemon->group, quorate, nodeids, count, listed,
                          kmr_now_ms(), &changes);
@@ -171,6 +172,7 @@ void kmr_membership_on_cpg_connected(bool up, uint32_t nodeid, void *user)
     qb_log(up ? LOG_NOTICE : LOG_ERR, "corosync: %s",
            up ? "joined the group of kemarid daemons" : "connection lost");
     daemon->group.nodeid = up ? nodeid : 0;
+    daemon->connected_mono_us = kmr_now_us();
     if (up) {
         kmr_settings_check_node_name(daemon);
     } else {

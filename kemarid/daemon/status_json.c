@@ -414,6 +414,8 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
     json_object_set_new(root, "members", members_json(daemon));
     json_object_set_new(root, "vote_only",
                         json_boolean(daemon->config.vote_only));
+    json_object_set_new(root, "connected_mono_us",
+                        json_integer((json_int_t)daemon->connected_mono_us));
     result = json_dumps(root, JSON_COMPACT);
     json_decref(root);
     return result;

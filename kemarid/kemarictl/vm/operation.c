@@ -233,7 +233,7 @@ static int apply(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (command->moves_guests &&
-        (err = kmr_ctl_uptime_begin(op->vm.name, &op->boots, ret_error))) {
+        (err = kmr_ctl_uptime_begin(op->vm.name, &op->guests, ret_error))) {
         return err;
     }
     if (record->kind) {
@@ -318,10 +318,10 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
         status = exit_status(kmr_ctl_protection_wait(&op.vm, &error));
     }
     if (status == KMR_CTL_SUCCESS) {
-        status = exit_status(kmr_ctl_uptime_check(op.boots, &error));
+        status = exit_status(kmr_ctl_uptime_check(op.guests, &error));
         op.halt |= status != KMR_CTL_SUCCESS;
     }
-    json_decref(op.boots);
+    json_decref(op.guests);
     kmr_ctl_error_exit_status(error);
     if (command->clear) {
         command->clear(state);

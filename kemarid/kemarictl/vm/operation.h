@@ -47,7 +47,7 @@ struct kmr_ctl_operation {
 
     struct kmr_ctl_lock *lock; /* private */
     GString *losses;           /* private */
-    json_t *boots;             /* private */
+    json_t *guests;            /* private */
 };
 
 /* Runs the command, with --all once for each VM. Returns the exit status. */

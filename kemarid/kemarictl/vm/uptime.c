@@ -11,11 +11,12 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pair_status.h"
 
-/* The boot's time is "" if the log no longer has it. */
-static int add_last_boot(json_t *boots, const char *vm, char **ret_error)
+/* Adds the guest of `pair`. Its boot is "" if the log no longer has that. */
+static int add_guest(json_t *guests, const json_t *status, const json_t *pair,
+                     char **ret_error)
 {
+    const char *vm = kmr_ctl_json_str(pair, "name"), *boot = "";
     json_auto_t *events = NULL;
-    const char *time = "";
     const json_t *event;
     size_t i;
     int err = kmr_ctl_client_call(KMR_ARGV("events", vm),
@@ -23,14 +24,19 @@ static int add_last_boot(json_t *boots, const char *vm, char **ret_error)
 
     json_array_foreach(events, i, event) {
         if (kmr_ctl_json_is(event, "to", kmr_phase_text(KMR_PHASE_BOOTING))) {
-            time = kmr_ctl_json_str(event, "time");
+            boot = kmr_ctl_json_str(event, "time");
         }
     }
-    json_object_set_new(boots, vm, json_string(time));
+    json_object_set_new(
+        guests, vm,
+        json_pack("{s:s, s:s, s:I}", "boot", boot, "qemu",
+                  kmr_ctl_json_str(json_object_get(pair, "primary"),
+                                   "instance"),
+                  "connected", kmr_ctl_json_int(status, "connected_mono_us")));
     return err;
 }
 
-int kmr_ctl_uptime_begin(const char *vm, json_t **ret_boots, char **ret_error)
+int kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests, char **ret_error)
 {
     json_auto_t *status = NULL;
     const json_t *pair;
@@ -38,37 +44,57 @@ int kmr_ctl_uptime_begin(const char *vm, json_t **ret_boots, char **ret_error)
     int err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
                                   &status, ret_error);
 
-    *ret_boots = json_object();
+    *ret_guests = json_object();
     json_array_foreach(json_object_get(status, "pairs"), i, pair) {
         if (!err && (!vm || kmr_ctl_json_is(pair, "name", vm)) &&
             !kmr_ctl_pair_status_is(pair, "stopped") &&
             !kmr_ctl_pair_status_is(pair, "failed")) {
-            err = add_last_boot(*ret_boots, kmr_ctl_json_str(pair, "name"),
-                                ret_error);
+            err = add_guest(*ret_guests, status, pair, ret_error);
         }
     }
     return err;
 }
 
-int kmr_ctl_uptime_check(json_t *boots, char **ret_error)
+static bool differs(const json_t *before, const json_t *now, const char *key)
+{
+    return !json_equal(json_object_get(before, key), json_object_get(now, key));
+}
+
+/* `now` is NULL if the guest is down. */
+static int compare(const char *vm, const json_t *before, const json_t *now,
+                   char **ret_error)
+{
+    if (!now ||
+        (*kmr_ctl_json_str(now, "boot") && differs(before, now, "boot"))) {
+        return kmr_ctl_error_set(ret_error, -ESRCH,
+                                 "the guest of %s has stopped meanwhile; "
+                                 "see: kemarictl events %s",
+                                 vm, vm);
+    }
+    if (differs(before, now, "qemu") && differs(before, now, "connected")) {
+        return kmr_ctl_error_set(
+            ret_error, -ENODATA,
+            "cannot tell whether %s has moved or rebooted, because this node's "
+            "kemarid was down or without quorum; on another node, see: "
+            "kemarictl events %s",
+            vm, vm);
+    }
+    return 0;
+}
+
+int kmr_ctl_uptime_check(json_t *guests, char **ret_error)
 {
     const json_t *before;
     const char *vm;
 
-    json_object_foreach(boots, vm, before) {
+    json_object_foreach(guests, vm, before) {
         json_auto_t *running = NULL;
-        int err = kmr_ctl_uptime_begin(vm, &running, ret_error);
+        int err;
 
-        if (err) {
+        if ((err = kmr_ctl_uptime_begin(vm, &running, ret_error)) ||
+            (err = compare(vm, before, json_object_get(running, vm),
+                           ret_error))) {
             return err;
-        }
-        if (!json_object_get(running, vm) ||
-            (*kmr_ctl_json_str(running, vm) &&
-             !json_equal(json_object_get(running, vm), before))) {
-            return kmr_ctl_error_set(ret_error, -ESRCH,
-                                     "the guest of %s has stopped meanwhile; "
-                                     "see: kemarictl events %s",
-                                     vm, vm);
         }
     }
     return 0;

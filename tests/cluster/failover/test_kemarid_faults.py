@@ -79,17 +79,30 @@ def test_hung_state_directory_is_a_missing_vote(guest):
     guest.write()
 
 
-def test_drill_reports_a_guest_that_boots_again(guest):
+@pytest.mark.parametrize("logged, text", [
+    pytest.param(True, "has stopped meanwhile", id="logged"),
+    pytest.param(False, "cannot tell whether", id="kemarid_down")])
+def test_drill_reports_a_guest_that_boots_again(guest, logged, text):
     guest.deploy()
     # node1 cannot start a new standby before the kill.
     with hung("node1", "/var/lib/kemari"):
-        drill = cluster.spawn("node3", "kemarictl", "drill", guest.name)
+        drill = cluster.spawn(
+            "node3", "sh", "-c",
+            f"kemarictl drill {guest.name} & echo $! >/run/drill; wait $!")
         guest.wait("to run on node2", lambda: "TAKING_OVER -> DEGRADED"
                    in guest.output("node3", "events", "--verbose"))
+        if not logged:
+            pair.shell("node3", "kill -STOP $(cat /run/drill)")
+            faults.systemctl("node3", "stop", "kemarid")
         guest.kill("node2")
+    if not logged:
+        guest.write()
+        faults.systemctl("node3", "start", "kemarid")
+        guest.wait_for_output("node3", "status", "protected")
+        pair.shell("node3", "kill -CONT $(cat /run/drill)")
     output = drill.communicate(timeout=ledger.TIMEOUT_S)[0]
-    assert drill.returncode == 1 and "has stopped meanwhile" in output, output
-    assert "was paused" not in output
+    assert drill.returncode == 1 and text in output, output
+    assert not logged or "was paused" not in output
 
 
 def test_metrics_outlast_a_hung_state_directory(guest):
