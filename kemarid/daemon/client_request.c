@@ -108,11 +108,11 @@ static void move_vm(const struct request *req, enum kmr_msg_type type,
 
     kmr_status_get_view(vm, &view);
     kmr_status_evaluate_network(&view, &network);
-    kmr_status_require_storage(view.standby, &network);
     /*
-     * A move needs quorum and a standby in the ownership record (PAIRED). A
-     * handover is also refused if the guest would lose its network. The request
-     * is broadcast, since the QEMUs may be on other nodes.
+     * A move needs quorum, and a standby that is in the ownership record
+     * (PAIRED) and has its storage. A handover is also refused if the guest
+     * would lose its network. The request is broadcast, since the QEMUs may be
+     * on other nodes.
      */
     if (!req->daemon->group.joined) {
         reply(req, 1, KMR_TEXT_NO_CLUSTER);
@@ -126,6 +126,10 @@ static void move_vm(const struct request *req, enum kmr_msg_type type,
                                         (enum kmr_phase)view.best->phase,
                                         view.node, view.best->reason_code,
                                         view.best->reason, text, sizeof(text));
+        reply(req, 1, text);
+    } else if (view.standby &&
+               view.standby->reason_code == KMR_REASON_STANDBY_STORAGE) {
+        snprintf(text, sizeof(text), "not moved: %s", view.standby->reason);
         reply(req, 1, text);
     } else if (type == KMR_MSG_HANDOVER &&
                network.move == KMR_NETWORK_MOVE_REFUSED) {

@@ -57,6 +57,8 @@ struct kmr_hooks {
     void (*left_group)(struct kmr_daemon *daemon);
     /* Sends this node's status soon, for the modules that it is made from. */
     void (*status_changed)(struct kmr_daemon *daemon);
+    /* Reports the exit of the VM's QEMU, while `vm->proc` still names it. */
+    void (*qemu_exited)(struct kmr_vm *vm);
     /* These callbacks receive the events of each QMP connection. */
     const struct kmr_qmp_client_ops *monitor;
 };

@@ -478,6 +478,7 @@ const struct kmr_hooks kmr_dispatch_hooks = {
     .evict = evict,
     .left_group = on_left_group,
     .status_changed = kmr_status_schedule,
+    .qemu_exited = kmr_storage_watch_on_qemu_exit,
     .monitor = &kmr_qemu_events_ops,
 };
 

@@ -101,6 +101,7 @@ static void clean_up_process(struct kmr_vm *vm)
 
     kmr_frame_relay_on_qemu_exit(vm);
     kmr_storage_fence_cancel(vm);
+    vm->daemon->hooks->qemu_exited(vm);
     memset(&vm->proc, 0, sizeof(vm->proc));
     vm->qemu->powered_off = false;
     vm->qemu->exit_reason[0] = '\0';

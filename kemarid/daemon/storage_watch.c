@@ -19,6 +19,7 @@
 #include "storage/shareddisk.h"
 
 #define INTERVAL_MS 2000u
+#define SWTPM_EXIT_MS 1000u /* A healthy swtpm exits with its QEMU. */
 
 struct kmr_storage_watch {
     struct kmr_timer timer;
@@ -26,6 +27,9 @@ struct kmr_storage_watch {
     GHashTable *polls;  /* path -> struct kmr_filepoll */
     GHashTable *probes; /* volume -> struct kmr_pathprobe */
     char fault[KMR_REASON_MAX];
+    unsigned swtpm_stopped_ms;
+    struct kmr_proc orphan; /* the swtpm of the last QEMU */
+    struct kmr_timer orphan_timer;
     bool abstains;
 };
 
@@ -108,17 +112,16 @@ static void announce(struct kmr_vm *vm, bool is_fault, const char *text)
 /* `path` is the unreachable file or volume, or NULL. */
 static void report(struct kmr_vm *vm, const char *path)
 {
-    pid_t swtpm = vm->storage->live.swtpm;
     char fault[KMR_REASON_MAX] = "";
 
     if (path) {
         snprintf(fault, sizeof(fault),
                  "%.63s cannot reach %.120s; check the storage and its path",
                  vm->pair.node, path);
-    } else if (kmr_proc_is_stopped(swtpm)) {
+    } else if (vm->storage->swtpm_stopped_ms != 0) {
         snprintf(fault, sizeof(fault),
                  "swtpm on %.63s is stopped; there, run: kill -CONT %d",
-                 vm->pair.node, (int)swtpm);
+                 vm->pair.node, (int)vm->storage->live.swtpm.pid);
     }
     if (strcmp(vm->storage->fault, fault) != 0) {
         strcpy(vm->storage->fault, fault);
@@ -177,6 +180,56 @@ bool kmr_storage_watch_abstains(const struct kmr_vm *vm)
     return vm->storage->abstains;
 }
 
+static void kill_swtpm(const struct kmr_vm *vm, const struct kmr_proc *swtpm)
+{
+    if (swtpm->pid != 0 && kmr_proc_kill(swtpm) == 0) {
+        qb_log(LOG_WARNING, "pair %s: killed swtpm (pid %d), which hangs",
+               vm->pair.vm, (int)swtpm->pid);
+    }
+}
+
+/*
+ * A standby with a stopped swtpm cannot take over, and its next trial load
+ * would hold the guest's output. One that has lost its swtpm is replaced.
+ */
+static void poll_swtpm(struct kmr_vm *vm)
+{
+    struct kmr_storage_watch *watch = vm->storage;
+
+    watch->swtpm_stopped_ms = kmr_proc_is_stopped(watch->live.swtpm.pid)
+                                  ? watch->swtpm_stopped_ms + INTERVAL_MS
+                                  : 0;
+    if (watch->swtpm_stopped_ms > KMR_FILEPOLL_TIMEOUT_MS &&
+        kmr_pair_hosts_standby(&vm->pair)) {
+        kill_swtpm(vm, &watch->live.swtpm);
+    }
+}
+
+static void on_orphan_timer(void *data)
+{
+    struct kmr_vm *vm = data;
+
+    kill_swtpm(vm, &vm->storage->orphan);
+}
+
+void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm)
+{
+    struct kmr_storage_watch *watch = vm->storage;
+
+    kmr_live_domain_update(&watch->live, vm->pair.vm);
+    /* An unmanaged domain can have the same name. */
+    if (vm->proc.pid != 0 && vm->proc.pid == watch->live.qemu) {
+        watch->orphan = watch->live.swtpm;
+        kmr_timer_start(&watch->orphan_timer, SWTPM_EXIT_MS, on_orphan_timer,
+                        vm);
+    }
+    /* The next QEMU gets another swtpm. */
+    if (watch->swtpm_stopped_ms != 0) {
+        watch->swtpm_stopped_ms = 0;
+        watch->fault[0] = '\0';
+    }
+}
+
 static void on_timer(void *data)
 {
     struct kmr_vm *vm = data;
@@ -188,6 +241,7 @@ static void on_timer(void *data)
         const char *file;
 
         kmr_live_domain_update(&watch->live, vm->pair.vm);
+        poll_swtpm(vm);
         file = poll_files(watch->polls, watch->live.files);
         report(vm, file ? file : probe_volumes(vm));
     } else {
@@ -223,6 +277,7 @@ void kmr_storage_watch_attach(struct kmr_vm *vm)
 void kmr_storage_watch_detach(struct kmr_vm *vm)
 {
     kmr_timer_stop(&vm->storage->timer);
+    kmr_timer_stop(&vm->storage->orphan_timer);
     g_hash_table_destroy(vm->storage->polls);
     g_hash_table_destroy(vm->storage->probes);
     kmr_live_domain_clear(&vm->storage->live);

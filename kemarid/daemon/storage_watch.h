@@ -22,6 +22,12 @@ void kmr_storage_watch_stop(struct kmr_daemon *daemon);
 void kmr_storage_watch_attach(struct kmr_vm *vm);
 void kmr_storage_watch_detach(struct kmr_vm *vm);
 
+/*
+ * Kills the swtpm of `vm->proc`, which has exited, unless it follows soon.
+ * libvirtd would wait for it, and serve no other domain meanwhile.
+ */
+void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm);
+
 /* Says which storage of the local QEMU is unreachable, or returns "". */
 const char *kmr_storage_watch_fault(const struct kmr_vm *vm);
 

@@ -132,7 +132,7 @@ static void add_swtpm(struct kmr_live_domain *live, const xmlNode *domain)
     pattern = g_strdup_printf(SWTPM_PID_FILE, id);
     if (glob(pattern, 0, NULL, &found) == 0) {
         kmr_file_read(pid, sizeof(pid), "%s", found.gl_pathv[0]);
-        live->swtpm = atoi(pid);
+        kmr_proc_read(atoi(pid), &live->swtpm);
         globfree(&found);
     }
 }
@@ -150,6 +150,7 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
     g_autoptr(xmlDoc) doc = NULL;
     const xmlNode *domain;
     struct stat file;
+    char pid[16];
 
     if (stat(path, &file) != 0 ||
         (file.st_ino == live->file.st_ino &&
@@ -160,8 +161,10 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
     if (!(domain = kmr_xml_child(xmlDocGetRootElement(doc), "domain"))) {
         return;
     }
+    kmr_xml_prop(xmlDocGetRootElement(doc), "pid", pid, sizeof(pid));
     kmr_live_domain_clear(live);
     *live = (struct kmr_live_domain){
+        .qemu = atoi(pid),
         .settings = hash_settings(domain),
         .host_only = kmr_xml_find(domain, "devices/interface[@type='user' or "
                                           "actual/@type='network']"),

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
+#include "common/proc.h"
 #include "core/network.h"
 
 struct kmr_live_nic {
@@ -29,10 +30,11 @@ struct kmr_live_domain {
     unsigned nic_count;
     struct kmr_live_nic nics[KMR_NICS_MAX];
     /* The images of its hard disks with their bases, and swtpm's directory. */
-    char **files;     /* or NULL */
-    char **volumes;   /* its other hard disks (storage/pathprobe.h), or NULL */
-    pid_t swtpm;      /* or 0 */
-    struct stat file; /* private */
+    char **files;   /* or NULL */
+    char **volumes; /* its other hard disks (storage/pathprobe.h), or NULL */
+    pid_t qemu;
+    struct kmr_proc swtpm; /* Its pid is 0 if there is none. */
+    struct stat file;      /* private */
 };
 
 /* Reads the domain again if it has changed. A failure keeps the old values. */

@@ -102,12 +102,15 @@ int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
     return 0;
 }
 
-static int check_network(const struct kmr_ctl_vm *vm, char **ret_error)
+/* A standby that is in sync also needs the guest's storage and network. */
+static int check_usable(const struct kmr_ctl_vm *vm, char **ret_error)
 {
     const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
 
-    /* No wait can change that, and the administrator has chosen it. */
-    if (kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
+    if (kmr_ctl_json_is(vm->pair, "reason_code", "standby-storage")) {
+        fault = kmr_ctl_pair_status_reason(vm->pair);
+    } else if (kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
+        /* No wait can change that, and the administrator has chosen it. */
         printf("Warning: %s\n", fault);
         return 0;
     }
@@ -166,7 +169,7 @@ int kmr_ctl_protection_wait(struct kmr_ctl_vm *vm, char **ret_error)
         }
         print_progress(&wait, vm);
     }
-    if (!err && !(err = check_network(vm, ret_error))) {
+    if (!err && !(err = check_usable(vm, ret_error))) {
         printf("%s is protected: it runs on %s, its standby is on %s\n",
                vm->name, vm->primary, vm->standby);
     }
@@ -185,7 +188,7 @@ int kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
         if (answers && is_settled(vm) && vm->generation > generation &&
             *kmr_ctl_pair_status_qemu(vm->pair, "primary") &&
             *kmr_ctl_pair_status_qemu(vm->pair, "standby")) {
-            return check_network(vm, ret_error);
+            return check_usable(vm, ret_error);
         }
         print_progress(&wait, vm);
         if (!answers || (!kmr_ctl_pair_status_is(vm->pair, "syncing") &&

@@ -33,8 +33,8 @@ int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
 
 /*
  * Waits without a timeout until the VM is protected, and its network probes
- * have settled. Fails if waiting cannot succeed, or with -ENETDOWN at a network
- * fault.
+ * have settled. Fails if waiting cannot succeed, or with -ENETDOWN at a fault
+ * of the guest's network or of the standby's storage.
  */
 int kmr_ctl_protection_wait(struct kmr_ctl_vm *vm, char **ret_error);
 

@@ -43,30 +43,48 @@ def test_drain(machine, guest):
     machine.run("verify")
 
 
-def test_stopped_swtpm_refuses_the_handover(machine, guest):
+def test_standby_with_a_stopped_swtpm_is_replaced(machine, guest):
     machine.deploy()
     primary, standby = guest.wait_protected()
-    swtpms = machine.swtpms(standby)
-    pair.on(standby, "kill", "-STOP", *swtpms)
-    try:
-        guest.wait("to name swtpm", lambda: "swtpm" in guest.status()["reason"])
-        machine.run("status", 1, f"swtpm on {standby} is stopped")
-        machine.run("handover", 1, "is stopped")
-        machine.step(primary)
-    finally:
-        pair.on(standby, "kill", "-CONT", *swtpms)
-    guest.wait("to recover", lambda: not guest.status()["reason"])
-    machine.run("handover")
+    since_us = now_us()
+    pair.on(standby, "kill", "-STOP", *machine.swtpms(standby))
+    guest.wait("to name swtpm", lambda: "swtpm" in guest.status()["reason"])
+    machine.run("status", 1, f"swtpm on {standby} is stopped")
+    guest.wait("to get a new standby",
+               lambda: pair.transitions(since_us, "PROTECTED", vm=guest.name))
+    machine.run("protect")
+    machine.step(primary)
+    guest.write()
+    guest.kill(primary)
     machine.step(standby)
 
 
-def test_hung_file_system_of_swtpm_is_named(machine, guest):
+def test_stopped_swtpm_does_not_outlive_its_qemu(machine, guest):
+    """libvirtd would wait for it, and serve no other domain meanwhile."""
     machine.deploy()
-    _, standby = guest.wait_protected()
+    guest.write()
+    primary, standby = guest.wait_protected()
+    swtpm, = machine.swtpms(primary)
+    pair.on(primary, "kill", "-STOP", swtpm)
+    guest.kill(primary)
+    machine.step(standby)
+    guest.wait("to lose that swtpm",
+               lambda: swtpm not in machine.swtpms(primary))
+    assert f"killed swtpm (pid {swtpm})" in kemarid.log(primary)
+
+
+def test_no_move_to_a_hung_file_system_of_swtpm(machine, guest):
+    machine.deploy()
+    primary, standby = guest.wait_protected()
     with faults.hung(standby, machine.cache):
         guest.wait("to name the directory",
                    lambda: machine.cache in guest.status()["reason"])
-        machine.run("handover", 1, "cannot reach")
+        for command in "handover", "takeover --dry-run", "takeover", "protect":
+            assert "anyway" not in machine.run(command, 1, "cannot reach")
+        machine.step(primary)
+    guest.wait("to recover", lambda: not guest.status()["reason"])
+    machine.run("handover")
+    machine.step(standby)
 
 
 @contextlib.contextmanager
