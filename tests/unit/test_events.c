@@ -109,6 +109,16 @@ static void test_failover(void **state)
     expect(TAKES_OVER, "2026-02-03 12:00:27 vm0: protected by node3\n");
 }
 
+static void test_failover_inherits_no_earlier_link_failure(void **state)
+{
+    (void)state;
+    expect(BOOT "12 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
+                "15 node2 STANDBY_SYNCING -> SYNCHRONIZED (a checkpoint)\n"
+                "20 node2 SYNCHRONIZED -> CLAIMED (the record says so)\n",
+           BOOTED "2026-02-03 12:00:20 vm0: node1 was lost; node2 is waiting "
+                  "to take over\n");
+}
+
 static void test_qemu_dies_before_the_guest_runs(void **state)
 {
     (void)state;
@@ -191,6 +201,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failover),
+        cmocka_unit_test(test_failover_inherits_no_earlier_link_failure),
         cmocka_unit_test(test_qemu_dies_before_the_guest_runs),
         cmocka_unit_test(test_standby_lost),
         cmocka_unit_test(test_handover_and_shutdown),

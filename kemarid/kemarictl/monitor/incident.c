@@ -269,6 +269,7 @@ static bool follow_standby(struct history *history, struct guest *guest,
 {
     if (equals(e->to, "SYNCHRONIZED")) {
         guest->standby = e->node;
+        guest->lost_by = NULL;
     } else if (equals(e->to, "PRIMARY_LOST")) {
         /* This is not a failover yet: the primary may still be running. */
         guest->lost_s = e->when;
