@@ -66,7 +66,8 @@ static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
                  ? view.standby->reason
                  : view.best->reason;
     kmr_text_set(ret_reason, KMR_REASON_MAX, "not moved in time: ");
-    kmr_text_add(ret_reason, KMR_REASON_MAX, reason);
+    kmr_text_add(ret_reason, KMR_REASON_MAX,
+                 *reason ? reason : "see kemarictl events --verbose");
     return KMR_OCF_PENDING;
 }
 

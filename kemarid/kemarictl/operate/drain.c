@@ -142,6 +142,10 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
     if (*kmr_ctl_pair_status_network_fault(pair)) {
         return "has a network fault; see kemarictl status";
     }
+    if (kmr_ctl_json_is(pair, "reason_code", "standby-storage")) {
+        return "has a standby that cannot reach its storage; see kemarictl "
+               "status";
+    }
     return is_in_service(overview, pair, "standby")
                ? NULL
                : "has its standby on a node that is out of service";

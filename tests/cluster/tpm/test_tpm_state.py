@@ -81,6 +81,7 @@ def test_no_move_to_a_hung_file_system_of_swtpm(machine, guest):
                    lambda: machine.cache in guest.status()["reason"])
         for command in "handover", "takeover --dry-run", "takeover", "protect":
             assert "anyway" not in machine.run(command, 1, "cannot reach")
+        assert_kemarictl(primary, f"drain {primary}", 1, "cannot reach")
         machine.step(primary)
     guest.wait("to recover", lambda: not guest.status()["reason"])
     machine.run("handover")
