@@ -133,7 +133,7 @@ fi
 %dir %{_localstatedir}/log/kemari
 
 %changelog
-* Mon Jan 04 2027 Kemari maintainers <maintainers@users.noreply.kemari.example> - 0.2.0-1
+* Tue Jan 05 2027 Kemari maintainers <maintainers@users.noreply.kemari.example> - 0.2.0-1
 - See CHANGELOG.md
 
 * Fri Jan 01 2027 Kemari maintainers <maintainers@users.noreply.kemari.example> - 0.1.0-1
