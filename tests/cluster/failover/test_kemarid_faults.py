@@ -185,9 +185,12 @@ def test_standby_cannot_read_its_device(guest):
     base.run(["cp", ledger.BOOT_SECTOR, path])
     os.truncate(path, 1 << 20)
     with disks.loop_device(path) as device:
-        start_with_shared_disk(guest, "block", f"<source dev='{device}'/>")
+        standby = start_with_shared_disk(guest, "block",
+                                         f"<source dev='{device}'/>")
         os.truncate(path, 0)
-        wait_reason(guest, "standby-storage")
+        # The primary loses the device, too, and its fault is the VM's reason.
+        guest.wait_for_output(standby, "events",
+                              f"{standby} cannot reach {device}")
         guest.stop()
 
 
