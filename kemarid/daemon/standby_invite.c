@@ -60,6 +60,17 @@ static void refuse(struct kmr_vm *vm, const char *reason)
     kmr_vm_step(vm, &event);
 }
 
+/* The reason names this node, because the status shows it under the other. */
+static void refuse_without_xml(struct kmr_vm *vm, const char *error)
+{
+    char reason[KMR_REASON_MAX];
+
+    snprintf(reason, sizeof(reason),
+             "libvirtd on %s did not return the domain XML: %.140s",
+             vm->pair.node, error);
+    refuse(vm, reason);
+}
+
 /*
  * Returns the live XML with what the other node needs to check its storage and
  * to start an equal machine, as a text to free(), or NULL.
@@ -144,9 +155,8 @@ static void on_xml(const struct kmr_virt_reply *reply, void *user)
     struct kmr_domxml_error error = { 0 };
 
     if (reply->err) {
-        qb_log(LOG_ERR, "pair %s: cannot get the domain XML from libvirt: %s",
-               vm->pair.vm, reply->error);
-        return; /* The pair retries when the invitation times out. */
+        refuse_without_xml(vm, reply->error);
+        return;
     }
     g_clear_pointer(&vm->invite->live, kmr_domxml_free);
     if (kmr_domxml_read_text(reply->text, strlen(reply->text), "libvirt's XML",
@@ -167,9 +177,7 @@ static void request_xml(struct kmr_vm *vm)
     int err = kmr_qemu_call_libvirt(vm, KMR_VIRT_OP_GET_XML, NULL,
                                     KMR_COMMAND_TIMEOUT_MS, on_xml);
     if (err) {
-        qb_log(LOG_ERR,
-               "pair %s: cannot request the domain XML from libvirt: %s",
-               vm->pair.vm, strerror(-err));
+        refuse_without_xml(vm, strerror(-err));
     }
 }
 

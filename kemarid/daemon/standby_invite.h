@@ -15,8 +15,8 @@ void kmr_standby_invite_detach(struct kmr_vm *vm);
 /*
  * Sends, in the background, the invitation that the VM's state machine has
  * requested with `effect`. If the VM's devices fail the check for replication
- * support, the state machine gets KMR_EVENT_REFUSED, as if the invited node had
- * refused.
+ * support, or if libvirt does not return its XML, the state machine gets
+ * KMR_EVENT_REFUSED, as if the invited node had refused.
  */
 void kmr_standby_invite_send(struct kmr_vm *vm,
                              const struct kmr_effect *effect);

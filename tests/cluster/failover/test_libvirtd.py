@@ -24,9 +24,18 @@ def test_libvirtd_killed(vm):
 def test_standby_killed_while_libvirtd_hangs(vm):
     faults.signal_service(vm.primary, "libvirtd", SIGSTOP)
     faults.signal_qemu(vm.standby)
-    time.sleep(3)
+    admin.wait_for_reason(f"libvirtd on {vm.primary} ")
     vm.client.wait_for_answers()
     faults.signal_service(vm.primary, "libvirtd", SIGCONT)
+    vm.assert_recovers(on=vm.primary)
+
+
+def test_standby_killed_while_libvirtd_is_stopped(vm):
+    faults.systemctl(vm.primary, "stop", "libvirtd")
+    faults.signal_qemu(vm.standby)
+    admin.wait_for_reason(f"libvirtd on {vm.primary} ")
+    vm.client.wait_for_answers()
+    faults.systemctl(vm.primary, "start", "libvirtd")
     vm.assert_recovers(on=vm.primary)
 
 
