@@ -131,6 +131,11 @@ def test_names_select_tests(run):
                     "--only=tests/test_sample.py::test_campaign"), passed=2)
 
 
+def test_one_case_of_a_test_can_be_repeated(run):
+    source = "@pytest.mark.parametrize('n', [1, 2])\ndef test_kill(n): pass"
+    assert_ends(run(source, "--only=kill[2]", "--repeat=3"), passed=3)
+
+
 def test_unknown_name_gets_the_near_ones(run):
     result = run(TIERED, "--only=qemu-kiled")
     assert_ends(result, failed=1)

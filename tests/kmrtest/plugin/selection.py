@@ -3,6 +3,7 @@
 
 import difflib
 import functools
+import re
 
 import pytest
 
@@ -49,7 +50,10 @@ def normalize(name):
 def names_of(item):
     """Returns each run of consecutive parts of directory/file/function."""
     names = set()
-    for nodeid in item.nodeid, item.nodeid.partition("[")[0]:
+    nodeids = [item.nodeid, item.nodeid.partition("[")[0]]
+    if item.config.option.repeat:  # The repetition is the first parameter.
+        nodeids.append(re.sub(r"\[\d+-", "[", item.nodeid, count=1))
+    for nodeid in nodeids:
         parts = normalize(nodeid).split("/")
         names.update("/".join(parts[first:last + 1])
                      for last in range(len(parts))
