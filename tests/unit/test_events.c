@@ -117,6 +117,14 @@ static void test_failover_inherits_no_earlier_link_failure(void **state)
                 "20 node2 SYNCHRONIZED -> CLAIMED (the record says so)\n",
            BOOTED "2026-02-03 12:00:20 vm0: node1 was lost; node2 is waiting "
                   "to take over\n");
+    /* This node's kemarid was down while the VM got its new standby. */
+    expect(BOOT "12 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
+                "12 node1 PROTECTED -> HOLDING (silent)\n"
+                "20 node2 SYNCHRONIZED -> CLAIMED (the record says so)\n",
+           BOOTED "2026-02-03 12:00:12 vm0: its standby on node2 was lost "
+                  "(silent)\n"
+                  "2026-02-03 12:00:20 vm0: node1 was lost; node2 is waiting "
+                  "to take over\n");
 }
 
 static void test_qemu_dies_before_the_guest_runs(void **state)

@@ -141,8 +141,10 @@ static void on_claimed(struct history *history, struct guest *guest,
                        const struct event *e)
 {
     struct kmr_incident *incident = find_open(guest, KMR_INCIDENT_FAILOVER);
+    /* The log may lack the end of an earlier link failure. */
+    bool had_stream = equals(e->from, "SYNCHRONIZED");
 
-    if (!incident) {
+    if (!incident && !had_stream) {
         /* An isolated primary has reported this as the loss of its standby. */
         incident = find_open(guest, KMR_INCIDENT_STANDBY_LOSS);
     }
@@ -157,7 +159,7 @@ static void on_claimed(struct history *history, struct guest *guest,
     incident->node = guest->owner;
     incident->new_primary = e->node;
     /* The outage began when this standby lost the stream. */
-    if (equals(guest->lost_by, e->node)) {
+    if (!had_stream && equals(guest->lost_by, e->node)) {
         incident->start_s = guest->lost_s;
         incident->symptom = guest->symptom;
     }
@@ -269,7 +271,6 @@ static bool follow_standby(struct history *history, struct guest *guest,
 {
     if (equals(e->to, "SYNCHRONIZED")) {
         guest->standby = e->node;
-        guest->lost_by = NULL;
     } else if (equals(e->to, "PRIMARY_LOST")) {
         /* This is not a failover yet: the primary may still be running. */
         guest->lost_s = e->when;
