@@ -263,7 +263,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     const struct kmr_pair_status *best, *standby, *sender, *cause;
     struct kmr_status_view view;
     char since[64] = "";
-    bool stale;
+    bool stale, hung;
 
     kmr_status_get_view(vm, &view);
     stale = is_stale(vm->daemon, &view);
@@ -273,10 +273,8 @@ static json_t *pair_json(struct kmr_vm *vm)
     best = view.best;
     standby = view.standby;
     sender = view.source ? view.source : best;
-    cause = standby && standby->reason_code == KMR_REASON_STANDBY_STORAGE &&
-                    sender->reason_code == KMR_REASON_OTHER
-                ? standby
-                : sender;
+    hung = standby && standby->reason_code == KMR_REASON_STANDBY_STORAGE;
+    cause = hung && sender->reason_code == KMR_REASON_OTHER ? standby : sender;
     /* `view.node` is the primary's node, or "" if there is no primary. */
     if (view.node[0] && best->since_us != 0) {
         kmr_eventlog_format_time(best->since_us, since, sizeof(since));
@@ -284,7 +282,7 @@ static json_t *pair_json(struct kmr_vm *vm)
     return json_pack(
         "{s:o, s:o, s:s, s:o, s:i, s:o, s:I, s:o,"
         " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I,"
-        " s:b, s:o, s:o, s:o, s:b, s:i, s:o, s:o}",
+        " s:b, s:o, s:o, s:o, s:b, s:i, s:o, s:o, s:o}",
         "name", kmr_json_text(vm->pair.vm), "resource",
         kmr_json_text(kmr_status_resource(vm)), "state",
         kmr_vm_state_text(view.state), "since",
@@ -308,7 +306,8 @@ static json_t *pair_json(struct kmr_vm *vm)
         voters_json(vm, false), "bottleneck", bottleneck_json(&best->stream),
         "compressed", best->stream.compressed, "checkpoint_period_ms",
         best->stream.period_ms, "spare", spare_json(vm, &view), "spare_plan",
-        spare_plan_json(vm, &view));
+        spare_plan_json(vm, &view), "standby_storage_fault",
+        kmr_json_text(hung ? standby->reason : ""));
 }
 
 /*

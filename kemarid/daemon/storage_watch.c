@@ -25,6 +25,7 @@ struct kmr_storage_watch {
     struct kmr_timer timer;
     struct kmr_live_domain live;
     GHashTable *polls;  /* path -> struct kmr_filepoll */
+    pid_t polled_qemu;  /* the QEMU for which those polls began */
     GHashTable *probes; /* volume -> struct kmr_pathprobe */
     char fault[KMR_REASON_MAX];
     unsigned swtpm_stopped_ms;
@@ -236,12 +237,20 @@ static void on_timer(void *data)
     struct kmr_storage_watch *watch = vm->storage;
 
     kmr_timer_start(&watch->timer, INTERVAL_MS, on_timer, vm);
-    /* The polls outlast a QEMU, or each new one would add hung threads. */
     if (kmr_phase_has_qemu(vm->pair.phase)) {
         const char *file;
 
         kmr_live_domain_update(&watch->live, vm->pair.vm);
         poll_swtpm(vm);
+        /*
+         * libvirt has reached the files of a new QEMU, so a poll that still
+         * hangs is on a detached mount. A failed start keeps the polls, or each
+         * attempt would add hung threads.
+         */
+        if (watch->polled_qemu != watch->live.qemu) {
+            watch->polled_qemu = watch->live.qemu;
+            g_hash_table_remove_all(watch->polls);
+        }
         file = poll_files(watch->polls, watch->live.files);
         report(vm, file ? file : probe_volumes(vm));
     } else {

@@ -120,7 +120,7 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
     if (*kmr_ctl_pair_status_fencing_fault(pair) ||
         *kmr_ctl_pair_status_network_fault(pair) ||
         kmr_ctl_json_is(pair, "reason_code", "storage") ||
-        kmr_ctl_json_is(pair, "reason_code", "standby-storage")) {
+        *kmr_ctl_pair_status_standby_storage_fault(pair)) {
         return MIN(delay, UNKNOWN);
     }
     return MIN(delay, TAKEOVER);

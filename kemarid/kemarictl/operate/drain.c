@@ -142,7 +142,7 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
     if (*kmr_ctl_pair_status_network_fault(pair)) {
         return "has a network fault; see kemarictl status";
     }
-    if (kmr_ctl_json_is(pair, "reason_code", "standby-storage")) {
+    if (*kmr_ctl_pair_status_standby_storage_fault(pair)) {
         return "has a standby that cannot reach its storage; see kemarictl "
                "status";
     }

@@ -119,7 +119,9 @@ static int drill(struct kmr_ctl_operation *op, char **ret_error)
 
     /* A forgotten drill must not move the guest hours later. */
     signal(SIGHUP, SIG_DFL);
+    /* What happens during the first wait is not part of the test. */
     if ((err = kmr_ctl_protection_wait(&op->vm, ret_error)) ||
+        (err = kmr_ctl_operation_watch_guests(op, ret_error)) ||
         (err = refuse_host_only(&op->vm, ret_error)) ||
         (err = kmr_ctl_vm_move(&op->vm, "handover", ret_error))) {
         return err;

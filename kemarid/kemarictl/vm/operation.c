@@ -209,6 +209,13 @@ int kmr_ctl_operation_boot(struct kmr_ctl_operation *op, char **ret_error)
     return kmr_ctl_vm_start(&op->vm, ret_error);
 }
 
+int kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op,
+                                   char **ret_error)
+{
+    json_decref(op->guests);
+    return kmr_ctl_uptime_begin(op->vm.name, &op->guests, ret_error);
+}
+
 /* Deletes the record after a failure, or else adds its advice to `error`. */
 static void end_failed(struct kmr_ctl_operation *op, char **error)
 {
@@ -233,7 +240,7 @@ static int apply(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (command->moves_guests &&
-        (err = kmr_ctl_uptime_begin(op->vm.name, &op->guests, ret_error))) {
+        (err = kmr_ctl_operation_watch_guests(op, ret_error))) {
         return err;
     }
     if (record->kind) {

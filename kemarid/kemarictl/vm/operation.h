@@ -78,6 +78,10 @@ void kmr_ctl_operation_unlock(struct kmr_ctl_operation *op);
  */
 int kmr_ctl_operation_boot(struct kmr_ctl_operation *op, char **ret_error);
 
+/* Makes step 8 consider only what happens to the guests from now on. */
+int kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op,
+                                   char **ret_error);
+
 /* Returns the error that refuses `op` because of `vm.unfinished`. */
 int kmr_ctl_operation_refuse(const struct kmr_ctl_operation *op,
                              char **ret_error);

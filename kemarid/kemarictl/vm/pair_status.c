@@ -63,6 +63,11 @@ const char *kmr_ctl_pair_status_network_fault(const json_t *pair)
     return kmr_ctl_json_str(json_object_get(pair, "network"), "reason");
 }
 
+const char *kmr_ctl_pair_status_standby_storage_fault(const json_t *pair)
+{
+    return kmr_ctl_json_str(pair, "standby_storage_fault");
+}
+
 const char *kmr_ctl_pair_status_spare_reason(const json_t *pair)
 {
     return kmr_ctl_json_str(json_object_get(pair, "spare_plan"), "reason");
@@ -129,8 +134,7 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
     }
     if (kmr_ctl_pair_status_is(pair, "protected")) {
         return *kmr_ctl_pair_status_network_fault(pair) ||
-                       kmr_ctl_json_is(pair, "reason_code",
-                                       "standby-storage") ||
+                       *kmr_ctl_pair_status_standby_storage_fault(pair) ||
                        *kmr_ctl_pair_status_fencing_fault(pair) ||
                        kmr_ctl_json_bool(pair, "stale")
                    ? KMR_CTL_WARNING

@@ -78,6 +78,9 @@ bool kmr_ctl_pair_status_is_outdated(const json_t *pair);
 /* Returns the message about a fault of the guest's network, or "". */
 const char *kmr_ctl_pair_status_network_fault(const json_t *pair);
 
+/* Returns why the standby cannot use its storage, or "". */
+const char *kmr_ctl_pair_status_standby_storage_fault(const json_t *pair);
+
 /* Returns true if the guest's network is in `state` (KMR_NETWORK_STATES). */
 bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state);
 

@@ -106,9 +106,10 @@ int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
 static int check_usable(const struct kmr_ctl_vm *vm, char **ret_error)
 {
     const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
+    const char *storage = kmr_ctl_pair_status_standby_storage_fault(vm->pair);
 
-    if (kmr_ctl_json_is(vm->pair, "reason_code", "standby-storage")) {
-        fault = kmr_ctl_pair_status_reason(vm->pair);
+    if (*storage) {
+        fault = storage;
     } else if (kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
         /* No wait can change that, and the administrator has chosen it. */
         printf("Warning: %s\n", fault);

@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from kmrtest.component import HANG
 from kmrtest.lab import (admin, base, cluster, configure, disks, faults,
                          kemarid, ledger, net, pair)
 from kmrtest.lab.backups import edit_xml
@@ -52,6 +53,33 @@ def test_hung_replica_is_named(guest):
     guest.write()
 
 
+def test_hung_primary_does_not_hide_the_hung_standby(guest):
+    guest.deploy()
+    with hung("node2", guest.directory):
+        wait_reason(guest, "standby-storage")
+        with hung("node1", guest.directory):
+            wait_reason(guest, "storage")
+            for command in f"protect {guest.name}", "drain node1 --dry-run":
+                assert_kemarictl("node1", command, 1, "cannot reach")
+    guest.write()
+
+
+def test_new_standby_does_not_inherit_a_detached_mount(guest):
+    guest.deploy()
+    with cluster.spawn("node2", "sh", "-ec", HANG + " || true",
+                       guest.directory) as mount:
+        assert mount.stdout.readline()
+        wait_reason(guest, "standby-storage")
+        pair.on("node2", "umount", "-icl", guest.directory)
+        since_us = now_us()
+        guest.kill("node2")
+        guest.wait("to get a new standby", lambda: pair.transitions(
+            since_us, "PROTECTED", vm=guest.name))
+        wait_reason(guest, "other")
+        assert_kemarictl("node1", f"drill {guest.name}", 0)
+        guest.write()
+
+
 def test_check_gives_up_on_a_hung_image(guest):
     guest.deploy()
     with hung("node3", guest.directory):
@@ -79,6 +107,13 @@ def test_hung_state_directory_is_a_missing_vote(guest):
     guest.write()
 
 
+def start_drill(guest):
+    """Starts a drill on node3, and writes its pid to /run/drill there."""
+    return cluster.spawn(
+        "node3", "sh", "-c",
+        f"kemarictl drill {guest.name} & echo $! >/run/drill; wait $!")
+
+
 @pytest.mark.parametrize("logged, text", [
     pytest.param(True, "has stopped meanwhile", id="logged"),
     pytest.param(False, "cannot tell whether", id="kemarid_down")])
@@ -86,9 +121,7 @@ def test_drill_reports_a_guest_that_boots_again(guest, logged, text):
     guest.deploy()
     # node1 cannot start a new standby before the kill.
     with hung("node1", "/var/lib/kemari"):
-        drill = cluster.spawn(
-            "node3", "sh", "-c",
-            f"kemarictl drill {guest.name} & echo $! >/run/drill; wait $!")
+        drill = start_drill(guest)
         guest.wait("to run on node2", lambda: "TAKING_OVER -> DEGRADED"
                    in guest.output("node3", "events", "--verbose"))
         if not logged:
@@ -103,6 +136,23 @@ def test_drill_reports_a_guest_that_boots_again(guest, logged, text):
     output = drill.communicate(timeout=ledger.TIMEOUT_S)[0]
     assert drill.returncode == 1 and text in output, output
     assert not logged or "was paused" not in output
+
+
+def test_drill_may_wait_through_a_restart_of_kemarid(guest):
+    guest.deploy()
+    faults.systemctl("node1", "stop", "libvirtd")
+    guest.kill("node2")
+    guest.wait_for_output("node3", "status", "libvirtd on node1")
+    drill = start_drill(guest)
+    assert drill.stdout.readline()
+    pair.shell("node3", "kill -STOP $(cat /run/drill)")
+    faults.systemctl("node3", "restart", "kemarid")
+    faults.systemctl("node1", "start", "libvirtd")
+    guest.wait_protected()
+    guest.wait_for_output("node3", "status", "protected")
+    pair.shell("node3", "kill -CONT $(cat /run/drill)")
+    output = drill.communicate(timeout=ledger.TIMEOUT_S)[0]
+    assert drill.returncode == 0 and "was paused" in output, output
 
 
 def test_metrics_outlast_a_hung_state_directory(guest):
