@@ -13,6 +13,7 @@ kemari_core_sources = \
 	kemarid/core/event.h \
 	kemarid/core/force_quorum.c kemarid/core/force_quorum.h \
 	kemarid/core/group.c kemarid/core/group.h \
+	kemarid/core/guest_end.c kemarid/core/guest_end.h \
 	kemarid/core/guest_fault.c kemarid/core/guest_fault.h \
 	kemarid/core/guest_shutdown.c kemarid/core/guest_shutdown.h \
 	kemarid/core/health.c kemarid/core/health.h \

@@ -44,9 +44,9 @@ static void adopt_owner(struct kmr_step *step)
             kmr_step_transition(step, KMR_PHASE_TAKING_OVER, "adopted");
             kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
-            kmr_step_kill(step,
-                          "the cluster chose this QEMU as primary, but it "
-                          "has no checkpoint to resume from");
+            kmr_step_end(step, KMR_END_NOT_STARTED,
+                         "the cluster chose this QEMU as primary, but it "
+                         "has no checkpoint to resume from");
         }
         return;
     }
@@ -118,8 +118,9 @@ void kmr_adopt_on_engine(struct kmr_step *step)
 
     if (event->engine.id[0] != '\0' &&
         !kmr_text_equal(event->engine.id, pair->instance)) {
-        kmr_step_kill(step, "the running QEMU is not the one that kemarid "
-                            "started");
+        kmr_step_end(step, KMR_END_SUPERSEDED,
+                     "the running QEMU is not the one that kemarid "
+                     "started");
         return;
     }
     if (kmr_inst_is(&pair->consensus.record.owner, pair->instance)) {
@@ -133,8 +134,9 @@ void kmr_adopt_on_engine(struct kmr_step *step)
         return;
     }
     if (event->engine.role != KMR_ENGINE_ROLE_STANDBY) {
-        kmr_step_kill(step, "QEMU runs the guest, but the cluster does not "
-                            "list it as primary");
+        kmr_step_end(step, KMR_END_SUPERSEDED,
+                     "QEMU runs the guest, but the cluster does not "
+                     "list it as primary");
         return;
     }
     kmr_text_set(pair->peer, sizeof(pair->peer), event->engine.peer);

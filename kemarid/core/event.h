@@ -24,6 +24,7 @@
 #include "core/consensus.h"
 #include "core/disks.h"
 #include "core/engine.h"
+#include "core/guest_end.h"
 #include "core/guest_fault.h"
 #include "core/health_color.h"
 #include "core/load.h"

@@ -351,7 +351,7 @@ static void recover(struct kmr_step *step)
         send_command(step, KMR_COMMAND_REPORT_IO);
         break;
     case KMR_RECOVERY_STOP:
-        kmr_owner_stop_vm(step, pair->fault_text);
+        kmr_owner_stop_vm(step, KMR_END_FAULT, pair->fault_text);
         break;
     case KMR_RECOVERY_RESTART:
     case KMR_RECOVERY_TAKEOVER: /* No standby can take over. */

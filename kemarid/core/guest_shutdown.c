@@ -56,7 +56,8 @@ static uint32_t allowed_ms(const struct kmr_event *event)
     return 0;
 }
 
-void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
+void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end,
+                              const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     uint32_t timeout_ms = allowed_ms(step->event);
@@ -67,6 +68,7 @@ void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason)
         return;
     }
     pair->shutting_down = true;
+    pair->end = end;
     pair->shutdown_deadline_ms =
         step->event->now_ms +
         (timeout_ms != 0 && timeout_ms < max_ms ? timeout_ms : max_ms);
@@ -90,23 +92,25 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
      */
     if (pair->demoted && pair->want == KMR_WANT_STOPPED && !pair->stop_waits &&
         !has_handover_target(pair)) {
-        kmr_guest_shutdown_begin(step, "stopped by Pacemaker, on all nodes");
+        kmr_guest_shutdown_begin(step, KMR_END_BY_HAND,
+                                 "stopped by Pacemaker, on all nodes");
     }
     if (!pair->shutting_down) {
         return false;
     }
     if (step->event->now_ms >= pair->shutdown_deadline_ms) {
-        kmr_owner_stop_vm(step, "the guest did not power off in time");
+        kmr_owner_stop_vm(step, pair->end,
+                          "the guest did not power off in time");
         return true;
     }
     if (guest_has_crashed(pair)) {
-        kmr_owner_stop_vm(step, pair->fault_text);
+        kmr_owner_stop_vm(step, pair->end, pair->fault_text);
         return true;
     }
     switch (pair->phase) {
     case KMR_PHASE_BOOTING:
         /* The guest has not started to run. */
-        kmr_owner_stop_vm(step, pair->shutdown_reason);
+        kmr_owner_stop_vm(step, pair->end, pair->shutdown_reason);
         return true;
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_PROTECTED:
@@ -115,7 +119,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
              * We have no quorum, and the ownership record lists a synchronized
              * standby, which may resume as soon as our QEMU is dead.
              */
-            kmr_owner_stop_vm(step, pair->shutdown_reason);
+            kmr_owner_stop_vm(step, pair->end, pair->shutdown_reason);
             return true;
         }
         if (pair->phase == KMR_PHASE_HOLDING) {

@@ -13,7 +13,8 @@
 #include "core/step.h"
 
 /* Requests a shutdown, within the timeout that the current event allows. */
-void kmr_guest_shutdown_begin(struct kmr_step *step, const char *reason);
+void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end,
+                              const char *reason);
 
 /* Advances a shutdown. Returns true if the owner must do nothing else now. */
 bool kmr_guest_shutdown_reconcile(struct kmr_step *step);

@@ -92,7 +92,8 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     kmr_step_transition(step, KMR_PHASE_DEGRADED, text);
 }
 
-void kmr_owner_stop_vm(struct kmr_step *step, const char *reason)
+void kmr_owner_stop_vm(struct kmr_step *step, enum kmr_end end,
+                       const char *reason)
 {
     struct kmr_pair *pair = step->pair;
     struct kmr_effect *effect;
@@ -107,7 +108,7 @@ void kmr_owner_stop_vm(struct kmr_step *step, const char *reason)
     kmr_text_set(pair->down_id, sizeof(pair->down_id), pair->instance);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     pair->claim = KMR_CLAIM_NONE;
-    kmr_step_kill(step, reason);
+    kmr_step_end(step, end, reason);
 }
 
 void kmr_owner_boot_failed(struct kmr_step *step, const char *reason)
@@ -117,7 +118,7 @@ void kmr_owner_boot_failed(struct kmr_step *step, const char *reason)
     pair->promote = false;
     kmr_step_set_failure(pair, KMR_REASON_OTHER, reason);
     pair->failure_ms = step->event->now_ms + KMR_FAILURE_MS;
-    kmr_owner_stop_vm(step, reason);
+    kmr_owner_stop_vm(step, KMR_END_NOT_STARTED, reason);
 }
 
 void kmr_owner_drop_standby(struct kmr_step *step, const char *reason)

@@ -65,8 +65,9 @@ void kmr_owner_cancel_migration(struct kmr_step *step, const char *reason);
  */
 void kmr_owner_migration_failed(struct kmr_step *step, const char *reason);
 
-/* Kills both QEMUs, and has the VM recorded as down. */
-void kmr_owner_stop_vm(struct kmr_step *step, const char *reason);
+/* Kills both QEMUs for the reason `end`, and has the VM recorded as down. */
+void kmr_owner_stop_vm(struct kmr_step *step, enum kmr_end end,
+                       const char *reason);
 
 /* Stops the VM, and keeps this node from promotion for KMR_FAILURE_MS. */
 void kmr_owner_boot_failed(struct kmr_step *step, const char *reason);

@@ -139,7 +139,7 @@ void kmr_owner_engine_on_done(struct kmr_step *step)
              * it. */
             kmr_step_set_timeout(step, KMR_BACKOFF_MIN_MS);
         } else {
-            kmr_step_kill(step, event->reason);
+            kmr_step_end(step, KMR_END_NOT_STARTED, event->reason);
         }
         break;
     case KMR_COMMAND_HANDOVER:
@@ -394,7 +394,7 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
     case KMR_ENGINE_FAILED:
         if (pair->phase == KMR_PHASE_TAKING_OVER ||
             pair->phase == KMR_PHASE_CLAIMED) {
-            kmr_step_kill(step, event->reason);
+            kmr_step_end(step, KMR_END_NOT_STARTED, event->reason);
         }
         break;
     case KMR_ENGINE_SYNCHRONIZED:

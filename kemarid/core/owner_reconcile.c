@@ -361,7 +361,7 @@ void kmr_owner_reconcile(struct kmr_step *step)
     }
     if (pair->consensus.record.owner.dead) {
         /* QEMU may be alive, but other nodes rely on its reported death. */
-        kmr_step_kill(step, "this QEMU was declared dead in the cluster");
+        kmr_step_end(step, KMR_END_FENCED, kmr_end_text(KMR_END_FENCED));
         return;
     }
     kmr_postcopy_reconcile_target(step);

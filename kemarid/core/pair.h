@@ -140,7 +140,8 @@ struct kmr_pair {
     bool shutting_down; /* A graceful shutdown was requested. */
     uint64_t shutdown_deadline_ms; /* when QEMU is killed instead */
     char shutdown_reason[KMR_REASON_MAX];
-    bool unmanaged; /* An unmanaged domain with the VM's name runs here. */
+    enum kmr_end end; /* why the local primary is shut down or killed */
+    bool unmanaged;   /* An unmanaged domain with the VM's name runs here. */
     char duplicate_warning[KMR_REASON_MAX]; /* reports such a domain */
     bool takeover_requested; /* This standby was asked to take over. */
     bool leaving;            /* This node is giving up its vote. */

@@ -205,7 +205,7 @@ static void reconcile_adopting(struct kmr_step *step)
 
     if (pair->shutting_down &&
         step->event->now_ms >= pair->shutdown_deadline_ms) {
-        kmr_owner_stop_vm(step,
+        kmr_owner_stop_vm(step, pair->end,
                           "QEMU did not respond before the shutdown timeout");
         return;
     }
@@ -221,16 +221,18 @@ static void reconcile_adopting(struct kmr_step *step)
      * query is repeated, as it always is for a possible post-copy source (R10).
      */
     if (!may_serve && kmr_record_was_owner(record, pair->instance)) {
-        kmr_step_kill(step, "another QEMU is now the primary");
+        kmr_step_end(step, KMR_END_SUPERSEDED,
+                     "another QEMU is now the primary");
         kmr_step_tag_transition(step, KMR_REASON_SUPERSEDED);
     } else if (!may_serve && pair->quorate && record->generation != 0 &&
                !record->owner.dead &&
                !kmr_inst_is(&record->owner, pair->instance) &&
                !kmr_inst_is(&record->standby, pair->instance) &&
                step->event->now_ms >= pair->since_ms + KMR_ADOPT_MS) {
-        kmr_step_kill(
-            step, "QEMU is neither the VM's primary nor its standby, and does "
-                  "not respond");
+        kmr_step_end(
+            step, KMR_END_SUPERSEDED,
+            "QEMU is neither the VM's primary nor its standby, and does "
+            "not respond");
     } else if (pair->command == KMR_COMMAND_NONE &&
                (pair->deadline_ms == 0 || kmr_step_expired(step))) {
         kmr_postcopy_query(step);

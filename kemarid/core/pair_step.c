@@ -185,7 +185,7 @@ static void on_stop(struct kmr_step *step)
     } else if (kmr_pair_hosts_guest(pair) || kmr_postcopy_is_serving(pair) ||
                kmr_postcopy_may_be_serving(pair)) {
         kmr_owner_cancel_migration(step, "stopped by Pacemaker");
-        kmr_guest_shutdown_begin(step, "stopped by Pacemaker");
+        kmr_guest_shutdown_begin(step, KMR_END_BY_HAND, "stopped by Pacemaker");
     } else if (kmr_phase_has_qemu(pair->phase) &&
                pair->phase != KMR_PHASE_KILLING) {
         kmr_step_kill(step, "stopped by Pacemaker");
@@ -216,7 +216,8 @@ static void on_demote(struct kmr_step *step)
     }
     if (!step->event->demote.hand_over && !step->event->demote.spurious) {
         kmr_guest_shutdown_begin(
-            step, "demoted by Pacemaker, and no other node is promoted");
+            step, KMR_END_BY_HAND,
+            "demoted by Pacemaker, and no other node is promoted");
     }
     /*
      * Otherwise the guest is handed over once it is protected, with retries. We
@@ -402,7 +403,8 @@ static void apply_event(struct kmr_step *step)
         /* If only a network fault blocks the handover, allow it anyway. */
         if (kmr_pair_handover_pending(pair) &&
             !kmr_owner_network_override(step)) {
-            kmr_guest_shutdown_begin(step, "could not be handed over in time");
+            kmr_guest_shutdown_begin(step, KMR_END_BY_HAND,
+                                     "could not be handed over in time");
         }
         break;
     case KMR_EVENT_MIGRATE_TO:
@@ -492,7 +494,8 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_POWEROFF:
         if (kmr_pair_owns(pair)) {
-            kmr_owner_stop_vm(step, "the guest powered off");
+            kmr_owner_stop_vm(step, KMR_END_POWEROFF,
+                              kmr_end_text(KMR_END_POWEROFF));
         }
         break;
     case KMR_EVENT_GUEST:

@@ -185,7 +185,8 @@ bool kmr_postcopy_on_done(struct kmr_step *step)
     if (!done->ok || pair->postcopy.status == KMR_POSTCOPY_ACTIVE) {
         return false;
     }
-    kmr_step_kill(step, "the source of the post-copy migration died, and a "
-                        "part of the guest's memory is lost");
+    kmr_step_end(step, KMR_END_MEMORY_LOST,
+                 "the source of the post-copy migration died, and a "
+                 "part of the guest's memory is lost");
     return true;
 }

@@ -59,6 +59,7 @@ void kmr_step_transition(struct kmr_step *step, enum kmr_phase to,
         pair->standby_to[0] = '\0';
     }
     if (!kmr_phase_has_qemu(to)) {
+        pair->end = KMR_END_NONE;
         memset(&pair->network, 0, sizeof(pair->network));
         pair->spare = (struct kmr_spare){ .permanent = pair->spare.permanent };
     }
@@ -185,10 +186,17 @@ void kmr_step_kill(struct kmr_step *step, const char *reason)
     kill_qemu(step, reason);
 }
 
+void kmr_step_end(struct kmr_step *step, enum kmr_end end, const char *reason)
+{
+    step->pair->end = end;
+    kill_qemu(step, reason);
+}
+
 void kmr_step_retire(struct kmr_step *step, const char *reason)
 {
-    const struct kmr_pair *pair = step->pair;
+    struct kmr_pair *pair = step->pair;
 
+    pair->end = KMR_END_SUPERSEDED;
     kill_qemu(step, reason)->retire =
         pair->demand.keeps_memory &&
         pair->consensus.record.mode != KMR_MODE_DOWN;

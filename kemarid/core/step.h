@@ -76,8 +76,14 @@ uint64_t kmr_step_next_generation(const struct kmr_step *step);
 void kmr_step_command(struct kmr_step *step, enum kmr_command command,
                       uint64_t generation);
 
-/* Kills the local QEMU. The phase is KILLING until the process has exited. */
+/*
+ * Kills the local QEMU, which must not be a primary. The phase is KILLING until
+ * the process has exited.
+ */
 void kmr_step_kill(struct kmr_step *step, const char *reason);
+
+/* Does the same for a primary. `end` is the row of guest_end.h that allows it. */
+void kmr_step_end(struct kmr_step *step, enum kmr_end end, const char *reason);
 
 /*
  * Does the same for a former primary. If its memory is kept, QEMU may first
