@@ -15,6 +15,8 @@
 #include "common/setting.h"
 #include "core/text.h"
 
+#define FILE_MAX_BYTES (1u << 20)
+
 /* One lost and one late heartbeat must not cause a timeout. */
 #define HEARTBEATS_PER_TIMEOUT_MIN 3
 
@@ -110,8 +112,10 @@ static int apply(struct kmr_config *config, const char *section,
     if (kmr_setting_parse(setting, value, config) != 0) {
         g_autofree char *valid = kmr_setting_describe(setting);
 
-        snprintf(ret_error, size, "bad value for '%s' in [%s]: expected %s",
-                 key, section, valid);
+        snprintf(ret_error, size, "bad value for '%s' in [%s]: expected %s%s",
+                 key, section, valid,
+                 strpbrk(value, "\"'#;") ? ", without quotes or a comment"
+                                         : "");
         return -EINVAL;
     }
     if (!words[1]) {
@@ -122,21 +126,48 @@ static int apply(struct kmr_config *config, const char *section,
                         size);
 }
 
+/*
+ * An editor does not show a byte order mark or a no-break space, so the line
+ * looks right. Returns what is wrong with its characters, to g_free(), or NULL.
+ */
+static char *find_invisible(const char *text)
+{
+    if (!g_utf8_validate(text, -1, NULL)) {
+        return g_strdup("the line is not UTF-8 text");
+    }
+    for (; *text; text = g_utf8_next_char(text)) {
+        gunichar c = g_utf8_get_char(text);
+
+        if (c > 127 && (g_unichar_isspace(c) || !g_unichar_isprint(c))) {
+            return g_strdup_printf("remove the invisible character U+%04X%s", c,
+                                   c == 0xfeff ? ", a byte order mark" : "");
+        }
+    }
+    return NULL;
+}
+
 int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size)
 {
     char line[KMR_CONFIG_LINE_MAX + 1]; /* with the newline and a NUL */
     char section[64 + KMR_VM_MAX] = "";
     unsigned number = 0;
+    size_t bytes = 0;
     uint32_t timeout_min_ms;
 
     while (fgets(line, sizeof(line), file)) {
         bool too_long = strcspn(line, "\n") == KMR_CONFIG_LINE_MAX;
-        char *text = g_strstrip(line);
-        char *equals, why[512];
+        g_autofree char *invisible = NULL;
+        char *text, *equals, why[512];
         int err;
 
         number++;
+        bytes += MAX(strlen(line), 1u);
+        text = g_strstrip(line);
+        if (bytes > FILE_MAX_BYTES) {
+            snprintf(ret_error, size, "%s is larger than 1 MiB", path);
+            return -EBADMSG;
+        }
         if (too_long) {
             snprintf(ret_error, size, "%s:%u: the line is longer than %d bytes",
                      path, number, KMR_CONFIG_LINE_MAX - 1);
@@ -144,6 +175,10 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
         }
         if (*text == '\0' || *text == '#' || *text == ';') {
             continue;
+        }
+        if ((invisible = find_invisible(text))) {
+            snprintf(ret_error, size, "%s:%u: %s", path, number, invisible);
+            return -EBADMSG;
         }
         if (*text == '[' && text[strlen(text) - 1] == ']') {
             text[strlen(text) - 1] = '\0';

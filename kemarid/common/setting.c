@@ -9,8 +9,6 @@
 
 #include <glib.h>
 
-#include "core/text.h"
-
 static const char *const tls_names[] = {
     [KMR_TLS_AUTO] = "auto",
     [KMR_TLS_NO] = "no",
@@ -45,13 +43,48 @@ static const char *const recovery_names[] = {
 };
 
 /*
+ * A word with a quote or a comment would name nothing. A list of fabric devices
+ * would then silently be empty, so each kind of text has a syntax.
+ */
+#define LIST(word, separators, more) \
+    "(" word "([" separators "]+" word ")" more "[" separators "]*)?"
+#define OCTET "(25[0-5]|2[0-4]\\d|1?\\d?\\d)"
+#define IPV4 "(" OCTET "\\.){3}" OCTET
+#define IPV6 "\\[?[[:xdigit:]]*:[[:xdigit:]]*:[[:xdigit:]:.]*(%[\\w.-]+)?\\]?"
+#define HOST "[\\d._-]*[a-zA-Z][\\w.-]*"
+#define ADDRESS "(" IPV4 "|" IPV6 "|" HOST ")"
+#define NAME "\\w[\\w.-]*"
+#define PATH "/(?!.*\\s[#;]).*"
+
+static const struct kmr_setting_syntax command = { ".*", "a shell command" };
+static const struct kmr_setting_syntax one_name = { "(" NAME ")?", "a name" };
+static const struct kmr_setting_syntax one_path = { "(" PATH ")?",
+                                                    "an absolute path" };
+static const struct kmr_setting_syntax one_uri = { "([a-z][a-z+]*:\\S+)?",
+                                                   "a URI" };
+static const struct kmr_setting_syntax address_list = {
+    LIST(ADDRESS, " \t,", "{0,7}"), "up to 8 IP addresses or host names"
+};
+static const struct kmr_setting_syntax device_list = {
+    LIST(NAME, " ,", "*"), "names of fence devices"
+};
+static const struct kmr_setting_syntax nic_list = {
+    LIST("[\\w.+@-]{1,15}", " ", "*"), "names of network interfaces"
+};
+static const struct kmr_setting_syntax vm_list = {
+    LIST("\\w[\\w.-]{0,63}", " ,", "*"), "names of virtual machines"
+};
+G_STATIC_ASSERT(KMR_VM_MAX == 65);
+
+/*
  * A table entry has a section, a key, and one of these macros. The macro gives
  * the value's type, its member in struct kmr_config, and the valid values.
  */
 #define FIELD(kind, member) \
     .type = KMR_SETTING_##kind, .offset = offsetof(struct kmr_config, member)
-#define STRING(kind, member) \
-    FIELD(kind, member), .max = G_SIZEOF_MEMBER(struct kmr_config, member) - 1
+#define STRING(form, member)                \
+    FIELD(TEXT, member), .syntax = &(form), \
+                         .max = G_SIZEOF_MEMBER(struct kmr_config, member) - 1
 #define NUMBER(member, low, high) \
     FIELD(NUMBER, member), .min = (low), .max = (high)
 #define MS(member, low, high) NUMBER(member, low, high), .unit = "milliseconds"
@@ -65,8 +98,9 @@ static const char *const recovery_names[] = {
 /* The settings that go to the engine have the ranges that it accepts
  * (qapi/kemari.json). */
 const struct kmr_setting kmr_setting_table[] = {
-    { "node", "name", STRING(TEXT, node_name) },
-    { "node", "replication_address", STRING(TEXT, replication_address) },
+    { "node", "name", STRING(one_name, node_name) },
+    { "node", "replication_address",
+      STRING(address_list, replication_address) },
     { "node", "replication_ports", FIELD(PORTS, port_first), .min = 1024,
       .max = 65535 },
     { "node", "vm_memory_mib", NUMBER(vm_memory_mib, 0, 1073741824),
@@ -77,7 +111,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "cluster", "heartbeat_interval_ms", MS(heartbeat_interval_ms, 10, 1000) },
 
     { "replication", "tls", CHOICE(ENUM, tls, tls_names) },
-    { "replication", "tls_dir", STRING(PATH, tls_dir) },
+    { "replication", "tls_dir", STRING(one_path, tls_dir) },
     { "replication", "transport", CHOICE(ENUM, transport, transport_names) },
     { "replication", "sync_rate_mib_s",
       NUMBER(sync_rate_mib_s, 1, KMR_CONFIG_RATE_MAX_MIB_S), .unit = "MiB/s" },
@@ -96,7 +130,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "replication", "checkpoint_period_ms",
       MS(vm.checkpoint_period_ms, 0, 100) },
 
-    { "engine", "emulator", STRING(TEXT, emulator) },
+    { "engine", "emulator", STRING(one_path, emulator) },
 
     { "overload", "policy", CHOICE(KEYWORD, vm.overload, overload_names) },
     { "overload", "staging_mib", NUMBER(vm.staging_mib, 64, 65536),
@@ -113,14 +147,14 @@ const struct kmr_setting kmr_setting_table[] = {
       RECOVERY(internal_error, ACTION(TAKEOVER) | ACTION(RESTART) |
                                    ACTION(STOP) | ACTION(HOLD)) },
     { "guest", "set_clock", FIELD(BOOLEAN, set_clock) },
-    { "guest", "dump_dir", STRING(PATH, dump_dir) },
+    { "guest", "dump_dir", STRING(one_path, dump_dir) },
 
-    { "libvirt", "uri", STRING(TEXT, libvirt_uri) },
+    { "libvirt", "uri", STRING(one_uri, libvirt_uri) },
 
     { "pacemaker", "degraded_monitor", FIELD(BOOLEAN, degraded_monitor) },
 
-    { "fencing", "fabric_devices", STRING(TEXT, fabric) },
-    { "fencing", "self_fence_command", STRING(TEXT, self_fence_command) },
+    { "fencing", "fabric_devices", STRING(device_list, fabric) },
+    { "fencing", "self_fence_command", STRING(command, self_fence_command) },
     /* Other nodes reject a value above KMR_FENCE_SETTLE_MAX_MS. */
     { "fencing", "watchdog_timeout_ms", MS(watchdog_timeout_ms, 0, 120000) },
 
@@ -141,17 +175,17 @@ const struct kmr_setting kmr_setting_table[] = {
     { "health", "debounce_ms", MS(health.debounce_ms, 0, 60000) },
     { "health", "link_down_ms", MS(health.link_down_ms, 0, 600000) },
     { "health", "recover_ms", MS(health.recover_ms, 1000, 604800000) },
-    { "health", "interfaces", STRING(TEXT, health.interfaces) },
+    { "health", "interfaces", STRING(nic_list, health.interfaces) },
     { "health", "ring_buffer_kib", NUMBER(health.ring_kib, 16, 65536),
       .unit = "KiB" },
     { "health", "parallel_moves",
       NUMBER(moves.parallel_moves, 1, KMR_MOVES_PARALLEL_MAX) },
-    { "health", "move_priority", STRING(VM_LIST, priority) },
+    { "health", "move_priority", STRING(vm_list, priority) },
     { "health", "vm_moves_per_hour",
       NUMBER(moves.moves_per_hour, 1, KMR_MOVES_KEPT) },
     { "health", "network_probes", FIELD(BOOLEAN, network_probes) },
 
-    { "log", "file", STRING(TEXT, log_file) },
+    { "log", "file", STRING(one_path, log_file) },
     { "log", "level", CHOICE(ENUM, log_level, level_names) },
 
 #define X(name, low, preset, high) \
@@ -193,24 +227,15 @@ bool kmr_setting_is_per_vm(const struct kmr_setting *setting)
 static int parse_text(const struct kmr_setting *setting, const char *value,
                       char *target)
 {
-    if (strlen(value) > setting->max) {
+    g_autofree char *whole =
+        g_strdup_printf("^(%s)$", setting->syntax->pattern);
+
+    if (strlen(value) > setting->max ||
+        !g_regex_match_simple(whole, value, G_REGEX_RAW, 0)) {
         return -EINVAL;
     }
     strcpy(target, value);
     return 0;
-}
-
-static bool is_vm_list(const char *value)
-{
-    g_auto(GStrv) names = g_strsplit_set(value, " ,", -1);
-
-    for (char **name = names; *name; name++) {
-        if (**name &&
-            (!kmr_text_is_name(*name) || strlen(*name) >= KMR_VM_MAX)) {
-            return false;
-        }
-    }
-    return true;
 }
 
 static int parse_number(const struct kmr_setting *setting, const char *value,
@@ -272,10 +297,6 @@ int kmr_setting_parse(const struct kmr_setting *setting, const char *value,
     switch (setting->type) {
     case KMR_SETTING_TEXT:
         return parse_text(setting, value, target);
-    case KMR_SETTING_PATH:
-        return value[0] == '/' ? parse_text(setting, value, target) : -EINVAL;
-    case KMR_SETTING_VM_LIST:
-        return is_vm_list(value) ? parse_text(setting, value, target) : -EINVAL;
     case KMR_SETTING_NUMBER:
         return parse_number(setting, value, target);
     case KMR_SETTING_RATE:
@@ -298,13 +319,8 @@ char *kmr_setting_describe(const struct kmr_setting *setting)
 
     switch (setting->type) {
     case KMR_SETTING_TEXT:
-        g_string_printf(text, "at most %u characters", setting->max);
-        break;
-    case KMR_SETTING_PATH:
-        g_string_assign(text, "an absolute path");
-        break;
-    case KMR_SETTING_VM_LIST:
-        g_string_assign(text, "names of virtual machines");
+        g_string_printf(text, "%s, in at most %u characters",
+                        setting->syntax->description, setting->max);
         break;
     case KMR_SETTING_NUMBER:
         g_string_printf(text, "%u to %u", setting->min, setting->max);

@@ -18,14 +18,17 @@
 /* The comments give the C type of the member that stores the value. */
 enum kmr_setting_type {
     KMR_SETTING_TEXT,    /* char[max + 1] */
-    KMR_SETTING_PATH,    /* char[max + 1]: an absolute path */
-    KMR_SETTING_VM_LIST, /* char[max + 1]: names of VMs */
     KMR_SETTING_NUMBER,  /* uint32_t */
     KMR_SETTING_RATE,    /* struct kmr_rate; `max` limits the count */
     KMR_SETTING_BOOLEAN, /* bool */
     KMR_SETTING_KEYWORD, /* const char *: one of `names` */
     KMR_SETTING_ENUM,    /* an enum or int: an index into `names` */
     KMR_SETTING_PORTS    /* the members port_first and port_last */
+};
+
+struct kmr_setting_syntax {
+    const char *pattern; /* a regular expression for the whole value */
+    const char *description;
 };
 
 struct kmr_setting {
@@ -36,6 +39,7 @@ struct kmr_setting {
     const char *unit;         /* NULL for a plain count */
     const char *const *names; /* NULL-terminated list of keywords */
     uint32_t allowed;         /* bit mask of the valid entries of `names` */
+    const struct kmr_setting_syntax *syntax; /* of a text */
 };
 
 /* The table ends with a row whose `key` is NULL. */

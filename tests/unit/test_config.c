@@ -299,6 +299,49 @@ static void long_line(void **state)
     assert_int_equal(read_text(text), 0);
 }
 
+static void texts_as_people_type_them(void **state)
+{
+    static const char *const cases[][2] = {
+        { "[node]\nreplication_address = 10.0.0.1 # link", "or a comment" },
+        { "[node]\nreplication_address = \"10.0.0.1\"", "without quotes" },
+        { "[node]\nreplication_address = 10.0.0.1/24", "IP addresses" },
+        { "[node]\nreplication_address = 10.0.0.1:4930", "IP addresses" },
+        { "[node]\nreplication_address = 10.0.0.256", "IP addresses" },
+        { "[node]\nreplication_address = a b c d e f g h i", "up to 8" },
+        { "[node]\nreplication_address =\302\24010.0.0.1",
+          ":2: remove the "
+          "invisible character U+00A0" },
+        { "[node]\nname = 'node1'", "without quotes" },
+        { "[fencing]\nfabric_devices = \"scsi\"", "without quotes" },
+        { "[health]\ninterfaces = \"eno1 eno2\"", "without quotes" },
+        { "[health]\ninterfaces = eno1,eno2", "network interfaces" },
+        { "[guest]\ndump_dir = /var/crash ; dumps", "or a comment" },
+        { "[engine]\nemulator = qemu-system-x86_64", "an absolute path" },
+        { "[libvirt]\nuri = \"qemu:///system\"", "without quotes" },
+        { "\357\273\277# comment", ":1: remove the invisible character "
+                                   "U+FEFF, a byte order mark" },
+        { "\377\376[", ":1: the line is not UTF-8 text" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_rejected(cases[i][0], cases[i][1]);
+    }
+    assert_int_equal(
+        read_text("# caf\351\r\n[node]\r\nreplication_address = 10.0.0.1, "
+                  "fd00::1\t[::2] fe80::1%eno1 3com.example\r\n"
+                  "[fencing]\nfabric_devices = scsi, san-2\n"
+                  "self_fence_command = echo 'b' >/x # now\n"
+                  "[guest]\ndump_dir = /var/my dumps#1\n"),
+        0);
+    assert_string_equal(config.fabric, "scsi, san-2");
+    assert_string_equal(config.dump_dir, "/var/my dumps#1");
+    assert_int_equal(kmr_config_read("/dev/zero", &config, error,
+                                     sizeof(error)),
+                     -EBADMSG);
+    assert_non_null(strstr(error, "larger than 1 MiB"));
+}
+
 static void guest_size(void **state)
 {
     static const struct {
@@ -412,6 +455,7 @@ int main(void)
         cmocka_unit_test(recovery_actions),
         cmocka_unit_test(health),
         cmocka_unit_test(long_line),
+        cmocka_unit_test(texts_as_people_type_them),
         cmocka_unit_test(guest_size),
         cmocka_unit_test(dirty_ring),
         cmocka_unit_test(overrides),

@@ -53,9 +53,7 @@ static bool is_unset_by_default(const struct kmr_setting *setting)
         return G_STRUCT_MEMBER(uint32_t, &config, setting->offset) <
                setting->min;
     }
-    return (setting->type == KMR_SETTING_TEXT ||
-            setting->type == KMR_SETTING_PATH ||
-            setting->type == KMR_SETTING_VM_LIST) &&
+    return setting->type == KMR_SETTING_TEXT &&
            ((char *)&config)[setting->offset] == '\0';
 }
 
