@@ -255,7 +255,8 @@ static void start_links(struct mced *mced)
     char links[KMR_CONFIG_TEXT_MAX];
     int err;
 
-    if (!address[0] && kmr_cmap_node_addresses(links, sizeof(links)) == 0) {
+    if (!address[0] &&
+        kmr_cmap_node_addresses(true, links, sizeof(links)) == 0) {
         address = links;
     }
     err = mced->link

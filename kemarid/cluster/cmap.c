@@ -137,28 +137,6 @@ int kmr_cmap_node_name(char *ret_name, size_t size)
     return 0;
 }
 
-int kmr_cmap_node_addresses(char *ret_list, size_t size)
-{
-    cmap_handle_t cmap;
-    size_t used = 0;
-
-    if (cmap_initialize(&cmap) != CS_OK) {
-        return -ENOTCONN;
-    }
-    for (int link = 0; link < LINKS_MAX; link++) {
-        char key[16], address[256];
-
-        snprintf(key, sizeof(key), "ring%d_addr", link);
-        if (get_local_option(cmap, key, address, sizeof(address)) &&
-            used + strlen(address) + 1 < size) {
-            used += (size_t)sprintf(ret_list + used, "%s%s", used ? " " : "",
-                                    address);
-        }
-    }
-    cmap_finalize(cmap);
-    return used ? 0 : -ENOENT;
-}
-
 /* Returns a node of the list other than `self`, or else `self`. */
 static uint32_t any_peer(cmap_handle_t cmap, uint32_t self)
 {
@@ -258,6 +236,35 @@ unsigned kmr_cmap_links_addresses(const struct kmr_cmap_links *links,
         return initial_addresses(links->cmap, nodeid, ret_addresses, max);
     }
     return count < 0 ? 0 : (unsigned)count;
+}
+
+int kmr_cmap_node_addresses(bool numeric, char *ret_list, size_t size)
+{
+    struct kmr_cmap_links *links = kmr_cmap_links_open();
+    char in_use[LINKS_MAX][64];
+    unsigned count = 0;
+    size_t used = 0;
+
+    if (!links) {
+        return -ENOTCONN;
+    }
+    if (numeric) {
+        count = kmr_cmap_links_addresses(links, local_nodeid(links->cmap),
+                                         in_use, LINKS_MAX);
+    }
+    for (unsigned link = 0; link < (count ? count : LINKS_MAX); link++) {
+        char key[16], configured[256] = "";
+        const char *address = count ? in_use[link] : configured;
+
+        snprintf(key, sizeof(key), "ring%u_addr", link);
+        get_local_option(links->cmap, key, configured, sizeof(configured));
+        if (address[0] && used + strlen(address) + 1 < size) {
+            used += (size_t)sprintf(ret_list + used, "%s%s", used ? " " : "",
+                                    address);
+        }
+    }
+    kmr_cmap_links_close(links);
+    return used ? 0 : -ENOENT;
 }
 
 void kmr_cmap_key_file(char *ret_path, size_t size)

@@ -19,9 +19,13 @@ unsigned kmr_cmap_count_nodes(void);
  */
 int kmr_cmap_node_name(char *ret_name, size_t size);
 
-/* Gets this node's addresses on corosync's links, separated by spaces. Returns
- * 0, -ENOENT if it has none, or -ENOTCONN. */
-int kmr_cmap_node_addresses(char *ret_list, size_t size);
+/*
+ * Gets this node's addresses on corosync's links, separated by spaces. They are
+ * those of corosync.conf, which may be names. If `numeric`, they are what
+ * corosync has resolved those to. Returns 0, -ENOENT if the node has none, or
+ * -ENOTCONN.
+ */
+int kmr_cmap_node_addresses(bool numeric, char *ret_list, size_t size);
 
 /* Gets a member's `name` for a message, or else "node ID". */
 void kmr_cmap_member_name(uint32_t nodeid, char *ret_name, size_t size);

@@ -73,7 +73,12 @@ static int default_replication_address(struct kmr_config *config,
     if (config->replication_address[0]) {
         return 0;
     }
-    if (kmr_cmap_node_addresses(config->replication_address,
+    /*
+     * The DNS server may be down, or a guest that needs the standby. Only a
+     * certificate calls for the names.
+     */
+    if (kmr_cmap_node_addresses(config->tls != KMR_TLS_X509,
+                                config->replication_address,
                                 sizeof(config->replication_address)) != 0) {
         kmr_text_set(config->replication_address,
                      sizeof(config->replication_address), config->node_name);
