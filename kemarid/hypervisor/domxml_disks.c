@@ -48,6 +48,7 @@ static void annotate_block_devices(const xmlNode *node, const char *target,
             xmlSetProp(item, BAD_CAST "target", BAD_CAST target);
             xmlSetProp(item, BAD_CAST "path", BAD_CAST path);
             xmlSetProp(item, BAD_CAST "id", BAD_CAST disk.id);
+            xmlSetProp(item, BAD_CAST "media", BAD_CAST disk.media);
             xmlSetProp(item, BAD_CAST "sectors", BAD_CAST sectors);
         }
         annotate_block_devices(n, target, list, find);
@@ -135,12 +136,23 @@ int kmr_domxml_annotate_disks(const char *xml, kmr_disk_find_fn find,
     return *ret_text ? 0 : -ENOMEM;
 }
 
+static bool is_written(const struct kmr_domxml *dom, const char *device)
+{
+    const xmlNode *disk = kmr_domxml_next_writable(dom, NULL);
+
+    while (disk &&
+           !kmr_xml_prop_is(kmr_xml_child(disk, "source"), "dev", device)) {
+        disk = kmr_domxml_next_writable(dom, disk);
+    }
+    return disk != NULL;
+}
+
 /*
  * Returns true if the path in the primary's annotation `remote` leads to a
  * device with the same identifier and size on this node.
  */
-static bool is_same_device(const xmlNode *remote, kmr_disk_find_fn find,
-                           char *ret_why, size_t size)
+static bool is_same_device(const struct kmr_domxml *dom, const xmlNode *remote,
+                           kmr_disk_find_fn find, char *ret_why, size_t size)
 {
     struct kmr_shareddisk here;
     char target[64], path[PATH_MAX_XML], id[KMR_SHAREDDISK_ID], sectors[32];
@@ -165,6 +177,21 @@ static bool is_same_device(const xmlNode *remote, kmr_disk_find_fn find,
                  target, path, here.id, id);
         return false;
     }
+    if (is_written(dom, path) && !kmr_shareddisk_is_identifiable(&here)) {
+        snprintf(ret_why, size,
+                 "disk %s: %s has no WWID or serial number, so it may be this "
+                 "node's own disk; give it one, or use disks=replicated",
+                 target, path);
+        return false;
+    }
+    if (xmlHasProp(remote, BAD_CAST "media") && is_written(dom, path) &&
+        !kmr_xml_prop_is(remote, "media", here.media)) {
+        snprintf(ret_why, size,
+                 "disk %s: %s is on other disks than on the primary's node, so "
+                 "it is a copy; attach the right one, or use disks=replicated",
+                 target, path);
+        return false;
+    }
     if (strtoull(sectors, NULL, 10) != here.sectors) {
         snprintf(ret_why, size,
                  "disk %s: %s has %" PRIu64 " sectors here, and %s on the "
@@ -183,7 +210,7 @@ int kmr_domxml_compare_disks(const struct kmr_domxml *dom,
 
     for (const xmlNode *n = list ? list->children : NULL; n; n = n->next) {
         if (kmr_xml_is_ns(n, KMR_DOMXML_NS, "disk") &&
-            !is_same_device(n, find, ret_why, size)) {
+            !is_same_device(dom, n, find, ret_why, size)) {
             return -ESTALE;
         }
     }

@@ -64,6 +64,7 @@ kemarictl_SOURCES = \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
+	%D%/define/storage_mode.c %D%/define/storage_mode.h \
 	%D%/monitor/domains.c \
 	%D%/monitor/events.c \
 	%D%/monitor/health.c \

@@ -38,17 +38,35 @@ static const struct {
     { "/virtio", "virtio", KMR_SHARED_UNKNOWN },
 };
 
-/* Recognizes NVMe over Fabrics, which is shared, unlike a PCIe drive. */
-static void detect_nvme_fabrics(const char *directory,
+static void read_nvme_transport(const char *controller,
                                 struct kmr_shareddisk *disk)
 {
     char text[32];
 
-    kmr_file_line(text, sizeof(text), "%s/device/transport", directory);
+    kmr_file_line(text, sizeof(text), "%s/transport", controller);
     if (strcmp(text, "tcp") == 0 || strcmp(text, "rdma") == 0 ||
         strcmp(text, "fc") == 0) {
         disk->shared = KMR_SHARED_YES;
         snprintf(disk->what, sizeof(disk->what), "NVMe over %s", text);
+    }
+}
+
+/*
+ * Recognizes NVMe over Fabrics, which is shared, unlike a PCIe drive. With
+ * native multipath, the parent is a subsystem, which links to its controllers.
+ */
+static void detect_nvme_fabrics(const char *directory,
+                                struct kmr_shareddisk *disk)
+{
+    g_autofree char *parent = g_strconcat(directory, "/device", NULL);
+    g_auto(GStrv) names =
+        strstr(directory, "/nvme-subsys") ? kmr_file_list("%s", parent) : NULL;
+
+    read_nvme_transport(parent, disk);
+    for (char **name = names; name && *name; name++) {
+        g_autofree char *path = g_strconcat(parent, "/", *name, NULL);
+
+        read_nvme_transport(path, disk);
     }
 }
 
@@ -80,13 +98,41 @@ static void find_id(const char *directory, struct kmr_shareddisk *disk)
     }
 }
 
-static int inspect_device(const char *name, unsigned depth,
+/* Adds the identifier of a device that is not stacked, or "", to `media`. */
+static void add_medium(const char *directory, const struct kmr_shareddisk *disk,
+                       GTree *media)
+{
+    char cluster[64], image[64];
+
+    kmr_file_line(cluster, sizeof(cluster), "%s/device/cluster_fsid",
+                  directory);
+    kmr_file_line(image, sizeof(image), "%s/device/image_id", directory);
+    g_tree_insert(media, g_strconcat(disk->id, cluster, image, NULL), NULL);
+}
+
+/* The nodes may have different numbers of paths to a LUN, so this is a set. */
+static void digest_media(GTree *media, struct kmr_shareddisk *disk)
+{
+    g_autoptr(GChecksum) sum = g_checksum_new(G_CHECKSUM_SHA256);
+
+    if (g_tree_lookup_node(media, "")) {
+        return;
+    }
+    for (GTreeNode *n = g_tree_node_first(media); n; n = g_tree_node_next(n)) {
+        const char *id = g_tree_node_key(n);
+
+        g_checksum_update(sum, (const guchar *)id, (gssize)strlen(id) + 1);
+    }
+    g_strlcpy(disk->media, g_checksum_get_string(sum), sizeof(disk->media));
+}
+
+static int inspect_device(const char *name, unsigned depth, GTree *media,
                           struct kmr_shareddisk *ret_disk);
 
 /* Classifies a stacked device by its underlying devices. It is local if any of
- * them is local, and shared if all of them are shared. */
-static void inspect_lower_devices(const char *directory, unsigned depth,
-                                  struct kmr_shareddisk *disk)
+ * them is local, and shared if all of them are shared. Returns their number. */
+static unsigned inspect_lower_devices(const char *directory, unsigned depth,
+                                      GTree *media, struct kmr_shareddisk *disk)
 {
     struct kmr_shareddisk part;
     g_auto(GStrv) names = kmr_file_list("%s/slaves", directory);
@@ -95,7 +141,7 @@ static void inspect_lower_devices(const char *directory, unsigned depth,
     for (char **name = names; *name; name++) {
         g_autofree char *path = g_strconcat(directory, "/slaves/", *name, NULL);
 
-        if (inspect_device(path, depth + 1, &part) < 0) {
+        if (inspect_device(path, depth + 1, media, &part) < 0) {
             continue;
         }
         /* Keep the least shared result: local, then unknown, then shared. */
@@ -106,10 +152,11 @@ static void inspect_lower_devices(const char *directory, unsigned depth,
             memcpy(disk->what, part.what, sizeof(disk->what));
         }
     }
+    return parts;
 }
 
 /* Describes the device with the sysfs path `name`. Returns 0 or -errno. */
-static int inspect_device(const char *name, unsigned depth,
+static int inspect_device(const char *name, unsigned depth, GTree *media,
                           struct kmr_shareddisk *ret_disk)
 {
     struct kmr_shareddisk disk = { 0 };
@@ -130,7 +177,7 @@ static int inspect_device(const char *name, unsigned depth,
         int err;
 
         *strrchr(directory, '/') = '\0';
-        err = inspect_device(directory, depth + 1, &disk);
+        err = inspect_device(directory, depth + 1, media, &disk);
         if (err < 0) {
             return err;
         }
@@ -144,24 +191,37 @@ static int inspect_device(const char *name, unsigned depth,
     }
     disk.sectors = sectors;
     classify_transport(directory, &disk);
-    /* A DRBD device is shared although its backing disks are local. */
-    if (disk.shared != KMR_SHARED_YES) {
-        inspect_lower_devices(directory, depth, &disk);
-    }
     find_id(directory, &disk);
+    /* A DRBD device is shared although its backing disks are local. */
+    if (disk.shared == KMR_SHARED_YES ||
+        inspect_lower_devices(directory, depth, media, &disk) == 0) {
+        add_medium(directory, &disk, media);
+    }
     *ret_disk = disk;
     return 0;
+}
+
+static int compare_ids(const void *a, const void *b, void *unused)
+{
+    (void)unused;
+    return strcmp(a, b);
 }
 
 int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
                                   const char *sys,
                                   struct kmr_shareddisk *ret_disk)
 {
+    g_autoptr(GTree) media = g_tree_new_full(compare_ids, NULL, g_free, NULL);
     char name[PATH_MAX];
+    int err;
 
     snprintf(name, sizeof(name), "%s/dev/block/%u:%u", sys ? sys : "/sys",
              major, minor);
-    return inspect_device(name, 0, ret_disk);
+    err = inspect_device(name, 0, media, ret_disk);
+    if (!err) {
+        digest_media(media, ret_disk);
+    }
+    return err;
 }
 
 int kmr_shareddisk_find(const char *path, const char *sys,

@@ -5,12 +5,14 @@
 /* Determines whether other nodes can share a block device, and its cluster-wide
  * identifier. Only sysfs is consulted; the device is never read. */
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "storage/sharedfs.h"
 
 #define KMR_SHAREDDISK_TEXT 64
 #define KMR_SHAREDDISK_ID 256
+#define KMR_SHAREDDISK_DIGEST 65
 #define KMR_SHAREDDISK_RBD "Ceph" /* a value of `what` */
 
 struct kmr_shareddisk {
@@ -20,6 +22,9 @@ struct kmr_shareddisk {
     /* The identifier is equal on all nodes: a LUN's WWID or a logical volume's
      * UUID, plus any partition number. It is "" if the device has none. */
     char id[KMR_SHAREDDISK_ID];
+    /* A clone of a host has the same UUIDs on other hardware. So this is a
+     * digest of the identifiers of the lowest devices, or "" if one has none. */
+    char media[KMR_SHAREDDISK_DIGEST];
     uint64_t sectors; /* of 512 bytes */
 };
 
@@ -32,5 +37,15 @@ int kmr_shareddisk_find(const char *path, const char *sys,
 int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
                                   const char *sys,
                                   struct kmr_shareddisk *ret_disk);
+
+/*
+ * Returns false if another node's own device could pass for this one, as with a
+ * ZFS volume. DRBD has no identifier, but is shared by its nature.
+ */
+static inline bool kmr_shareddisk_is_identifiable(
+    const struct kmr_shareddisk *disk)
+{
+    return disk->media[0] || disk->shared == KMR_SHARED_YES;
+}
 
 #endif

@@ -87,7 +87,8 @@ def test_unknown_block_device():
             "set type='block' in <disk> and specify "
             "<source dev=" in findings())
     define(OTHER, kind="block")
-    assert f"cannot determine whether the nodes share {OTHER}" in findings()
+    assert (f"error: {XML}:6: disk vda: {OTHER} has no WWID or serial number"
+            in findings())
 
 
 def test_unsupported_qcow2_features():

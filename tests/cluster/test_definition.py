@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """One definition for the whole cluster: define, edit, dumpxml and undefine."""
 
+import contextlib
 import re
 import shlex
 from urllib.parse import quote
@@ -48,7 +49,7 @@ def defined(guest):
     guest.create_image("node2")
     for node in "node2", "node3":
         live_path(node, guest.xml).unlink()
-    assert_kemarictl("node1", f"define {guest.xml} --disks=replicated", 0,
+    assert_kemarictl("node1", f"define {guest.xml}", 0,
                      "with replicated disks and the origin node1")
     return guest
 
@@ -187,6 +188,37 @@ def test_identity_is_pinned_and_text_is_preserved(defined):
         assert part in first
     assert_kemarictl("node1", f"define {defined.xml}", 0)
     assert dumpxml(defined) == first
+
+
+def test_machine_type_is_one_that_the_distribution_has(defined):
+    machine = re.search('machine="(.*?)"', dumpxml(defined))[1]
+    assert f"alias of {machine})" in pair.on(
+        "node1", "/usr/bin/qemu-system-x86_64", "-machine", "help")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("wwids, status, text", [
+    (("", "", ""), 1, "has no WWID or serial number"),
+    (("naa.1", "naa.1", "naa.2"), 1, "is not the same disk on node"),
+    (("naa.1", "naa.1", "naa.1"), 0, "with shared disks")],
+    ids=["anonymous", "look_alike", "shared"])
+def test_shared_disk_is_proved(guest, wwids, status, text):
+    """Each node has a device of one name and size, behind a RAID controller."""
+    guest.formats = dict.fromkeys(ledger.NODES, "raw")
+    guest.define()
+    with guest.block_devices(), contextlib.ExitStack() as stack:
+        for node, wwid in zip(ledger.NODES, wwids):
+            pair.shell(node, f"""
+                mkdir -p /run/raid/sda; echo {wwid} >/run/raid/sda/wwid
+                mount -t tmpfs none /sys/dev/block
+                ln -s /run/raid/sda /sys/dev/block/$(
+                    stat -Lc %Hr:%Lr {guest.directory}/device)""")
+            stack.callback(pair.on, node, "umount", "/sys/dev/block")
+        assert_kemarictl("node1", f"define {guest.xml} --dry-run", 0,
+                         "with replicated disks")
+        assert_kemarictl(
+            "node1", f"define {guest.xml} --disks=shared --dry-run", status,
+            text)
 
 
 def test_edit_does_not_undo_another_change(defined):

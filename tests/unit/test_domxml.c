@@ -336,6 +336,7 @@ static int find_on_primary(const char *path, const char *sys,
     (void)sys;
     memset(ret_disk, 0, sizeof(*ret_disk));
     snprintf(ret_disk->id, sizeof(ret_disk->id), "naa.%c", path[7]);
+    snprintf(ret_disk->media, sizeof(ret_disk->media), "%c", path[7]);
     ret_disk->sectors = 2048;
     return 0;
 }
@@ -395,6 +396,27 @@ static void test_disks(void **state)
     assert_string_equal(annotated, again);
     free(annotated);
     free(again);
+}
+
+static void test_look_alike_disk(void **state)
+{
+    static const char xml[] = HEAD
+        "<devices>"
+        "<disk type='block'><source dev='/dev/sdc'/><target dev='vda'/></disk>"
+        "</devices></domain>";
+    char *annotated;
+
+    (void)state;
+    assert_int_equal(kmr_domxml_annotate_disks(xml, find_on_primary, NULL, NULL,
+                                               NULL, &annotated),
+                     0);
+    find_on_primary("/dev/sdc", NULL, &standby_sdc);
+    compare(annotated, NULL);
+    standby_sdc.media[0] = 'x';
+    compare(annotated, "/dev/sdc is on other disks than on the primary's node");
+    standby_sdc.media[0] = '\0';
+    compare(annotated, "/dev/sdc has no WWID or serial number");
+    free(annotated);
 }
 
 /* Checks the standby's <nvram> if this node's XML contains `local_nvram`. */
@@ -587,6 +609,7 @@ int main(void)
         cmocka_unit_test(test_itco_keeps_its_action),
         cmocka_unit_test(test_derive_minimal),
         cmocka_unit_test(test_disks),
+        cmocka_unit_test(test_look_alike_disk),
         cmocka_unit_test(test_reserved),
         cmocka_unit_test(test_nvram),
         cmocka_unit_test(test_rom_sizes),

@@ -147,11 +147,65 @@ static void disks(void **state)
     assert_int_equal(kmr_shareddisk_find("/dev/nothing", top, &found), -ENOENT);
 }
 
+static struct kmr_shareddisk found_at(unsigned major, unsigned minor)
+{
+    struct kmr_shareddisk found;
+
+    assert_int_equal(kmr_shareddisk_find_by_number(major, minor, top, &found),
+                     0);
+    return found;
+}
+
+static void nvme_with_native_multipath(void **state)
+{
+    (void)state;
+    run_script("s=devices/virtual/nvme-subsystem/nvme-subsys2 && "
+               "c=devices/virtual/nvme-fabrics/ctl/nvme2 && "
+               "mkdir -p dev/block $s/nvme2n1 $c && echo rdma >$c/transport && "
+               "ln -s $PWD/$c $s/nvme2 && ln -s .. $s/nvme2n1/device && "
+               "echo uuid.3 >$s/nvme2n1/wwid && "
+               "ln -s ../../$s/nvme2n1 dev/block/259:2");
+    check_disk("259:2", KMR_SHARED_YES, "NVMe over rdma", "uuid.3");
+    run_script("echo pcie >devices/virtual/nvme-fabrics/ctl/nvme2/transport");
+    check_disk("259:2", KMR_SHARED_UNKNOWN, "NVMe", "uuid.3");
+}
+
+static void look_alikes(void **state)
+{
+    struct kmr_shareddisk one_path, two_paths, clone, zvol, on_zvol;
+
+    (void)state;
+    run_script("add() { n=$1; d=devices/$2; mkdir -p dev/block $d/slaves $d/dm "
+               "&& ln -s ../../$d dev/block/$n && echo $4 >$d/$3 && shift 4 && "
+               "for s; do ln -s $PWD/dev/block/$s $d/slaves/$s; done; } && "
+               "add 65:0 pci1/block/sdq wwid naa.1 && "
+               "add 65:16 pci2/block/sdr wwid naa.1 && "
+               "add 65:32 pci3/block/sds wwid naa.2 && "
+               "add 230:0 virtual/block/zd0 size 8 && "
+               "add 253:0 virtual/block/dm-10 dm/uuid LVM-a 65:0 && "
+               "add 253:1 virtual/block/dm-11 dm/uuid LVM-a 65:0 65:16 && "
+               "add 253:2 virtual/block/dm-12 dm/uuid LVM-a 65:32 && "
+               "add 253:3 virtual/block/dm-13 dm/uuid LVM-a 65:0 230:0");
+    one_path = found_at(253, 0);
+    two_paths = found_at(253, 1);
+    clone = found_at(253, 2);
+    zvol = found_at(230, 0);
+    on_zvol = found_at(253, 3);
+    assert_true(kmr_shareddisk_is_identifiable(&one_path));
+    assert_string_equal(one_path.media, two_paths.media);
+    assert_string_equal(one_path.id, clone.id);
+    assert_string_not_equal(one_path.media, clone.media);
+    assert_false(kmr_shareddisk_is_identifiable(&zvol));
+    assert_false(kmr_shareddisk_is_identifiable(&on_zvol));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(files),
         cmocka_unit_test(disks),
+        cmocka_unit_test(nvme_with_native_multipath),
+        cmocka_unit_test(look_alikes),
     };
 
     return cmocka_run_group_tests(tests, setup, teardown);

@@ -18,21 +18,19 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
-#include "kemarictl/adopt/transfer_reserved.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/define/convert.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
-#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/define/storage_mode.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/virtual_domain.h"
 
-#define VIRSH_TIMEOUT_MS 30000u
 #define PROMOTE_S 3u       /* from the end of the save to the restore */
 #define RESTORE_MIB_S 300u /* a cautious rate for loading a saved state */
 
@@ -112,49 +110,6 @@ static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
 }
 
 /* ---- The new definition ---- */
-
-/* The conversion replaces a pool's volume by its path only later. */
-static bool find_path(const xmlNode *disk, char ret_path[PATH_MAX])
-{
-    g_autofree char *pool = kmr_xml_text(kmr_xml_find(disk, "source/@pool"));
-    g_autofree char *name = kmr_xml_text(kmr_xml_find(disk, "source/@volume"));
-    g_autofree char *path = NULL;
-
-    if (pool && name &&
-        kmr_ctl_program_virsh(KMR_ARGV("vol-path", "--pool", pool, "--vol",
-                                       name),
-                              NULL, VIRSH_TIMEOUT_MS, &path, NULL) == 0) {
-        g_strlcpy(ret_path, g_strchomp(path), PATH_MAX);
-        return ret_path[0] == '/';
-    }
-    return kmr_ctl_replica_images_source_path(disk, ret_path);
-}
-
-/*
- * Returns true unless all writable disks are on a network or a cluster storage.
- */
-static bool has_local_disk(xmlDoc *doc)
-{
-    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
-
-    for (xmlNode *n = xmlFirstElementChild(devices); n;
-         n = xmlNextElementSibling(n)) {
-        struct kmr_shareddisk device = { 0 };
-        struct kmr_sharedfs fs = { 0 };
-        char path[PATH_MAX];
-
-        if (!kmr_domxml_is_writable(n) || !find_path(n, path)) {
-            continue;
-        }
-        if (kmr_shareddisk_find(path, NULL, &device) != 0) {
-            kmr_sharedfs_find(path, NULL, &fs);
-        }
-        if (device.shared != KMR_SHARED_YES && fs.shared != KMR_SHARED_YES) {
-            return true;
-        }
-    }
-    return false;
-}
 
 /* Returns why the guest has to boot, to g_free(), or NULL. */
 static char *reason_to_reboot(xmlDoc *live, enum kmr_ctl_adopt_method method,
@@ -248,6 +203,20 @@ static int read_backends(const char *vm, char **ret_text, char **ret_error)
     return err;
 }
 
+static enum kmr_ctl_storage choose_storage(const struct kmr_ctl_args *args,
+                                           xmlDoc *domain)
+{
+    if (kmr_ctl_command_flag(args, "--disks=replicated")) {
+        return KMR_CTL_STORAGE_REPLICATED;
+    }
+    if (kmr_ctl_command_flag(args, "--disks=reserved")) {
+        return KMR_CTL_STORAGE_RESERVED;
+    }
+    return kmr_ctl_command_flag(args, "--disks=shared")
+               ? KMR_CTL_STORAGE_SHARED
+               : kmr_ctl_storage_mode_choose(domain);
+}
+
 static int build_definition(const struct kmr_ctl_args *args,
                             struct kmr_ctl_transfer *transfer,
                             struct kmr_ctl_adopt_plan *plan, char **ret_reason,
@@ -268,12 +237,12 @@ static int build_definition(const struct kmr_ctl_args *args,
     }
     if (!err) {
         transfer->libvirt_xml = kmr_xml_dump(next, "UTF-8");
-        transfer->replicated =
-            kmr_ctl_command_flag(args, "--disks=replicated") ||
-            (!kmr_ctl_command_flag(args, "--disks=shared") &&
-             !kmr_ctl_command_flag(args, "--disks=reserved") &&
-             has_local_disk(live ? live : next));
         plan->definition = g_new0(struct kmr_ctl_definition, 1);
+        plan->definition->storage = choose_storage(args, live ? live : next);
+        transfer->replicated =
+            plan->definition->storage == KMR_CTL_STORAGE_REPLICATED;
+        transfer->reserved =
+            plan->definition->storage == KMR_CTL_STORAGE_RESERVED;
         plan->definition->vm = g_strdup(vm);
         plan->definition->xml = convert(live, next, transfer->replicated, args,
                                         &plan->method, ret_reason);
@@ -342,17 +311,11 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
             "%s cannot be adopted; fix the errors above, and try again", vm);
     }
     if (transfer->replicated) {
-        plan->definition->storage = KMR_CTL_STORAGE_REPLICATED;
         plan->definition->origin = g_strdup(node);
-    } else if (kmr_ctl_command_flag(op->args, "--disks=reserved") ||
-               (!kmr_ctl_command_flag(op->args, "--disks=shared") &&
-                kmr_ctl_transfer_reserved_is_default(plan->definition->xml))) {
-        plan->definition->storage = KMR_CTL_STORAGE_RESERVED;
-        transfer->reserved = true;
-        if ((err = kmr_ctl_reservation_run("show", plan->definition->xml,
-                                           ret_error))) {
-            return err;
-        }
+    } else if (transfer->reserved &&
+               (err = kmr_ctl_reservation_run("show", plan->definition->xml,
+                                              ret_error))) {
+        return err;
     }
     if ((err = kmr_ctl_definition_pin(plan->definition, NULL, ret_error)) ||
         (err = kmr_ctl_definition_validate(plan->definition, ret_error)) ||

@@ -7,12 +7,6 @@
 #include "kemarictl/vm/transfer.h"
 
 /*
- * Returns true if all writable disks are RBD images, for which a reservation
- * needs no set-up. Shared UEFI variables could not be reserved.
- */
-bool kmr_ctl_transfer_reserved_is_default(const char *xml);
-
-/*
  * Lets plain libvirt write again. Pacemaker must have reported the resource as
  * stopped, because each former owner is then stopped or fenced.
  */

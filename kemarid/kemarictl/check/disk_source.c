@@ -56,7 +56,8 @@ static struct layer layer_of(const xmlNode *node, const char *label,
  * The storage must suit the image:
  * - A read-only image may be local, if each node has a copy.
  * - A replicated disk should be local.
- * - Any other disk must be shared; if that is unknown, it gets a warning.
+ * - Any other disk must be shared. If that is unknown, a file gets a warning,
+ *   and the engine then proves it by a lock.
  */
 static void check_sharing(struct kmr_check *check, const struct layer *layer,
                           const char *path, enum kmr_shared shared,
@@ -93,8 +94,9 @@ static void check_sharing(struct kmr_check *check, const struct layer *layer,
             check, layer->source, layer->label,
             "cannot determine whether the nodes share %s (%s)", path,
             storage[0] ? storage : "unknown storage type");
-        kmr_edit_manual(edits,
-                        "make sure that it is the same disk on every node");
+        kmr_edit_manual(
+            edits,
+            "the VM gets a standby only on a node that has this very file");
     }
 }
 
@@ -185,7 +187,17 @@ static void check_block_device(struct kmr_check *check,
     struct kmr_shareddisk device = { 0 };
 
     kmr_shareddisk_find(path, NULL, &device);
-    check_sharing(check, layer, path, device.shared, device.what);
+    if (!layer->writable || check->replicated_disks ||
+        device.shared != KMR_SHARED_UNKNOWN) {
+        check_sharing(check, layer, path, device.shared, device.what);
+    } else if (!kmr_shareddisk_is_identifiable(&device)) {
+        kmr_edit_manual(
+            kmr_check_error(check, layer->source, layer->label,
+                            "%s has no WWID or serial number, so nothing "
+                            "proves that the nodes share it",
+                            path),
+            "give the disk one, or use --disks=replicated");
+    }
     if (layer->writable && check->replicated_disks) {
         check_discard(check, layer, path);
     }

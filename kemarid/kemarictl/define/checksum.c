@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/safepath.h"
@@ -18,10 +19,40 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/nodes.h"
+#include "storage/shareddisk.h"
 
 #define CHUNK_BYTES (256 << 20) /* This needs 5 MiB/s. */
 
 /* ---- On each host ---- */
+
+/* These give a file the same inode number on all nodes. */
+#define CLUSTER_INODES "^(nfs4?|gfs2|ocfs2|ceph)$"
+
+/* Returns what is equal on all nodes only if they share the image. */
+static json_t *identify(const char *node, const char *path)
+{
+    g_autofree char *identity = NULL, *digest = NULL;
+    struct kmr_shareddisk device;
+    struct kmr_sharedfs fs = { 0 };
+    struct stat status;
+
+    if (stat(path, &status) != 0) {
+        return json_pack("{s:i}", "errno", errno);
+    }
+    if (kmr_shareddisk_find(path, NULL, &device) == 0) {
+        identity = g_strconcat(device.id, " ", device.media, NULL);
+    } else if (kmr_sharedfs_find(path, NULL, &fs) == 0 &&
+               fs.shared == KMR_SHARED_NO) {
+        identity = g_strconcat("a file of ", node, NULL);
+    } else {
+        identity = g_strdup_printf("%ju", g_regex_match_simple(CLUSTER_INODES,
+                                                               fs.type, 0, 0)
+                                              ? (uintmax_t)status.st_ino
+                                              : 0);
+    }
+    digest = g_compute_checksum_for_string(G_CHECKSUM_SHA256, identity, -1);
+    return json_pack("{s:s}", "identity", digest);
+}
 
 json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
 {
@@ -31,6 +62,9 @@ json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
 
     if (!json_object_get(json_object_get(request, "hosts"), node)) {
         return json_object();
+    }
+    if (json_is_true(json_object_get(request, "identify"))) {
+        return identify(node, kmr_ctl_json_str(request, "path"));
     }
     err = fd = kmr_safepath_open(kmr_ctl_json_str(request, "path"),
                                  O_RDONLY | O_NONBLOCK);
@@ -106,6 +140,45 @@ int kmr_ctl_checksum_compare_file(const char *vm, const char *path,
     return err;
 }
 
+/*
+ * A new standby makes this test, too. But a boot on a host that has another
+ * disk under this name would already give the guest the wrong data.
+ */
+static int check_shared(const char *vm, const xmlNode *disk, char **ret_error)
+{
+    g_autofree char *target = kmr_xml_text(kmr_xml_find(disk, "target/@dev"));
+    json_auto_t *hosts = NULL, *request = NULL, *results = NULL;
+    const char *node, *first = NULL;
+    char path[PATH_MAX];
+    json_t *result;
+    int err;
+
+    if (!kmr_domxml_is_writable(disk) ||
+        !kmr_ctl_replica_images_source_path(disk, path)) {
+        return 0;
+    }
+    if ((err = kmr_ctl_nodes_hosts(vm, &hosts, ret_error))) {
+        return err;
+    }
+    request = json_pack("{s:{s:s, s:b, s:O}}", "checksum", "path", path,
+                        "identify", true, "hosts", hosts);
+    err = kmr_ctl_nodes_run("provision", request, &results, ret_error);
+    json_object_foreach(results, node, result) {
+        if (!json_object_get(result, "identity")) {
+            continue;
+        }
+        first = first ? first : node;
+        if (!json_equal(result, json_object_get(results, first))) {
+            return kmr_ctl_error_set(
+                ret_error, -EINVAL,
+                "disk %s of %s: %s is not the same disk on %s and %s; attach "
+                "the shared one to both, or use --disks=replicated",
+                target, vm, path, first, node);
+        }
+    }
+    return err;
+}
+
 /* Compares `images`, which maps each path to the target of its disk. */
 static int compare(const char *vm, json_t *images, char **ret_error)
 {
@@ -160,9 +233,27 @@ int kmr_ctl_checksum_compare_disk(const struct kmr_ctl_definition *definition,
                                   const xmlNode *disk, char **ret_error)
 {
     json_auto_t *images = json_object();
+    int err = definition->storage == KMR_CTL_STORAGE_REPLICATED
+                  ? 0
+                  : check_shared(definition->vm, disk, ret_error);
 
     list_disk(definition, disk, images);
-    return compare(definition->vm, images, ret_error);
+    return err ? err : compare(definition->vm, images, ret_error);
+}
+
+static int check_all_shared(const struct kmr_ctl_definition *definition,
+                            char **ret_error)
+{
+    xmlDoc *doc = kmr_xml_parse(definition->xml, strlen(definition->xml));
+    const xmlNode *disk =
+        kmr_xml_find(xmlDocGetRootElement(doc), "devices/disk");
+    int err = 0;
+
+    for (; disk && !err; disk = kmr_xml_find(disk, "following-sibling::disk")) {
+        err = check_shared(definition->vm, disk, ret_error);
+    }
+    xmlFreeDoc(doc);
+    return err;
 }
 
 int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
@@ -173,9 +264,12 @@ int kmr_ctl_checksum_compare(const struct kmr_ctl_definition *definition,
     json_auto_t *known = old ? list_all(old) : NULL;
     const char *path;
     json_t *unused;
+    int err = definition->storage == KMR_CTL_STORAGE_REPLICATED
+                  ? 0
+                  : check_all_shared(definition, ret_error);
 
     json_object_foreach(known, path, unused) {
         json_object_del(images, path);
     }
-    return compare(definition->vm, images, ret_error);
+    return err ? err : compare(definition->vm, images, ret_error);
 }

@@ -6,7 +6,8 @@
  * Kemari does not replicate read-only disks, ISO images, or the backing images
  * of a shared disk. If the hosts' copies differ, a takeover changes what the
  * guest reads. So these functions compare the files. They only warn of a host
- * that is offline or has no copy. They block, and follow error.h.
+ * that is offline or has no copy. They also refuse a shared disk that is
+ * another one on some host. They block, and follow error.h.
  */
 
 #include <jansson.h>

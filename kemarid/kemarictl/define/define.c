@@ -18,6 +18,7 @@
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
+#include "kemarictl/define/storage_mode.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/operation.h"
@@ -55,7 +56,14 @@ static int choose_storage(const struct kmr_ctl_operation *op,
     const char *origin = kmr_ctl_command_value(op->args, "--origin");
     const struct kmr_ctl_definition *old = op->vm.definition;
 
-    new->storage = old ? old->storage : KMR_CTL_STORAGE_SHARED;
+    if (old) {
+        new->storage = old->storage;
+    } else if (!disks) {
+        xmlDoc *doc = kmr_xml_parse(new->xml, strlen(new->xml));
+
+        new->storage = kmr_ctl_storage_mode_choose(doc);
+        xmlFreeDoc(doc);
+    }
     if (disks && !kmr_ctl_definition_parse_storage(disks, &new->storage)) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
@@ -339,8 +347,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         (err = kmr_ctl_checksum_compare(new, request->edited, ret_error))) {
         return err;
     }
-    printf("Plan: the definition of %s is %s.\n", vm->name,
-           vm->definition ? "replaced" : "created");
+    printf("Plan: the definition of %s is %s, with %s disks.\n", vm->name,
+           vm->definition ? "replaced" : "created",
+           kmr_ctl_definition_storage_name(new->storage));
     warn_of_record(vm, new->origin);
     warn_of_origin(vm, new);
     request->done = op->dry_run;

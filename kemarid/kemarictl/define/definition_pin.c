@@ -20,6 +20,7 @@
 #include "kemarictl/util/settings.h"
 
 #define DEFAULT_MACHINE "pc" /* libvirt's choice on x86 */
+#define DISTRIBUTION_EMULATOR "/usr/bin/qemu-system-x86_64"
 
 static xmlNode *root_of(const struct kmr_domxml *dom)
 {
@@ -67,24 +68,24 @@ static void pin_macs(xmlNode *root, const xmlNode *previous, const char *xml)
     }
 }
 
+struct machine {
+    const char *alias;
+    char *versioned; /* An emulator that lacks this type replaces it. */
+};
+
 /* `kemarictl check` reports a broken emulator and an unknown machine type. */
 static void on_probed(enum kmr_emulator_kind kind, const char *detail,
                       const struct kmr_emulator *caps, void *user)
 {
-    xmlNode *type = user;
-    const char *versioned = NULL;
-    char machine[64];
+    struct machine *machine = user;
 
     (void)kind;
     (void)detail;
-    kmr_xml_prop(type, "machine", machine, sizeof(machine));
-    if (caps) {
-        versioned =
-            kmr_emulator_resolve_machine(caps, machine[0] ? machine
-                                                          : DEFAULT_MACHINE);
-    }
-    if (versioned) {
-        xmlSetProp(type, BAD_CAST "machine", BAD_CAST versioned);
+    if (caps && !(machine->versioned &&
+                  kmr_emulator_has_machine(caps, machine->versioned))) {
+        g_free(machine->versioned);
+        machine->versioned =
+            g_strdup(kmr_emulator_resolve_machine(caps, machine->alias));
     }
 }
 
@@ -119,19 +120,35 @@ static void pin_firmware(const struct kmr_domxml *dom, const char *emulator)
     }
 }
 
+/*
+ * An alias means what it does to the distribution's QEMU. With a newer machine
+ * type, the VM would still need Kemari's QEMU after a release.
+ */
 static void pin_machine(const struct kmr_domxml *dom)
 {
     xmlNode *type = kmr_xml_find(root_of(dom), "os/type");
     const char *emulator, *own = kmr_domxml_emulator(dom);
+    bool has_own = own && kmr_emulator_is_trusted(own);
+    g_autofree char *alias = kmr_xml_text(kmr_xml_find(type, "@machine"));
+    struct machine machine = { .alias = alias ? alias : DEFAULT_MACHINE };
 
     emulator = kmr_config_emulator(kmr_ctl_settings());
-    if (!emulator[0] && own && kmr_emulator_is_trusted(own)) {
+    if (!emulator[0] && has_own) {
         emulator = own;
     }
-    if (type && emulator[0]) {
-        kmr_emulator_probe(emulator, on_probed, type);
-        pin_firmware(dom, emulator);
+    if (!type || !emulator[0]) {
+        return;
     }
+    if (!strchr(machine.alias, '.')) {
+        kmr_emulator_probe(has_own ? own : DISTRIBUTION_EMULATOR, on_probed,
+                           &machine);
+        kmr_emulator_probe(emulator, on_probed, &machine);
+    }
+    if (machine.versioned) {
+        xmlSetProp(type, BAD_CAST "machine", BAD_CAST machine.versioned);
+        g_free(machine.versioned);
+    }
+    pin_firmware(dom, emulator);
 }
 
 int kmr_ctl_definition_pin(struct kmr_ctl_definition *definition,

@@ -56,7 +56,7 @@ static void print_next_steps(const struct import *import)
     printf("%s was written. Next steps:\n"
            "  kemarictl define %s%s\n",
            import->output, import->output,
-           replicated ? " --disks=replicated" : "");
+           replicated ? " --disks=replicated" : " --disks=shared");
     if (replicated) {
         puts("  on the other hosts, create an empty image of the same size for "
              "each disk (qemu-img create)");
