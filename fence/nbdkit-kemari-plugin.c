@@ -44,9 +44,10 @@
 
 #define REPLY_MAGIC (INT64_C(0x4b4d) << 48)
 #define GENERATION_LIMIT (UINT64_C(1) << 48)
-#define DISK_MAX 200         /* size of a disk name, including the NUL */
-#define WRITER_MAX 37        /* size of a UUID, including the NUL */
-#define RESERVATION_BYTES 64 /* size of a reservation file */
+#define DISK_MAX 200             /* size of a disk name, including the NUL */
+#define WRITER_MAX 37            /* size of a UUID, including the NUL */
+#define RESERVATION_BYTES 64     /* size of a reservation file's first line */
+#define FORMAT_LINE "format=1\n" /* its second line, which may be missing */
 
 struct reservation {
     char writer[WRITER_MAX]; /* empty if the disk is not reserved */
@@ -119,16 +120,23 @@ static bool load_reservation(struct disk *disk)
 {
     struct reservation *stored = &disk->reservation;
     int fd = open_reservation(disk, O_RDONLY);
-    char text[RESERVATION_BYTES + 1] = "";
+    char text[2 * RESERVATION_BYTES + 1] = "";
     bool ok = fd < 0 && errno == ENOENT;
 
     if (fd >= 0) {
-        ssize_t len = read(fd, text, RESERVATION_BYTES);
+        ssize_t len = read(fd, text, sizeof(text) - 1);
 
         /* The text is "GENERATION WRITER", or only "0" after a release. */
         ok = len == 0 || sscanf(text, "%" SCNu64 " %36s", &stored->generation,
                                 stored->writer) == (text[0] == '0' ? 1 : 2);
         close(fd);
+    }
+    if (text[RESERVATION_BYTES] != '\0' &&
+        strcmp(text + RESERVATION_BYTES, FORMAT_LINE) != 0) {
+        nbdkit_error(".%s.reservation has a format version that this release "
+                     "of Kemari cannot read; upgrade Kemari on this server",
+                     disk->name);
+        return false;
     }
     if (!ok) {
         nbdkit_error("cannot read .%s.reservation; remove it if the VM is "
@@ -154,8 +162,8 @@ static bool save_reservation(const struct disk *disk,
              wanted->writer);
     /* The file of an unreserved disk may be new, so sync its directory, too. */
     ok = fd >= 0 &&
-         dprintf(fd, "%-*s\n", RESERVATION_BYTES - 1, text) ==
-             RESERVATION_BYTES &&
+         dprintf(fd, "%-*s\n" FORMAT_LINE, RESERVATION_BYTES - 1, text) ==
+             RESERVATION_BYTES + (int)strlen(FORMAT_LINE) &&
          fdatasync(fd) == 0 &&
          (disk->reservation.generation != 0 || fsync(dir_fd) == 0);
     if (!ok) {

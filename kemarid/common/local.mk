@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # The event loop, processes, files, IPC and the configuration.
 noinst_LIBRARIES += kemarid/common/libkmrcommon.a
-kemarid_common_libkmrcommon_a_CFLAGS = $(AM_CFLAGS)
+kemarid_common_libkmrcommon_a_CFLAGS = $(AM_CFLAGS) $(JANSSON_CFLAGS)
 kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/child.c kemarid/common/child.h \
 	kemarid/common/clock.h \
 	kemarid/common/config.c kemarid/common/config.h \
 	kemarid/common/file.c kemarid/common/file.h \
+	kemarid/common/format.c kemarid/common/format.h \
 	kemarid/common/health_limits.c kemarid/common/health_limits.h \
 	kemarid/common/ipc.c kemarid/common/ipc.h \
 	kemarid/common/ipc_async.c kemarid/common/ipc_async.h \

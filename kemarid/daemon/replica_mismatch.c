@@ -4,6 +4,7 @@
  * keeps the engine's list of them across restarts of QEMU, in the JSON file
  * /var/lib/kemari/VM.mismatches:
  *
+ *   "format"      the version of this format
  *   "replica"     the ID of the local replica in the other nodes' lists
  *   "mismatches"  the list, as the engine reports it
  *   "verified"    the end of the last verify, in seconds since the epoch
@@ -21,6 +22,7 @@
 #include <qb/qblog.h>
 
 #include "common/clock.h"
+#include "common/format.h"
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
@@ -30,18 +32,20 @@
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 
+#define FORMAT_VERSION 1
 #define RETRY_MS 10000u /* the delay after a failed write */
 
 struct kmr_mismatch {
     json_t *stored;  /* the file's contents; NULL until first used */
     uint64_t ticket; /* identifies the last write; 0 once it has succeeded */
+    bool refused;    /* The file has an unknown version, and is left alone. */
     struct kmr_timer retry;
 };
 
 /* Returns the file's contents, which are parsed at first use. Never NULL. */
 static json_t *stored(const struct kmr_vm *vm)
 {
-    g_autofree char *name = NULL;
+    g_autofree char *name = NULL, *refusal = NULL;
     const char *text;
 
     if (vm->mismatch->stored) {
@@ -50,7 +54,13 @@ static json_t *stored(const struct kmr_vm *vm)
     name = g_strconcat(vm->pair.vm, ".mismatches", NULL);
     text = g_datalist_get_data(&vm->daemon->file_texts, name);
     vm->mismatch->stored = json_loads(text ? text : "{}", 0, NULL);
-    if (!json_is_object(vm->mismatch->stored)) {
+    if (kmr_format_check_json(name, vm->mismatch->stored, FORMAT_VERSION,
+                              &refusal) != 0) {
+        qb_log(LOG_ERR, "pair %s: cannot replicate: " KMR_STATE_DIR "/%s",
+               vm->pair.vm, refusal);
+        vm->mismatch->refused = true;
+        json_object_clear(vm->mismatch->stored);
+    } else if (!json_is_object(vm->mismatch->stored)) {
         qb_log(LOG_ERR,
                "pair %s: " KMR_STATE_DIR "/%s is unreadable; a resync may "
                "overwrite the blocks that it listed",
@@ -65,8 +75,14 @@ static void write_file(void *data)
 {
     struct kmr_vm *vm = data;
     g_autofree char *name = g_strconcat(vm->pair.vm, ".mismatches", NULL);
-    g_autofree char *text = json_dumps(stored(vm), JSON_COMPACT);
+    g_autofree char *text = NULL;
 
+    json_object_set_new(stored(vm), KMR_FORMAT_KEY,
+                        json_integer(FORMAT_VERSION));
+    if (vm->mismatch->refused) {
+        return;
+    }
+    text = json_dumps(stored(vm), JSON_COMPACT);
     if (text && strlen(text) < KMR_MISMATCH_FILE_MAX) {
         g_datalist_set_data_full(&vm->daemon->file_texts, name, g_strdup(text),
                                  g_free);
@@ -178,6 +194,10 @@ int kmr_mismatch_restore(struct kmr_vm *vm)
     while (json_unpack(stored(vm), "{s:o, s:o}", "replica", &replica,
                        "mismatches", &list) != 0) {
         kmr_mismatch_reset(vm);
+    }
+    /* Without its list, a resync could overwrite the only good blocks. */
+    if (vm->mismatch->refused) {
+        return -EPROTONOSUPPORT;
     }
     command =
         json_pack("{s:s, s:{s:O, s:O}}", "execute", "x-kemari-load-mismatches",

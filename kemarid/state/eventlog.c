@@ -9,9 +9,12 @@
 #include <unistd.h>
 
 #include <glib.h>
+#include <qb/qblog.h>
 
+#include "common/format.h"
 #include "core/text.h"
 
+#define FORMAT_VERSION 1    /* Each line has its own. */
 #define LINE_MAX_BYTES 2048 /* allows for JSON escapes in the reason */
 
 struct kmr_eventlog {
@@ -19,6 +22,7 @@ struct kmr_eventlog {
     int fd;         /* -1 if the file could not be created */
     unsigned lines; /* lines in the file */
     bool torn;      /* The last of them is incomplete. */
+    bool refused;   /* A line had an unknown version. */
     unsigned head, count;
     struct kmr_transition ring[KMR_EVENTLOG_MAX];
 };
@@ -45,12 +49,12 @@ static void write_line(struct kmr_eventlog *log,
 {
     char line[LINE_MAX_BYTES];
     json_t *json =
-        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:i}", "time_us",
+        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:i, s:i}", "time_us",
                   (json_int_t)transition->time_us, "mono_us",
                   (json_int_t)transition->mono_us, "node", transition->node,
                   "vm", transition->vm, "from", transition->from, "to",
                   transition->to, "reason", transition->reason, "reason_code",
-                  (int)transition->reason_code);
+                  (int)transition->reason_code, KMR_FORMAT_KEY, FORMAT_VERSION);
     size_t len =
         json ? json_dumpb(json, line, sizeof(line) - 1, JSON_COMPACT) : 0;
 
@@ -96,16 +100,22 @@ static void read_line(struct kmr_eventlog *log, const char *line)
 {
     json_t *json = json_loads(line, 0, NULL);
     struct kmr_transition t = { 0 };
+    g_autofree char *refusal = NULL;
 
     t.time_us = (uint64_t)json_integer_value(json_object_get(json, "time_us"));
     t.mono_us = (uint64_t)json_integer_value(json_object_get(json, "mono_us"));
     t.reason_code =
         (uint8_t)json_integer_value(json_object_get(json, "reason_code"));
-    if (get_text(json, "node", t.node, sizeof(t.node)) &&
-        get_text(json, "vm", t.vm, sizeof(t.vm)) &&
-        get_text(json, "from", t.from, sizeof(t.from)) &&
-        get_text(json, "to", t.to, sizeof(t.to)) &&
-        get_text(json, "reason", t.reason, sizeof(t.reason))) {
+    if (kmr_format_check_json(log->path, json, FORMAT_VERSION, &refusal) != 0) {
+        if (!log->refused) {
+            qb_log(LOG_WARNING, "some events are not shown: %s", refusal);
+        }
+        log->refused = true;
+    } else if (get_text(json, "node", t.node, sizeof(t.node)) &&
+               get_text(json, "vm", t.vm, sizeof(t.vm)) &&
+               get_text(json, "from", t.from, sizeof(t.from)) &&
+               get_text(json, "to", t.to, sizeof(t.to)) &&
+               get_text(json, "reason", t.reason, sizeof(t.reason))) {
         ring_append(log, &t);
     }
     json_decref(json);

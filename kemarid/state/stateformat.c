@@ -277,7 +277,8 @@ const char *kmr_stateformat_read(const char *text,
     }
     if (!kmr_stateformat_number(text, "", "version", &number) ||
         number != FORMAT_VERSION) {
-        return "the file has an unsupported format version";
+        return "the file has a format version that this release of Kemari "
+               "cannot read";
     }
     if (!get_value(text, "", "vm", value, sizeof(value)) ||
         strcmp(value, vm) != 0) {

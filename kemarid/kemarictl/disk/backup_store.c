@@ -11,6 +11,7 @@
 
 #include <gnutls/crypto.h>
 
+#include "common/format.h"
 #include "common/loop.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
@@ -26,6 +27,8 @@
 #define PARTIAL ".partial"
 #define SUMS "SHA256SUMS"
 #define BEGAN "began" /* The time in a name can be too late. */
+#define FORMAT "format"
+#define FORMAT_VERSION 1
 #define DIGEST_LENGTH 64
 #define PROGRESS_US (5 * G_USEC_PER_SEC)
 /* A file server may fail over or reboot in this time. */
@@ -133,13 +136,40 @@ time_t kmr_ctl_backup_store_time(const char *store, const char *name)
                 : 0;
 }
 
+/* The checksums reveal a file FORMAT that is lost or unreadable. */
+static int check_format(const char *path, char **ret_error)
+{
+    g_autofree char *what = g_strconcat("the backup ", path, NULL);
+    g_autofree char *version = kmr_ctl_root_dir_read(path, FORMAT, NULL);
+
+    return kmr_format_check(what, version ? g_strchomp(version) : NULL,
+                            FORMAT_VERSION, ret_error);
+}
+
+/* A backup of an unknown format may depend on any other one in its store. */
+static int check_all_formats(const char *store, GStrv names, char **ret_error)
+{
+    int err = 0;
+
+    for (char **name = names; *name && !err; name++) {
+        g_autofree char *path = g_build_filename(store, *name, NULL);
+
+        err = check_format(path, ret_error);
+    }
+    return err;
+}
+
 int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
                                 char **ret_error)
 {
-    g_autofree char *xml =
-        kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN, ret_error);
+    g_autofree char *xml = NULL;
     struct kmr_domxml_error error;
+    int err = check_format(path, ret_error);
 
+    if (err) {
+        return err;
+    }
+    xml = kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_DOMAIN, ret_error);
     if (xml &&
         kmr_domxml_read_text(xml, strlen(xml), path, ret_dom, &error) != 0) {
         return kmr_ctl_error_set(ret_error, -EBADMSG, "%s", error.text);
@@ -225,11 +255,14 @@ static int read_sums(const char *path, GStrv *ret_lines, char **ret_parent,
                     "(\\w{64}  [\\w.-]+\n)+\\w{64}  " KMR_CTL_BACKUP_DOMAIN
                     "\n\\z",
                     NULL);
-    g_autofree char *text = kmr_ctl_root_dir_read(path, SUMS, ret_error);
-    g_autofree char *link = NULL, *parent = NULL;
+    g_autofree char *text = NULL, *link = NULL, *parent = NULL;
     g_auto(GStrv) lines = NULL;
+    int err = check_format(path, ret_error);
 
-    if (!text) {
+    if (err) {
+        return err;
+    }
+    if (!(text = kmr_ctl_root_dir_read(path, SUMS, ret_error))) {
         return -EBADMSG;
     }
     if (matches(pattern, text)) {
@@ -353,9 +386,15 @@ int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
     strftime(name, sizeof(name), TIME_FORMAT, gmtime_r(&now, &tm));
     /* A partitioned node may still write to its own incomplete backup. */
     path = g_strdup_printf("%s/%s-%08x" PARTIAL, store, name, g_random_int());
+    if ((err = check_all_formats(store, names, ret_error))) {
+        return err;
+    }
     kmr_ctl_backup_store_clean(store);
     if ((err = kmr_ctl_root_dir_make(store, ret_error)) ||
         (err = kmr_ctl_root_dir_make(path, ret_error)) ||
+        (err = kmr_ctl_root_dir_write(path, FORMAT,
+                                      G_STRINGIFY(FORMAT_VERSION) "\n",
+                                      ret_error)) ||
         (err = kmr_ctl_root_dir_write(path, BEGAN, began, ret_error))) {
         return err;
     }
@@ -422,6 +461,7 @@ int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
 {
     g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
     unsigned chains = 0;
+    int err;
 
     for (char **name = names; *name; name++) {
         chains += kmr_ctl_backup_store_is_full(*name);
@@ -429,9 +469,11 @@ int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
     if (chains <= keep) {
         return 0;
     }
+    if ((err = check_all_formats(store, names, ret_error))) {
+        return err;
+    }
     for (unsigned i = g_strv_length(names); i-- > 0;) {
         g_autofree char *partial = g_strconcat(names[i], PARTIAL, NULL);
-        int err;
 
         if (keep > 0) {
             keep -= kmr_ctl_backup_store_is_full(names[i]) &&

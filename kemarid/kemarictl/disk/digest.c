@@ -12,6 +12,7 @@
 #include <gnutls/crypto.h>
 
 #include "common/file.h"
+#include "common/format.h"
 #include "common/safepath.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
@@ -21,6 +22,7 @@
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define CACHE_NAME "base-digests"
+#define FORMAT_VERSION 1
 #define CACHE_MAX 4096 /* A copy of a forgotten image counts as changed. */
 #define SHA256_BYTES 32
 
@@ -50,10 +52,16 @@ int kmr_ctl_digest_range(int fd, off_t offset, off_t bytes, char **ret_text)
     return err;
 }
 
-static json_t *load_cache(void)
+/* Returns NULL if the version is unknown. */
+static json_t *load_cache(char **ret_error)
 {
     json_auto_t *cache = json_load_file(STATE_DIR "/" CACHE_NAME, 0, NULL);
 
+    if (kmr_format_check_json(STATE_DIR "/" CACHE_NAME, cache, FORMAT_VERSION,
+                              ret_error) != 0) {
+        return NULL;
+    }
+    json_object_del(cache, KMR_FORMAT_KEY);
     return json_is_object(cache) ? json_incref(cache) : json_object();
 }
 
@@ -61,7 +69,7 @@ bool kmr_ctl_digest_equal(uint64_t stamp, uint64_t other)
 {
     g_autofree char *first = g_strdup_printf("%" PRIx64, stamp);
     g_autofree char *second = g_strdup_printf("%" PRIx64, other);
-    json_auto_t *cache = load_cache();
+    json_auto_t *cache = load_cache(NULL);
 
     return json_equal(json_object_get(cache, first),
                       json_object_get(cache, second));
@@ -90,6 +98,7 @@ static int add_to_cache(json_t *cache, const char *path, const char *stamp)
         json_object_del(cache, json_object_iter_key(json_object_iter(cache)));
     }
     json_object_set_new(cache, stamp, json_string(digest));
+    json_object_set_new(cache, KMR_FORMAT_KEY, json_integer(FORMAT_VERSION));
     text = json_dumps(cache, JSON_INDENT(1));
     return kmr_file_replace(STATE_DIR, CACHE_NAME, text);
 }
@@ -98,10 +107,14 @@ static int add_to_cache(json_t *cache, const char *path, const char *stamp)
 static int digest_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0], *stamp = args->operands[1];
-    json_auto_t *cache = load_cache();
-    int err =
-        json_object_get(cache, stamp) ? 0 : add_to_cache(cache, path, stamp);
+    g_autofree char *error = NULL;
+    json_auto_t *cache = load_cache(&error);
+    int err;
 
+    if (!cache) {
+        return kmr_ctl_error_exit_status(error);
+    }
+    err = json_object_get(cache, stamp) ? 0 : add_to_cache(cache, path, stamp);
     if (err) {
         fprintf(stderr, "%s: %s\n", path,
                 err == -ESTALE ? "it has changed meanwhile" : strerror(-err));

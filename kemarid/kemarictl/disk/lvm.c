@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/file.h"
@@ -203,8 +204,10 @@ static int mark_blank(uint64_t stamp, char **ret_error)
 bool kmr_ctl_lvm_is_blank(uint64_t stamp)
 {
     g_autofree char *path = g_strdup_printf(STATE_DIR "/" BLANK_MARK, stamp);
+    struct stat status;
 
-    return access(path, F_OK) == 0;
+    /* A mark with content is of a later format, and permits nothing here. */
+    return stat(path, &status) == 0 && status.st_size == 0;
 }
 
 int kmr_ctl_lvm_clear_blank(uint64_t stamp)

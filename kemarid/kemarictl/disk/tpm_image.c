@@ -9,6 +9,7 @@
 
 #include <gnutls/crypto.h>
 
+#include "common/format.h"
 #include "common/safepath.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
@@ -17,7 +18,9 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 
-#define MAGIC "QEMUTPM1"
+#define MAGIC_PREFIX "QEMUTPM"
+#define FORMAT_VERSION 1
+#define MAGIC MAGIC_PREFIX G_STRINGIFY(FORMAT_VERSION)
 #define SLOTS 2
 #define HEADER_BYTES 56
 
@@ -48,6 +51,19 @@ static guint64 sequence_of(const struct slot *slot)
     return GUINT64_FROM_BE(slot->sequence);
 }
 
+/* A slot of a later format must not pass as torn: the other one is older. */
+static int check_format(const struct slot *slot, char **ret_error)
+{
+    const char version[] = { slot->magic[strlen(MAGIC_PREFIX)], '\0' };
+
+    if (memcmp(slot->magic, MAGIC_PREFIX, strlen(MAGIC_PREFIX)) != 0 ||
+        version[0] == '\0') {
+        return 0;
+    }
+    return kmr_format_check("the TPM state in disk " KMR_DOMXML_TPM_TARGET,
+                            version, FORMAT_VERSION, ret_error);
+}
+
 static bool is_zero(const char *data, size_t len)
 {
     return data[0] == 0 && memcmp(data, data + 1, len - 1) == 0;
@@ -75,6 +91,10 @@ int kmr_ctl_tpm_image_read(const xmlNode *disk, GBytes **ret_state,
          (err =
               kmr_ctl_disk_copy_read(KMR_CTL_DISK(image), KMR_DOMXML_TPM_BYTES,
                                      slots, ret_error)))) {
+        return err;
+    }
+    if ((err = check_format(&slots[0], ret_error)) ||
+        (err = check_format(&slots[1], ret_error))) {
         return err;
     }
     newest = &slots[sequence_of(&slots[1]) > sequence_of(&slots[0])];

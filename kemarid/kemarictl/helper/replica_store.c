@@ -32,6 +32,7 @@
 
 #include "common/clock.h"
 #include "common/file.h"
+#include "common/format.h"
 #include "common/proc.h"
 #include "core/disks.h"
 #include "core/text.h"
@@ -80,7 +81,7 @@ static json_t *to_json(const struct store *store,
                        const struct kmr_metadata *meta, const json_t *images)
 {
     json_t *json =
-        json_pack("{s:i, s:o, s:o}", "format", FORMAT_VERSION, "meta",
+        json_pack("{s:i, s:o, s:o}", KMR_FORMAT_KEY, FORMAT_VERSION, "meta",
                   kmr_metadata_to_json(meta), "images", json_deep_copy(images));
 
     kmr_json_set_u64(json, "alive", store->alive_ns);
@@ -88,14 +89,15 @@ static json_t *to_json(const struct store *store,
 }
 
 /*
- * Reads VM.replica. An invalid file counts as absent. The images are then
+ * Reads VM.replica. A damaged file counts as absent. The images are then
  * unknown, and are neither booted nor overwritten without confirmation. An I/O
- * error says nothing about the images, so it is printed, and returns false.
+ * error or an unknown version says nothing about the images, so it is printed,
+ * and returns false.
  */
 static bool load(struct store *store)
 {
     g_autoptr(GError) error = NULL;
-    g_autofree char *text = NULL;
+    g_autofree char *text = NULL, *refusal = NULL;
     json_auto_t *json = NULL;
     gsize size;
 
@@ -105,10 +107,13 @@ static bool load(struct store *store)
         fprintf(stderr, "%s\n", error->message);
         return false;
     }
+    if (kmr_format_check_json(store->path, json, FORMAT_VERSION, &refusal)) {
+        fprintf(stderr, "%s\n", refusal);
+        return false;
+    }
     store->recorded = json_object();
-    if (json_integer_value(json_object_get(json, "format")) == FORMAT_VERSION &&
-        json_object_update(store->recorded, json_object_get(json, "images")) ==
-            0) {
+    if (json_object_update(store->recorded, json_object_get(json, "images")) ==
+        0) {
         store->replica.meta =
             kmr_metadata_from_json(json_object_get(json, "meta"));
         store->alive_ns = kmr_json_u64(json, "alive");

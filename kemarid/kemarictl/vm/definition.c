@@ -4,6 +4,7 @@
  *
  *   <template id="kemari-definition-vm0" class="ocf" provider="kemari" ...>
  *     <instance_attributes id="kemari-attributes-vm0">
+ *       <nvpair id="kemari-format-vm0" name="format" value="1"/>
  *       <nvpair id="kemari-disks-vm0" name="disks" value="replicated"/>
  *       <nvpair id="kemari-origin-vm0" name="origin" value="node1"/>
  *       <nvpair id="kemari-domain-vm0" name="domain" value="..."/>
@@ -23,6 +24,7 @@
 
 #include <glib.h>
 
+#include "common/format.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
@@ -32,6 +34,7 @@
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/vm_resource.h"
 
+#define FORMAT_VERSION 1
 #define TEMPLATE KMR_CTL_CIB_RESOURCES "/template[@id='kemari-definition-%s']"
 
 /*
@@ -131,7 +134,16 @@ static bool has_valid_origin(const struct kmr_ctl_definition *definition)
                : definition->storage != KMR_CTL_STORAGE_REPLICATED;
 }
 
-/* Returns the definition in `template`, or NULL if it is damaged. */
+static int check_format(const xmlNode *template, const char *vm,
+                        char **ret_error)
+{
+    g_autofree char *what = g_strconcat("the definition of ", vm, NULL);
+    g_autofree char *version = read_value(template, vm, "format");
+
+    return kmr_format_check(what, version, FORMAT_VERSION, ret_error);
+}
+
+/* Returns the definition in `template`, or NULL if it is unreadable. */
 static struct kmr_ctl_definition *parse_template(const xmlNode *template,
                                                  const char *vm)
 {
@@ -143,7 +155,7 @@ static struct kmr_ctl_definition *parse_template(const xmlNode *template,
 
     definition->vm = g_strdup(vm);
     definition->origin = read_value(template, vm, "origin");
-    if (!disks ||
+    if (check_format(template, vm, NULL) != 0 || !disks ||
         !kmr_ctl_definition_parse_storage(disks, &definition->storage) ||
         !has_valid_origin(definition) || !xml ||
         kmr_domxml_read_text(xml, strlen(xml), vm, &dom, NULL) != 0 ||
@@ -173,13 +185,13 @@ int kmr_ctl_definition_load(const char *vm,
         err = kmr_ctl_error_set(ret_error, -ENOENT,
                                 "%s is not defined; run: kemarictl define FILE",
                                 vm);
-    } else if (!(definition = parse_template(template, vm))) {
+    } else if ((definition = parse_template(template, vm))) {
+        *ret_definition = definition;
+    } else if (!(err = check_format(template, vm, ret_error))) {
         err = kmr_ctl_error_set(ret_error, -EUCLEAN,
                                 "the definition of %s is damaged; run: "
                                 "kemarictl define FILE --disks=MODE",
                                 vm);
-    } else {
-        *ret_definition = definition;
     }
     xmlFreeDoc(doc);
     return err;
@@ -379,6 +391,7 @@ int kmr_ctl_definition_set(const struct kmr_ctl_definition *definition,
     append_value(xml, vm, "disks", storage_names[definition->storage]);
     append_value(xml, vm, "origin", definition->origin);
     append_value(xml, vm, "domain", definition->xml);
+    append_value(xml, vm, "format", G_STRINGIFY(FORMAT_VERSION));
     g_string_append(xml, "</instance_attributes></template>");
     return kmr_ctl_cib_merge(xml->str, ret_error);
 }

@@ -12,6 +12,7 @@
 
 #include <glib.h>
 
+#include "common/format.h"
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
@@ -25,6 +26,7 @@
 #define PAIR "nvpair[@name='" ATTRIBUTE "'][@id='" ATTRIBUTE "-%s']"
 #define BOOTH_CONFIG "/etc/booth/booth.conf"
 #define FORMAT "{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:s}"
+#define FORMAT_VERSION 1
 #define PEER_TIMEOUT_MS 5000u
 #define CACHE_US (30 * G_USEC_PER_SEC)
 
@@ -47,13 +49,24 @@ bool kmr_ctl_site_record_is_primary(const struct kmr_ctl_site *site)
            site->role == KMR_CTL_SITE_STANDALONE;
 }
 
+/* Returns why parse() has failed, as a text to g_free(), or NULL for damage. */
+static char *format_refusal(const char *what, const char *text)
+{
+    json_auto_t *record = json_loads(text ? text : "", 0, NULL);
+    char *error = NULL;
+
+    kmr_format_check_json(what, record, FORMAT_VERSION, &error);
+    return error;
+}
+
 static bool parse(const char *text, struct kmr_ctl_site *ret_site)
 {
     json_auto_t *record = json_loads(text ? text : "", 0, NULL);
     const char *vm, *ticket, *incoming, *outgoing, *role, *final;
     struct kmr_ctl_site site = { 0 };
 
-    if (json_unpack(record, FORMAT, "vm", &vm, "ticket", &ticket, "incoming",
+    if (kmr_format_check_json("", record, FORMAT_VERSION, NULL) != 0 ||
+        json_unpack(record, FORMAT, "vm", &vm, "ticket", &ticket, "incoming",
                     &incoming, "outgoing", &outgoing, "role", &role,
                     "generation", &site.generation, "disks", &site.disks,
                     "copied", &site.copied, "final", &final) != 0) {
@@ -114,6 +127,24 @@ static bool parse_pair(const xmlNode *pair, struct kmr_ctl_site *site)
     return find_pair(pair->doc, site->vm) == pair;
 }
 
+/* Explains why parse_pair() has failed. */
+static int refuse_pair(const xmlNode *pair, const char *vm, char **ret_error)
+{
+    g_autofree char *text = kmr_xml_text(kmr_xml_find(pair, "@value"));
+    g_autofree char *what = g_strconcat("the site record of ", vm, NULL);
+    g_autofree char *refusal = format_refusal(what, text);
+
+    if (refusal) {
+        return kmr_ctl_error_set(ret_error, -EPROTONOSUPPORT, "%s", refusal);
+    }
+    return kmr_ctl_error_set(ret_error, -EBADMSG,
+                             "the nvpair " ATTRIBUTE
+                             "-%s in the CIB is damaged; copy its value "
+                             "from " KMR_CTL_SITE_FILE
+                             " in the incoming directory",
+                             vm);
+}
+
 int kmr_ctl_site_record_list(json_t **ret_records, char **ret_error)
 {
     struct kmr_ctl_site site;
@@ -171,12 +202,7 @@ int kmr_ctl_site_record_load(const char *vm, struct kmr_ctl_site *ret_site,
             ret_error, -ENOENT,
             "%s has no second site; see: kemarictl site --help", vm);
     } else if (!parse_pair(pair, &site)) {
-        err = kmr_ctl_error_set(ret_error, -EBADMSG,
-                                "the nvpair " ATTRIBUTE
-                                "-%s in the CIB is damaged; copy its value "
-                                "from " KMR_CTL_SITE_FILE
-                                " in the incoming directory",
-                                vm);
+        err = refuse_pair(pair, vm, ret_error);
     } else {
         *ret_site = site;
     }
@@ -249,6 +275,7 @@ int kmr_ctl_site_record_confirm(const struct kmr_ctl_site *site,
     g_autoptr(xmlDoc) template = NULL;
     int err;
 
+    json_object_del(published, KMR_FORMAT_KEY);
     if (strcmp(in, site->incoming) != 0 || strcmp(out, site->outgoing) != 0 ||
         !json_equal(record, published)) {
         return kmr_ctl_error_set(
@@ -279,10 +306,12 @@ int kmr_ctl_site_record_save(struct kmr_ctl_site *site,
                              enum kmr_ctl_site_role role, char **ret_error)
 {
     json_auto_t *record = pack(site, role);
-    g_autofree char *text = json_dumps(record, JSON_COMPACT), *why = NULL;
-    g_autofree char *xml = template_xml(site->vm, text);
+    g_autofree char *text = NULL, *why = NULL, *xml = NULL;
     int err;
 
+    json_object_set_new(record, KMR_FORMAT_KEY, json_integer(FORMAT_VERSION));
+    text = json_dumps(record, JSON_COMPACT);
+    xml = template_xml(site->vm, text);
     if ((err = require_confirmed(site, ret_error)) ||
         (err = kmr_ctl_cib_merge(xml, ret_error))) {
         return err;
@@ -320,8 +349,9 @@ static char *read_published(const char *directory)
         dup2(ends[1], STDIN_FILENO);
         closefrom(STDOUT_FILENO);
         record = kmr_ctl_root_dir_read(directory, KMR_CTL_SITE_FILE, &error);
+        error = record ? format_refusal("it", record) : error;
         g_strlcpy(text,
-                  !record ? error
+                  error ? error
                   : parse(record, &(struct kmr_ctl_site){ 0 })
                       ? record
                       : "it is damaged",
@@ -362,8 +392,8 @@ int kmr_ctl_site_record_check_boot(const char *vm, char **ret_error)
     int err = kmr_ctl_site_record_load(vm, &site, &error);
 
     /* In a cluster without booth, a boot must not depend on the CIB. */
-    if (err == -ENOENT ||
-        (err && !g_file_test(BOOTH_CONFIG, G_FILE_TEST_EXISTS))) {
+    if (err == -ENOENT || (err && err != -EPROTONOSUPPORT &&
+                           !g_file_test(BOOTH_CONFIG, G_FILE_TEST_EXISTS))) {
         return 0;
     }
     if (err) {

@@ -8,6 +8,7 @@
 #include <glib.h>
 
 #include "common/file.h"
+#include "common/format.h"
 #include "core/ownership_record.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
@@ -21,6 +22,7 @@
 
 #define FILE_NAME "%s.transfer"
 #define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME
+#define FORMAT_VERSION 1
 #define PIN_ID "kemari-transfer-%s"
 #define PIN_XPATH "/cib/configuration/constraints/*[@id='" PIN_ID "']"
 
@@ -35,7 +37,11 @@ static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
     g_autofree char *path = g_strdup_printf(FILE_PATH, transfer->vm);
     json_error_t error;
     json_auto_t *json = json_load_file(path, 0, &error);
+    int err = kmr_format_check_json(path, json, FORMAT_VERSION, ret_error);
 
+    if (err) {
+        return err;
+    }
     if (!json) {
         return access(path, F_OK) != 0 && errno == ENOENT
                    ? 0
@@ -56,8 +62,9 @@ int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
     g_autofree char *name = g_strdup_printf(FILE_NAME, transfer->vm),
                     *text = NULL;
     json_auto_t *json =
-        json_pack("{s:s, s:O*}", "libvirt_xml", transfer->libvirt_xml,
-                  "evidence", transfer->evidence);
+        json_pack("{s:i, s:s, s:O*}", KMR_FORMAT_KEY, FORMAT_VERSION,
+                  "libvirt_xml", transfer->libvirt_xml, "evidence",
+                  transfer->evidence);
     int err;
 
 #define X(name) json_object_set_new(json, #name, json_boolean(transfer->name));

@@ -3,12 +3,17 @@
  * Joins the records of operations with their markers. A record is a resource
  * template, as a definition is (definition.c), because root will run the
  * command that it names.
+ *
+ * Its description has five lines: "KIND VERSION", the command, the node, and
+ * the command lines that undo and finish it. Release 0.2 writes no version, and
+ * ignores ours.
  */
 #include "kemarictl/vm/unfinished.h"
 
 #include <stdio.h>
 
 #include "common/clock.h"
+#include "common/format.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
@@ -19,6 +24,8 @@
 
 #define RECORD_ID "kemari-operation-"
 #define PIN_ID "kemari-transfer-"
+#define FORMAT_VERSION 1
+#define RECORD_LINES 5
 #define CACHE_MS 5000u
 #define SET(member, ...) g_snprintf(member, sizeof(member), __VA_ARGS__)
 
@@ -34,9 +41,9 @@ int kmr_ctl_unfinished_record(const struct kmr_ctl_unfinished *unfinished,
                               char **ret_error)
 {
     g_autofree char *lines =
-        g_strdup_printf("%u\n%s\n%s\n%s\n%s", unfinished->kind,
-                        unfinished->command, unfinished->node, unfinished->undo,
-                        unfinished->finish);
+        g_strdup_printf("%u %d\n%s\n%s\n%s\n%s", unfinished->kind,
+                        FORMAT_VERSION, unfinished->command, unfinished->node,
+                        unfinished->undo, unfinished->finish);
     g_autofree char *encoded = g_uri_escape_string(lines, " /=:", FALSE);
     g_autofree char *xml = g_strdup_printf("<template id='" RECORD_ID
                                            "%s' class='ocf' provider='kemari' "
@@ -55,22 +62,44 @@ int kmr_ctl_unfinished_forget(const char *vm, char **ret_error)
     return kmr_ctl_cib_delete(path, ret_error);
 }
 
+/* Returns why the record is unusable, as a text to g_free(), or NULL. */
+static char *check_record(const char *vm, GStrv lines)
+{
+    g_autofree char *what = g_strconcat("the record " RECORD_ID, vm, NULL);
+    const char *space = lines[0] ? strchr(lines[0], ' ') : NULL;
+    char *error = NULL;
+
+    if (kmr_format_check(what, space ? space + 1 : NULL, FORMAT_VERSION,
+                         &error) == 0 &&
+        (g_strv_length(lines) != RECORD_LINES ||
+         (unsigned)g_ascii_strtoull(lines[0], NULL, 10) == 0)) {
+        error = g_strdup_printf(
+            "%s is damaged; if no command of %s runs, delete it: cibadmin "
+            "--delete --xml-text '<template id=\"" RECORD_ID "%s\"/>'",
+            what, vm, vm);
+    }
+    return error;
+}
+
 static void add_record(GHashTable *all, const char *vm, const xmlNode *template)
 {
-    struct kmr_ctl_unfinished *entry;
+    struct kmr_ctl_unfinished *entry = g_new0(struct kmr_ctl_unfinished, 1);
     char encoded[3 * sizeof(*entry)];
-    g_autofree char *text = NULL;
+    g_autofree char *text = NULL, *error = NULL;
     g_auto(GStrv) lines = NULL;
 
     kmr_xml_prop(template, "description", encoded, sizeof(encoded));
     text = g_uri_unescape_string(encoded, NULL);
-    lines = g_strsplit(text ? text : "", "\n", 5);
-    if (g_strv_length(lines) != 5) {
+    lines = g_strsplit(text ? text : "", "\n", RECORD_LINES);
+    SET(entry->vm, "%s", vm);
+    g_hash_table_replace(all, entry->vm, entry);
+    if ((error = check_record(vm, lines))) {
+        entry->kind = KMR_CTL_UNFINISHED_UNKNOWN;
+        SET(entry->command, "operation");
+        SET(entry->unreadable, "%s", error);
         return;
     }
-    entry = g_new0(struct kmr_ctl_unfinished, 1);
     entry->kind = (unsigned)g_ascii_strtoull(lines[0], NULL, 10);
-    SET(entry->vm, "%s", vm);
     SET(entry->command, "%s", lines[1]);
     SET(entry->node, "%s", lines[2]);
     SET(entry->undo, "%s", lines[3]);
@@ -79,7 +108,6 @@ static void add_record(GHashTable *all, const char *vm, const xmlNode *template)
         SET(entry->undo, "kemarictl cancel %s", vm);
     }
     entry->running = kmr_ctl_lock_is_held(vm, entry->command);
-    g_hash_table_replace(all, entry->vm, entry);
 }
 
 /* ---- The markers ---- */
@@ -99,7 +127,8 @@ static void add_marker(GHashTable *all, const char *vm, const char *node,
 {
     struct kmr_ctl_unfinished *entry = g_hash_table_lookup(all, vm);
 
-    if (entry && entry->enforced && entry->kind < marker->kind) {
+    if (entry && (entry->kind == KMR_CTL_UNFINISHED_UNKNOWN ||
+                  (entry->enforced && entry->kind < marker->kind))) {
         return;
     }
     if (!entry || entry->kind != marker->kind) {
@@ -209,6 +238,10 @@ char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
     const char *undo = unfinished->undo, *vm = unfinished->vm;
     g_autofree char *lost = NULL;
 
+    if (unfinished->kind == KMR_CTL_UNFINISHED_UNKNOWN) {
+        return g_strdup_printf("an operation on %s is unfinished, and %s", vm,
+                               unfinished->unreadable);
+    }
     if (unfinished->running) {
         return g_strdup_printf("the %s of %s is running on %s",
                                unfinished->command, unfinished->vm, node);

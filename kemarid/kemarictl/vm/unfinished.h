@@ -27,6 +27,8 @@ enum kmr_ctl_unfinished_kind {
     KMR_CTL_UNFINISHED_DEVICE = 1 << 4,  /* no marker */
     KMR_CTL_UNFINISHED_PROTECT = 1 << 5, /* marker: the pin below */
     KMR_CTL_UNFINISHED_ANY = (1 << 6) - 1,
+    /* Its record cannot be read, so no command finishes or tolerates it. */
+    KMR_CTL_UNFINISHED_UNKNOWN = 1 << 30,
 };
 
 /* The VM's name follows. The pin exists while `protect` uses a placeholder. */
@@ -39,6 +41,7 @@ struct kmr_ctl_unfinished {
     char node[KMR_NODE_MAX]; /* where it was run, or "" */
     char finish[2048];       /* a command line */
     char undo[256];          /* a command line, or "" */
+    char unreadable[512];    /* why the kind is UNKNOWN */
     bool enforced;           /* Its marker is set. */
     bool running;            /* Its command has the VM's lock. */
 };
