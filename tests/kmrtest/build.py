@@ -15,8 +15,10 @@ CACHE = Path(os.environ.get("KEMARI_CACHE", "/var/cache/kemari"))
 # ./quickstart runs the tests in a copy of the tree, which has no history.
 REPOSITORY = os.environ.get("KEMARI_REPOSITORY", TOP)
 
-RELEASE = "0.1.0"
-RELEASE_REVISION = "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd"
+# Each release has its stored data in tests/formats.
+RELEASES = {"0.1.0": "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd",
+            "0.2.0": "cdd6ce9bd5645b021962ab76d7b188b7c385ae4e"}
+RELEASE = "0.1.0"  # The benchmarks compare this build with it.
 
 
 def _from_environment(name):
@@ -70,14 +72,14 @@ def making(target):
                 raise
 
 
-def release_stage():
-    """Returns the DESTDIR of the last release, which is built once."""
-    path = CACHE / f"kemari-{RELEASE_REVISION}"
+def release_stage(release=RELEASE):
+    """Returns the DESTDIR of one of the RELEASES, which is built once."""
+    revision = RELEASES[release]
+    path = CACHE / f"kemari-{revision}"
     if not path.is_dir():
         with making(path) as new:
             script = f"""
-                git -c 'safe.directory=*' -C "$0" archive {RELEASE_REVISION} |
-                    tar x
+                git -c 'safe.directory=*' -C "$0" archive {revision} | tar x
                 ./autogen.sh
                 ./configure --prefix=/usr --sysconfdir=/etc --localstatedir=/var
                 make -j{os.cpu_count()} install DESTDIR={new}"""
@@ -88,11 +90,11 @@ def release_stage():
 
 
 @functools.cache
-def release_emulator():
-    """Returns the emulator of the last release, which is built once."""
+def release_emulator(release=RELEASE):
+    """Returns the emulator of one of the RELEASES, which is built once."""
     with tempfile.TemporaryDirectory(dir=CACHE) as work:
         script = f"""
-            git -c 'safe.directory=*' -C "$0" archive {RELEASE_REVISION} \\
+            git -c 'safe.directory=*' -C "$0" archive {RELEASES[release]} \\
                 qemu-patches | tar x
             qemu-patches/build"""
         return subprocess.check_output(
