@@ -96,8 +96,11 @@ const char *kmr_move_rules_out(const struct kmr_pair *pair,
 {
     const char *to = pair->move.request.to;
 
-    if (peer->draining || kmr_move_replaces(pair, peer->node, "")) {
+    if (kmr_move_replaces(pair, peer->node, "")) {
         return " is being drained";
+    }
+    if (peer->draining) {
+        return " is about to stop the resource";
     }
     if (peer->color == KMR_COLOR_RED ||
         (pair->move.cause == KMR_MOVE_HEALTH &&

@@ -265,7 +265,7 @@ static const char *why_unavailable(const struct kmr_peer *peer)
         return " has not started the resource";
     }
     if (peer->draining) {
-        return " is being drained";
+        return " is about to stop the resource";
     }
     if (!peer->idle) {
         return " still has a QEMU";
