@@ -72,6 +72,8 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 
 %post
 %systemd_post kemarid.service kemari-mced.service kemari-overview.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer
+# Without verification, a takeover could expose the standby's bit rot.
+[ "$1" -ne 1 ] || systemctl --no-reload enable kemari-verify.timer || :
 # libvirt looks for hooks only when it starts or gets SIGHUP. An idle daemon may
 # exit at any time. A reload job would then block the unit until its timeout.
 for unit in libvirtd.service virtqemud.service; do

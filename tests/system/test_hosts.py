@@ -184,7 +184,8 @@ class TestWindows11Machine(Suite):
         """A user without privileges depends on kemari-overview.service."""
         host, = set(HOSTS) - set(state.wait_protected())
         ssh.copy(host, [package], "/tmp")
-        ssh.run(host, f"dpkg --install /tmp/{package.name}")
+        ssh.run(host, f"dpkg --install /tmp/{package.name} && "
+                "systemctl start kemari-overview")
         with cockpit.browser() as browser:
             browser.log_in(cockpit.serve(host), "kemari", cockpit.VIEWER)
             browser.wait("[data-vm=vm0] .state", "Protected")

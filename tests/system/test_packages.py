@@ -120,12 +120,17 @@ def test_lintian_has_no_warning(package, voter, page):
                     page], check=True)
 
 
+def test_replicas_are_verified_by_default(root):
+    root.run("test -L /etc/systemd/system/timers.target.wants/"
+             "kemari-verify.timer")
+
+
 def test_cockpit_page(root, page):
     shutil.copy(page, root / "page.deb")
     root.run("""dpkg --install --ignore-depends=cockpit-bridge /page.deb
                 test -s /usr/share/cockpit/kemari/index.js
                 /usr/libexec/cockpit-kemari/jobs list
-                cat /lib/systemd/system/cockpit.service.d/kemari.conf""")
+                test ! -e /lib/systemd/system/cockpit.service.d""")
     licenses = (root / "usr/share/doc/cockpit-kemari/copyright").read_text()
     for work in "Kemari", "react-dom", "@patternfly/react-core", "uplot":
         assert work in licenses
