@@ -10,6 +10,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include <glib.h>
+
 /* Unlisted types, such as virtiofs or 9p, may be either local or shared. */
 static const struct {
     const char *type;
@@ -61,15 +63,38 @@ static void classify(struct kmr_sharedfs *fs)
 }
 
 /*
- * Gets the type from a line of mountinfo (proc(5)) if it describes mount `id`.
+ * With `soft`, a write that has timed out may still arrive, or never. The other
+ * options hide a QEMU's lock from the other nodes.
  */
+static const char *find_unsafe_option(const char *options)
+{
+    static const char *const unsafe[] = { "soft", "softerr", "nolock",
+                                          "local_lock=all",
+                                          "local_lock=posix" };
+    g_auto(GStrv) words = g_strsplit_set(options, ", \n", -1);
+
+    for (size_t i = 0; i < G_N_ELEMENTS(unsafe); i++) {
+        if (g_strv_contains((const char *const *)words, unsafe[i])) {
+            return unsafe[i];
+        }
+    }
+    return NULL;
+}
+
+/* Reads a line of mountinfo (proc(5)) if it describes mount `id`. */
 static bool read_mount(const char *line, unsigned long long id,
-                       char ret_type[KMR_SHAREDFS_TEXT])
+                       struct kmr_sharedfs *fs)
 {
     const char *type = strstr(line, " - ");
 
-    return type && strtoull(line, NULL, 10) == id &&
-           sscanf(type, " - %63s", ret_type) == 1;
+    if (!type || strtoull(line, NULL, 10) != id ||
+        sscanf(type, " - %63s", fs->type) != 1) {
+        return false;
+    }
+    if (g_str_has_prefix(fs->type, "nfs")) {
+        fs->unsafe_option = find_unsafe_option(type);
+    }
+    return true;
 }
 
 int kmr_sharedfs_find(const char *path, const char *proc,
@@ -95,7 +120,7 @@ int kmr_sharedfs_find(const char *path, const char *proc,
         return -errno;
     }
     while (!found && getline(&line, &size, file) > 0) {
-        found = read_mount(line, status.stx_mnt_id, fs.type);
+        found = read_mount(line, status.stx_mnt_id, &fs);
     }
     free(line);
     fclose(file);

@@ -19,6 +19,7 @@ enum kmr_shared {
 struct kmr_sharedfs {
     enum kmr_shared shared;
     char type[KMR_SHAREDFS_TEXT]; /* "ext4", "nfs4", "fuse.glusterfs" */
+    const char *unsafe_option;    /* of an NFS mount, for an image; or NULL */
 };
 
 /*

@@ -45,7 +45,7 @@ static int teardown(void **state)
 }
 
 /* Classifies the test directory as if its file system had this type. */
-static struct kmr_sharedfs file_on(const char *type)
+static struct kmr_sharedfs file_on(const char *type, const char *options)
 {
     struct kmr_sharedfs fs = { 0 };
     struct statx status;
@@ -54,9 +54,9 @@ static struct kmr_sharedfs file_on(const char *type)
     assert_int_equal(statx(AT_FDCWD, top, 0, STATX_MNT_ID, &status), 0);
     snprintf(script, sizeof(script),
              "mkdir -p self && printf '1 0 8:1 / / rw - ext4 /dev/sda1 rw\\n"
-             "%llu 1 0:9 / /a\\040b rw,x shared:5 - %s srv:/vm rw\\n' "
+             "%llu 1 0:9 / /a\\040b rw,x shared:5 - %s srv:/vm %s\\n' "
              ">self/mountinfo",
-             (unsigned long long)status.stx_mnt_id, type);
+             (unsigned long long)status.stx_mnt_id, type, options);
     run_script(script);
     assert_int_equal(kmr_sharedfs_find(top, top, &fs), 0);
     assert_string_equal(fs.type, type);
@@ -68,13 +68,13 @@ static void files(void **state)
     struct kmr_sharedfs fs;
 
     (void)state;
-    fs = file_on("nfs4");
+    fs = file_on("nfs4", "rw");
     assert_int_equal(fs.shared, KMR_SHARED_YES);
-    fs = file_on("gfs2");
+    fs = file_on("gfs2", "rw");
     assert_int_equal(fs.shared, KMR_SHARED_YES);
-    fs = file_on("xfs");
+    fs = file_on("xfs", "rw");
     assert_int_equal(fs.shared, KMR_SHARED_NO);
-    fs = file_on("fuse.new");
+    fs = file_on("fuse.new", "rw");
     assert_int_equal(fs.shared, KMR_SHARED_UNKNOWN);
     assert_int_equal(kmr_sharedfs_find("/nonexistent", top, &fs), -ENOENT);
     run_script("echo >self/mountinfo");
@@ -82,6 +82,17 @@ static void files(void **state)
     /* This call uses the real /proc. */
     assert_int_equal(kmr_sharedfs_find("/proc", NULL, &fs), 0);
     assert_string_equal(fs.type, "proc");
+}
+
+static void nfs_options(void **state)
+{
+    (void)state;
+    assert_null(
+        file_on("nfs4", "rw,hard,softreval,local_lock=none").unsafe_option);
+    assert_string_equal(file_on("nfs4", "rw,soft,retrans=2").unsafe_option,
+                        "soft");
+    assert_string_equal(file_on("nfs", "hard,nolock").unsafe_option, "nolock");
+    assert_null(file_on("cifs", "soft").unsafe_option);
 }
 
 static void check_disk(const char *number, enum kmr_shared shared,
@@ -203,6 +214,7 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(files),
+        cmocka_unit_test(nfs_options),
         cmocka_unit_test(disks),
         cmocka_unit_test(nvme_with_native_multipath),
         cmocka_unit_test(look_alikes),

@@ -146,6 +146,13 @@ static void check_file(struct kmr_check *check, const struct layer *layer,
     if (!layer->writable || check->replicated_disks) {
         return;
     }
+    if (fs.unsafe_option) {
+        kmr_edit_manual(
+            kmr_check_error(check, layer->source, layer->label,
+                            "%s is on an NFS mount with the option %s", path,
+                            fs.unsafe_option),
+            "mount it with the options hard and lock on each host");
+    }
     if (g_str_has_prefix(fs.type, "nfs")) {
         check_nfs_owner(check, layer, path);
     } else if (fs.shared == KMR_SHARED_YES) {
