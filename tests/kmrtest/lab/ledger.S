@@ -6,6 +6,7 @@
 
     .set LEDGER, 0x8000         /* The sector's address in memory, and its LBA */
     .set WRITTEN, 0x8200        /* How many keys are on disk, plus one */
+    .set BOOTED, 0x8204         /* This TSC value tells two boots apart. */
     .set PM1_STATUS, 0x600
     .set PM1_ENABLE, 0x602
     .set PM1_CONTROL, 0x604
@@ -17,6 +18,9 @@
 _start:
     xorw %ax, %ax
     movw %ax, %ds
+    rdtsc
+    movl %eax, BOOTED
+    movl %edx, BOOTED + 4
     movw $PM1_ENABLE, %dx
     movw $POWER_BUTTON, %ax
     outw %ax, %dx
