@@ -65,12 +65,17 @@ int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason);
  */
 int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason);
 
-/* Pacemaker promotes the node with the highest of these scores. */
+/*
+ * Pacemaker promotes the node with the highest of these scores. For a negative
+ * colocation, it subtracts the other VM's score on the same node. So the scores
+ * for a boot exceed those of four standbys, and are at most half of the owner's.
+ * A VM never has a standby while it may boot.
+ */
 #define KMR_SCORE_NONE INT32_MIN    /* not started, or non-promotable */
 #define KMR_SCORE_OWNER 10000       /* This node runs the guest. */
 #define KMR_SCORE_SYNCHRONIZED 1000 /* This node has the standby. */
-#define KMR_SCORE_LAST_OWNER 100    /* The VM may boot, and last ran here. */
-#define KMR_SCORE_MEMBER 50         /* The VM may boot here. */
+#define KMR_SCORE_LAST_OWNER 5000   /* The VM may boot, and last ran here. */
+#define KMR_SCORE_MEMBER 4950       /* The VM may boot here. */
 #define KMR_SCORE_NEVER (-1000000)  /* -INFINITY, which overrides constraints */
 
 /* Returns this node's promotion score, one of KMR_SCORE_*. */

@@ -316,7 +316,8 @@ static void promote_early(const struct request *req)
 
 static void rebalance(const struct request *req)
 {
-    kmr_rebalance_request_plan(req->daemon, req->client);
+    kmr_rebalance_request_plan(req->daemon, req->client,
+                               kmr_ipc_value(req->argc, req->argv, "bound"));
 }
 
 static void resource(const struct request *req)

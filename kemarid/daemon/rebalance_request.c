@@ -54,7 +54,7 @@ static bool accepts_resync(const struct kmr_pair_status *owner,
 }
 
 /* Counts the VM's guest, and allows moves if nothing is wrong with the VM. */
-static void add_vm(struct kmr_rebalance *cluster, struct kmr_vm *vm)
+static void add_vm(struct kmr_rebalance *cluster, struct kmr_vm *vm, bool bound)
 {
     struct kmr_rebalance_vm *entry = &cluster->vms[cluster->count++];
     struct kmr_network_verdict network;
@@ -86,7 +86,7 @@ static void add_vm(struct kmr_rebalance *cluster, struct kmr_vm *vm)
             entry->targets |= 1u << node;
         }
     }
-    entry->may_hand_over = sides == 2 && network.reason[0] == '\0' &&
+    entry->may_hand_over = !bound && sides == 2 && network.reason[0] == '\0' &&
                            view.best->verify.mismatch_bytes == 0;
     if (!entry->may_hand_over) {
         entry->targets = 0;
@@ -119,8 +119,10 @@ static json_t *move_json(const struct kmr_daemon *daemon,
 }
 
 void kmr_rebalance_request_plan(struct kmr_daemon *daemon,
-                                struct kmr_ipc_client *client)
+                                struct kmr_ipc_client *client,
+                                const char *bound)
 {
+    g_auto(GStrv) names = g_strsplit(bound, " ", KMR_VMS_MAX + 1);
     struct kmr_rebalance_vm vms[KMR_VMS_MAX] = { 0 };
     struct kmr_rebalance cluster = { .vms = vms };
     json_auto_t *plan = json_pack("{s:[], s:[]}", "nodes", "moves");
@@ -131,7 +133,9 @@ void kmr_rebalance_request_plan(struct kmr_daemon *daemon,
         return;
     }
     for (unsigned i = 0; i < daemon->vm_count; i++) {
-        add_vm(&cluster, daemon->vms[i]);
+        add_vm(&cluster, daemon->vms[i],
+               g_strv_contains((const char *const *)names,
+                               daemon->vms[i]->pair.vm));
     }
     for (unsigned node = 0; node < KMR_GROUP_MAX; node++) {
         const struct kmr_member *member = &daemon->group.members[node];

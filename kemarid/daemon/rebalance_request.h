@@ -7,8 +7,12 @@
 #include "common/ipc.h"
 #include "daemon/vm.h"
 
-/* Replies with the nodes' loads and the planned moves, as JSON. */
+/*
+ * Replies with the nodes' loads and the planned moves, as JSON. The VMs in the
+ * space-separated list `bound` stay where they are.
+ */
 void kmr_rebalance_request_plan(struct kmr_daemon *daemon,
-                                struct kmr_ipc_client *client);
+                                struct kmr_ipc_client *client,
+                                const char *bound);
 
 #endif

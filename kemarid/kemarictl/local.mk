@@ -30,6 +30,7 @@ kemarictl_SOURCES = \
 	%D%/disk/tpm_image.c %D%/disk/tpm_image.h \
 	%D%/vm/cib.c %D%/vm/cib.h \
 	%D%/vm/client.c %D%/vm/client.h \
+	%D%/vm/consequences.c %D%/vm/consequences.h \
 	%D%/vm/constraints.c %D%/vm/constraints.h \
 	%D%/vm/definition.c %D%/vm/definition.h \
 	%D%/vm/definition_file.c %D%/vm/definition_file.h \
@@ -43,6 +44,7 @@ kemarictl_SOURCES = \
 	%D%/vm/pair_status.c %D%/vm/pair_status.h \
 	%D%/vm/placeholder.c %D%/vm/placeholder.h \
 	%D%/vm/protection.c %D%/vm/protection.h \
+	%D%/vm/scheduler.c %D%/vm/scheduler.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \
 	%D%/vm/unfinished.c %D%/vm/unfinished.h \

@@ -95,6 +95,9 @@ static void on_request(struct kmr_ipc_client *client, int argc,
         kmr_ipc_reply(client, 0, nodes, "");
     } else if (argc > 0 && strcmp(argv[0], "events") == 0) {
         kmr_ipc_reply(client, 0, events, "");
+    } else if (argc > 0 && (strcmp(argv[0], "check-move") == 0 ||
+                            strcmp(argv[0], "rebalance") == 0)) {
+        kmr_ipc_reply(client, 0, "{\"moves\":[]}", "");
     } else if (argc > 0 && strcmp(argv[0], "force-boot") == 0) {
         kmr_ipc_reply(client, argc > 2 ? 0 : 2, "", "a preview");
     } else if (argc > 0 && strcmp(argv[0], "resource") == 0) {

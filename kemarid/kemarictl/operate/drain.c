@@ -18,6 +18,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/move.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -67,52 +68,6 @@ static bool is_unsettled(const json_t *pair)
     return kmr_ctl_pair_status_is(pair, "unknown") ||
            kmr_ctl_pair_status_is(pair, "holding") ||
            kmr_ctl_pair_status_is(pair, "migrating");
-}
-
-/*
- * Gets what the scheduler would do with `node` in standby mode, for
- * xmlFreeDoc(). Only a copy of the CIB is changed.
- */
-static int simulate(const char *node, xmlDoc **ret_plan, char **ret_error)
-{
-    static const char script[] =
-        "set -e; copy=$(mktemp); trap 'rm -f \"$copy\"' EXIT;"
-        "cibadmin --query >\"$copy\"; export CIB_file=\"$copy\";"
-        "crm_attribute --node \"$1\" --name=standby --lifetime=forever "
-        "--update=on;"
-        "crm_simulate --xml-file \"$copy\" --run --output-as=xml";
-    g_autofree char *out = NULL, *error = NULL;
-
-    if (kmr_ctl_program_run(KMR_ARGV("sh", "-c", script, "sh", node), NULL,
-                            3 * PACEMAKER_TIMEOUT_S * 1000, &out,
-                            &error) != 0 ||
-        !(*ret_plan = kmr_xml_parse(out, strlen(out)))) {
-        return kmr_ctl_error_set(ret_error, -EIO,
-                                 "cannot simulate the drain: %s",
-                                 error
-                                     ? error
-                                     : "crm_simulate has printed invalid XML");
-    }
-    return 0;
-}
-
-/*
- * Returns true if `plan` stops the instance that is to keep the guest. With a
- * mandatory constraint, that can happen on any node.
- */
-static bool ends_guest(const xmlDoc *plan, const json_t *pair, const char *node)
-{
-    const char *id = kmr_ctl_json_str(pair, "resource");
-    const char *role = has_role(pair, "primary", node) ? "standby" : "primary";
-    /* Unlike "migrate", a "move" reboots a VM that is not a clone (ID:N). */
-    g_autofree char *path = g_strdup_printf(
-        "actions/rsc_action[starts-with(concat(@resource, ':'), '%s:')]"
-        "[(@source|@node)='%s'][@action='restart' or @action='stop' or "
-        "(@action='move' and not(contains(@resource, ':')))]",
-        *id ? id : kmr_ctl_json_str(pair, "name"),
-        kmr_ctl_pair_status_node(pair, role));
-
-    return kmr_xml_find(xmlDocGetRootElement(plan), path) != NULL;
 }
 
 /* Returns why a VM forbids the drain of `node`, or NULL. */
@@ -166,8 +121,8 @@ static int check_operations(const json_t *overview, const char *node,
 }
 
 /* The error has a line for each obstacle. */
-static int check_guests(const json_t *overview, const xmlDoc *plan,
-                        const char *node, char **ret_error)
+static int check_guests(const json_t *overview, const char *node,
+                        char **ret_error)
 {
     g_autoptr(GString) errors = g_string_new(NULL);
     const json_t *pair;
@@ -182,13 +137,8 @@ static int check_guests(const json_t *overview, const xmlDoc *plan,
         const char *obstacle = find_obstacle(overview, pair, node);
         const char *vm = kmr_ctl_json_str(pair, "name");
 
-        if (obstacle || ends_guest(plan, pair, node)) {
-            g_string_append_printf(
-                errors, "\n%s %s", vm,
-                obstacle
-                    ? obstacle
-                    : "would be stopped or restarted by Pacemaker; check its "
-                      "constraints and its group");
+        if (obstacle) {
+            g_string_append_printf(errors, "\n%s %s", vm, obstacle);
         }
     }
     if (errors->len > 0) {
@@ -501,18 +451,17 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
 /* Replaces `*overview`, and fails unless the node can enter standby mode. */
 static int check_node(const char *node, json_t **overview, char **ret_error)
 {
-    xmlDoc *plan = NULL;
     int err;
 
     /* Another node may fail or be drained during the simulation. */
-    if (!(err = collect(node, overview, ret_error)) &&
-        !(err = check_operations(*overview, node, ret_error)) &&
-        !(err = simulate(node, &plan, ret_error)) &&
-        !(err = collect(node, overview, ret_error))) {
-        err = check_guests(*overview, plan, node, ret_error);
+    if ((err = collect(node, overview, ret_error)) ||
+        (err = check_operations(*overview, node, ret_error)) ||
+        (err = check_guests(*overview, node, ret_error)) ||
+        (err = kmr_ctl_consequences_check_drain(node, ret_error)) ||
+        (err = collect(node, overview, ret_error))) {
+        return err;
     }
-    xmlFreeDoc(plan);
-    return err;
+    return check_guests(*overview, node, ret_error);
 }
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)

@@ -10,6 +10,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
@@ -17,7 +18,7 @@
 /* A longer downtime indicates that the clocks of the nodes differ. */
 #define PLAUSIBLE_DOWNTIME_S 60
 
-/* kemarid checks a real move itself, at the last moment. */
+/* A real move is checked at the last moment, by kmr_ctl_vm_move(). */
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     int err = 0;
@@ -25,7 +26,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if (op->dry_run &&
         !(err = kmr_ctl_client_call(KMR_ARGV("check-move", op->vm.name,
                                              op->args->command->name),
-                                    KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error))) {
+                                    KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error)) &&
+        !(err = kmr_ctl_consequences_check_handover(op->vm.name, ret_error))) {
         printf("Plan: %s moves from %s to %s.\n", op->vm.name, op->vm.primary,
                op->vm.standby);
     }

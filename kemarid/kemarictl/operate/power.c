@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/operation.h"
 
 static int check_start(struct kmr_ctl_operation *op, char **ret_error)
@@ -61,14 +62,15 @@ KMR_CTL_COMMAND(start) = {
 static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
+    g_autofree char *victims = NULL;
 
     if (vm->resource.enabled &&
-        kmr_ctl_vm_resource_check_dependents(&vm->resource, NULL) == -EBUSY) {
+        kmr_ctl_consequences_check_stop(vm->resource.id, &victims) == -EBUSY) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
             "other resources depend on %s; to stop them too, run: pcs "
-            "resource disable %s --wait",
-            vm->name, vm->resource.id);
+            "resource disable %s --wait%s",
+            vm->name, vm->resource.id, victims);
     }
     printf("Plan: %s %s.\n", vm->name,
            vm->resource.active ? "shuts down, and stays off" : "stays off");

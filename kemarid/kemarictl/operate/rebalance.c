@@ -3,6 +3,9 @@
  * Implements `kemarictl rebalance`. kemarid plans the moves (core/rebalance.h).
  * The command makes the first one, waits until that VM is protected again, and
  * asks for a new plan. So it can be interrupted at any time.
+ *
+ * kemarid knows no constraints. The VMs that one binds are left out of its
+ * plan, and their standbys go where Pacemaker could promote them.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -13,21 +16,58 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/move.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
+struct rebalance {
+    json_t *bound;   /* the names of the VMs that kemarid must not move */
+    json_t *aligned; /* the remaining moves that the constraints call for */
+};
 
 /* Replaces `*plan`. */
-static int refresh_plan(json_t **plan, char **ret_error)
+static int refresh_plan(const struct rebalance *state, json_t **plan,
+                        char **ret_error)
 {
+    g_autoptr(GString) bound = g_string_new("bound=");
+    json_t *item;
+    size_t i;
     int err;
 
+    json_array_foreach(state->bound, i, item) {
+        g_string_append_printf(bound, " %s", json_string_value(item));
+    }
     g_clear_pointer(plan, json_decref);
-    err = kmr_ctl_client_call(KMR_ARGV("rebalance"), KMR_CTL_CLIENT_WAIT_MS,
-                              plan, ret_error);
+    err = kmr_ctl_client_call(KMR_ARGV("rebalance", bound->str),
+                              KMR_CTL_CLIENT_WAIT_MS, plan, ret_error);
+    json_array_foreach(state->aligned, i, item) {
+        json_array_insert(json_object_get(*plan, "moves"), i, item);
+    }
     return kmr_ctl_error_prefix(ret_error, err, "cannot rebalance: ");
+}
+
+/* Leaves out the first VM whose handover is refused. Returns false if none is. */
+static bool bind_refused(struct rebalance *state, const json_t *plan)
+{
+    const json_t *move;
+    size_t i;
+
+    json_array_foreach(json_object_get(plan, "moves"), i, move) {
+        json_t *vm = json_object_get(move, "vm");
+        g_autofree char *refusal = NULL;
+
+        if (kmr_ctl_json_is(move, "role", "primary") &&
+            !kmr_ctl_json_contains(state->bound, vm) &&
+            kmr_ctl_consequences_check_handover(json_string_value(vm),
+                                                &refusal) != 0) {
+            puts(refusal);
+            json_array_append(state->bound, vm);
+            return true;
+        }
+    }
+    return false;
 }
 
 static void print_nodes(const json_t *plan)
@@ -127,15 +167,17 @@ static json_t *first_move(const json_t *plan)
 static int lock_and_move(struct kmr_ctl_operation *op, GHashTable *made,
                          const json_t *move, char **ret_error)
 {
+    struct rebalance *state = op->state;
     json_auto_t *plan = NULL;
     int err;
 
     op->vm.name = kmr_ctl_json_str(move, "vm");
     if (!(err = kmr_ctl_operation_lock(op, ret_error)) &&
-        !(err = refresh_plan(&plan, ret_error)) &&
+        !(err = refresh_plan(state, &plan, ret_error)) &&
         json_equal(move, first_move(plan)) &&
         !(err = note_move(made, op->vm.name, move, ret_error))) {
         err = make_move(&op->vm, move, ret_error);
+        json_array_remove(state->aligned, 0);
     }
     kmr_ctl_operation_unlock(op);
     op->vm.name = NULL;
@@ -159,9 +201,20 @@ static void print_plan(const json_t *plan)
 /* A real run plans again after each move. */
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
+    struct rebalance *state = op->state;
     json_auto_t *plan = NULL;
-    int err = refresh_plan(&plan, ret_error);
+    int err;
 
+    state->bound = json_array();
+    state->aligned = json_array();
+    err = kmr_ctl_consequences_place_standbys(state->bound, state->aligned,
+                                              ret_error);
+    if (err) {
+        return kmr_ctl_error_prefix(ret_error, err, "cannot rebalance: ");
+    }
+    do {
+        err = refresh_plan(state, &plan, ret_error);
+    } while (!err && bind_refused(state, plan));
     if (!err && op->dry_run) {
         print_plan(plan);
     }
@@ -177,7 +230,8 @@ static int rebalance(struct kmr_ctl_operation *op, char **ret_error)
     int err = 0;
 
     while (!err && kmr_ctl_wait_next(&wait) &&
-           !(err = refresh_plan(&plan, ret_error)) && first_move(plan)) {
+           !(err = refresh_plan(op->state, &plan, ret_error)) &&
+           first_move(plan)) {
         /*
          * The VM keeps its standby here. In kemarid's queue, it would have
          * none.
@@ -195,12 +249,22 @@ static int rebalance(struct kmr_ctl_operation *op, char **ret_error)
     return err;
 }
 
+static void clear(void *data)
+{
+    struct rebalance *state = data;
+
+    json_decref(state->bound);
+    json_decref(state->aligned);
+}
+
 KMR_CTL_COMMAND(rebalance) = {
     .name = "rebalance",
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Spread the guests and standbys evenly over the nodes",
     .unprivileged = true,
     .moves_guests = true,
+    .state_size = sizeof(struct rebalance),
     .check = check,
     .run = rebalance,
+    .clear = clear,
 };

@@ -21,6 +21,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/move.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/operation.h"
@@ -159,6 +160,10 @@ static int check_pair(const struct kmr_ctl_operation *op, char **ret_error)
     if ((!runs_target(op, "standby") || !runs_target(op, "primary")) &&
         !kmr_ctl_pair_status_network_is_pending(vm->pair) &&
         (err = check_handover(vm, ret_error))) {
+        return err;
+    }
+    if (!runs_target(op, "primary") &&
+        (err = kmr_ctl_consequences_check_handover(vm->name, ret_error))) {
         return err;
     }
     /* The node of each QEMU that is replaced has to admit a new standby. */

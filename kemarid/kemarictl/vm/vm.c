@@ -7,11 +7,13 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
 
@@ -21,6 +23,7 @@
 #define SETTLE_TIMEOUT_MS 15000u
 #define REPLICA_FILE KMR_LOCALSTATEDIR "/lib/kemari/%s.replica"
 #define STUCK_TIMEOUT_MS 60000u
+#define EXPLAIN_INTERVAL_MS 10000u
 #define HANDOVER_TIMEOUT_MS 25000 /* kemarid gives up first. */
 #define COPY(member, text) g_strlcpy(member, text, sizeof(member))
 
@@ -312,6 +315,8 @@ int kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm, char **ret_error)
 int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = RESOURCE_TIMEOUT_MS };
+    uint64_t explained_ms = kmr_now_ms();
+    g_autofree char *unplanned = NULL;
     const char *obstacle = "";
     int err;
 
@@ -326,9 +331,17 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
         if (vm->resource.running) {
             return 0;
         }
+        if (vm->primary[0]) {
+            g_clear_pointer(&unplanned, g_free);
+        } else if (kmr_now_ms() >= explained_ms + EXPLAIN_INTERVAL_MS) {
+            g_free(unplanned);
+            unplanned = kmr_ctl_consequences_explain_no_boot(vm->resource.id);
+            explained_ms = kmr_now_ms();
+        }
         obstacle = kmr_ctl_json_is(vm->pair, "reason_code", "blocked")
                        ? kmr_ctl_pair_status_reason(vm->pair)
                    : vm->resource.failure[0] ? vm->resource.failure
+                   : unplanned               ? unplanned
                    : vm->resource.active     ? ""
                                          : "Pacemaker has not started it yet";
         /* A boot may take long, but a lasting obstacle needs a person. */
@@ -404,9 +417,13 @@ int kmr_ctl_vm_move(struct kmr_ctl_vm *vm, const char *request,
     struct kmr_ctl_wait wait = { .timeout_ms = HANDOVER_TIMEOUT_MS,
                                  .interval_ms = 50 };
     g_autofree char *before = g_strdup(vm->instance);
-    int err = kmr_ctl_client_call(KMR_ARGV(request, vm->name),
-                                  HANDOVER_TIMEOUT_MS, NULL, ret_error);
+    int err = kmr_ctl_consequences_check_handover(vm->name, ret_error);
 
+    if (err) {
+        return err;
+    }
+    err = kmr_ctl_client_call(KMR_ARGV(request, vm->name), HANDOVER_TIMEOUT_MS,
+                              NULL, ret_error);
     if (err) {
         return kmr_ctl_error_prefix(ret_error, err,
                                     "the %s of %s failed: ", request, vm->name);

@@ -1,0 +1,122 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""kemarictl asks Pacemaker's scheduler before it moves or stops a guest."""
+
+import json
+from pathlib import Path
+from xml.etree.ElementTree import Element
+
+import pytest
+
+from kmrtest.component import cases, kemarictl, mount_tmpfs
+from kmrtest.scheduler.cib import NODES, VMS, Cib, after, colocation, location
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+TOGETHER = colocation("app", "db", "INFINITY")
+APART = colocation("app", "db", "-INFINITY")
+
+
+@pytest.fixture
+def cluster(kemarid_stub, workdir, monkeypatch, fake_command):
+    """Sets constraints, and the numbers of each running VM's two nodes."""
+    def configure(*constraints, **vms):
+        cib = Cib(workdir / "cib.xml")
+        pairs = []
+        for constraint in constraints:
+            cib.add(constraint)
+        for vm in VMS:
+            for node in NODES:
+                cib.record(vm, node, "start")
+        for vm, numbers in vms.items():
+            primary, standby = (f"node{number}" for number in numbers)
+            cib.record(vm, primary, "promote")
+            cib.set_attribute(primary, f"master-{vm}", 10000)
+            pairs.append({
+                "name": vm, "state": "protected", "voters": NODES,
+                "primary": {"node": primary}, "standby": {"node": standby},
+                "spare_plan": {"obstacle": "none"}})
+        Path("/run/stub-status.json").write_text(json.dumps({
+            "node": "node1", "quorate": True, "nodes": NODES, "pairs": pairs,
+            "members": [{"name": name, "id": number, "corosync": True,
+                         "responsive": True}
+                        for number, name in enumerate(NODES, 1)]}))
+        cib.save()
+        return cib
+
+    mount_tmpfs("/run/kemari")
+    monkeypatch.setenv("CIB_file", str(workdir / "cib.xml"))
+    monkeypatch.setenv("CIB_shadow_dir", str(workdir))
+    fake_command("corosync-quorumtool",
+                 "echo 'Total votes: 3\nQuorum: 2\n 1 1\n 2 1\n 3 1'")
+    return configure
+
+
+@pytest.mark.parametrize("command", [
+    "handover db", "handover db --dry-run", "takeover db",
+    "takeover db --dry-run", "drill db --dry-run", "drain node1 --dry-run"])
+def test_move_that_stops_another_guest_is_refused(cluster, kemarid_stub,
+                                                  command):
+    cib = cluster(after("db", "dns"), TOGETHER, after("db", "app"),
+                  db=(1, 2), app=(1, 3), dns=(3, 2))
+    before = cib.path.read_text()
+    output = kemarictl(*command.split(), status=1)
+    assert ("app would be stopped by Pacemaker, because of the constraint "
+            "app-with-db; its standby belongs on node2") in output
+    assert "dns would" not in output
+    assert cib.path.read_text() == before
+    for request in "handover", "takeover", "move":
+        assert f"\n[{request}]" not in kemarid_stub.output()
+
+
+@cases("constraint, app", together=(TOGETHER, (1, 2)), apart=(APART, (2, 3)),
+       swapped=(APART, (2, 1)), reunited=(TOGETHER, (3, 2)),
+       finite=(colocation("app", "db", "500"), (1, 3)))
+def test_harmless_move_is_allowed(cluster, constraint, app):
+    cluster(constraint, db=(1, 2), app=app)
+    assert "db moves" in kemarictl("handover", "db", "--dry-run")
+
+
+@cases("constraint, db, advice",
+       together=(TOGETHER, (1, 2), "kemarictl handover db"),
+       apart=(APART, (2, 3), "belongs on node3"),
+       banned=(location("app", "node2", "-INFINITY"), (1, 2),
+               "belongs on node3"))
+def test_refusal_names_the_next_command(cluster, constraint, db, advice):
+    cluster(constraint, db=db, app=(1, 2))
+    output = kemarictl("handover", "app", "--dry-run", status=1)
+    assert constraint.get("id") in output and advice in output
+
+
+def test_guest_of_another_agent_counts(cluster):
+    cib = cluster(Element("primitive", {"class": "ocf"}, id="old",
+                          provider="heartbeat", type="VirtualDomain"),
+                  Element("rsc_colocation", {
+                      "id": "beside", "rsc": "old", "with-rsc": "db-clone",
+                      "with-rsc-role": "Promoted", "score": "INFINITY"}),
+                  db=(1, 2))
+    cib.add(location("old", "node1", "1"))
+    cib.root.find(".//rsc_location").set("rsc", "old")
+    cib.record("old", "node1", "start")
+    cib.save()
+    output = kemarictl("handover", "db", "--dry-run", status=1)
+    assert "old would be stopped" in output and "delete beside" in output
+
+
+def test_handover_needs_no_pacemaker(cluster):
+    cluster(TOGETHER, db=(1, 2), app=(1, 3)).path.unlink()
+    output = kemarictl("handover", "db", "--dry-run")
+    assert "are not checked" in output and "db moves" in output
+
+
+def test_stop_is_refused_only_if_it_stops_more(cluster):
+    cluster(TOGETHER, db=(1, 2), app=(1, 2))
+    assert "app-with-db" in kemarictl("stop", "db", "--dry-run", status=1)
+    assert "shuts down" in kemarictl("stop", "app", "--dry-run")
+
+
+def test_rebalance_moves_a_standby_to_its_colocation(cluster):
+    cluster(TOGETHER, db=(1, 2), app=(1, 3))
+    assert ("Would move the standby of app from node3 to node2"
+            in kemarictl("rebalance", "--dry-run"))
+    cluster(TOGETHER, db=(1, 2), app=(1, 2))
+    assert "Would move" not in kemarictl("rebalance", "--dry-run")
