@@ -8,7 +8,9 @@
 #include <string.h>
 
 #include <glib.h>
+#include <libxml/parser.h>
 
+#include "cluster/fence_devices.h"
 #include "cluster/fencer_compat.h"
 #include "common/clock.h"
 #include "common/loop.h"
@@ -18,6 +20,9 @@
 #define BACKOFF_MAX_MS 5000
 #define HISTORY_TIMEOUT_S 10
 #define TEXT_MAX 256
+#define CIB_QUERY "timeout -s KILL 10 cibadmin --query --scope configuration"
+/* The fencer names this executioner after `stonith_admin --confirm`. */
+#define CONFIRMED_BY "a human"
 
 struct kmr_fencewatch {
     struct kmr_fencewatch_ops ops;
@@ -26,7 +31,8 @@ struct kmr_fencewatch {
     char *reason; /* last reported error, or ""; used by the loop only */
 
     /* Only the fencer thread uses the remaining members. */
-    GStrv fabric;        /* fabric fencing devices, or NULL */
+    char *fabric;        /* further fabric fencing devices */
+    xmlDoc *config;      /* the CIB's last known configuration, or NULL */
     GQueue seen;         /* keys of reported completions, the newest first */
     GHashTable *pending; /* targets whose fencing start was reported */
     bool lost, reread;   /* The connection broke; the history changed. */
@@ -83,7 +89,8 @@ static void free_watch(void *owner, void *payload)
     (void)payload;
     g_queue_clear_full(&watch->seen, g_free);
     g_hash_table_unref(watch->pending);
-    g_strfreev(watch->fabric);
+    g_free(watch->fabric);
+    xmlFreeDoc(watch->config);
     g_free(watch->reason);
     g_free(watch);
 }
@@ -96,39 +103,49 @@ static bool is_power_action(const char *action)
            (strcmp(action, "reboot") == 0 || strcmp(action, "off") == 0);
 }
 
-/* Returns true if no fabric device can fence `target`. A notification does not
- * name the device that was used, so only this proves that power was cut. */
-static bool has_only_power_devices(struct kmr_fencewatch *watch, stonith_t *st,
-                                   const char *target)
+/* If the CIB does not answer, its last known configuration stays. */
+static void read_config(struct kmr_fencewatch *watch)
 {
-    stonith_key_value_t *devices = NULL;
-    bool ret = true;
+    g_auto(GStrv) argv = g_strsplit(CIB_QUERY, " ", -1);
+    g_autofree char *out = NULL, *errors = NULL;
+    xmlDoc *doc = NULL;
+    int status;
 
-    if (!watch->fabric) {
-        return true;
+    /* These flags select posix_spawn(). A fork() would stall the main loop. */
+    if (g_spawn_sync(NULL, argv, NULL,
+                     G_SPAWN_SEARCH_PATH | G_SPAWN_LEAVE_DESCRIPTORS_OPEN, NULL,
+                     NULL, &out, &errors, &status, NULL) &&
+        status == 0) {
+        doc = xmlReadDoc(BAD_CAST out, NULL, NULL,
+                         XML_PARSE_NONET | XML_PARSE_NOERROR);
     }
-    if (st->cmds->query(st, st_opt_sync_call, target, &devices,
-                        HISTORY_TIMEOUT_S) <= 0) {
-        return false;
+    if (doc) {
+        xmlFreeDoc(watch->config);
+        watch->config = doc;
     }
-    for (stonith_key_value_t *d = devices; d; d = d->next) {
-        if (d->value &&
-            g_strv_contains((const char **)watch->fabric, d->value)) {
-            ret = false;
-        }
-    }
-    stonith_key_value_freeall(devices, 1, 1);
-    return ret;
+}
+
+/* The fencer does not name the device that it has used. So a success proves
+ * that power was cut only if no other success is possible. */
+static bool proves_power_cut(const struct kmr_fencewatch *watch,
+                             const char *target)
+{
+    g_autofree char *fabric =
+        kmr_fence_devices_find_fabric(xmlDocGetRootElement(watch->config),
+                                      target, watch->fabric);
+
+    return watch->config && !fabric;
 }
 
 /* Completes `event` and posts a copy to the event loop. */
-static void report(struct kmr_fencewatch *watch, stonith_t *st,
-                   const char *target, const char *action,
+static void report(struct kmr_fencewatch *watch, const char *target,
+                   const char *action, const char *executioner,
                    struct kmr_fence_event *event)
 {
     g_strlcpy(event->target, target, sizeof(event->target));
     g_strlcpy(event->action, action, sizeof(event->action));
-    event->power = event->ok && has_only_power_devices(watch, st, target);
+    event->power = event->ok && (g_strcmp0(executioner, CONFIRMED_BY) == 0 ||
+                                 proves_power_cut(watch, target));
     kmr_loop_post(watch, handle_fenced, g_memdup2(event, sizeof(*event)));
 }
 
@@ -173,6 +190,7 @@ static bool remember(struct kmr_fencewatch *watch, const stonith_history_t *h)
 static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
 {
     stonith_history_t *list = NULL, *newest = NULL;
+    bool has_config = false;
     unsigned n = 0;
     int rc =
         st->cmds->history(st, st_opt_sync_call, NULL, &list, HISTORY_TIMEOUT_S);
@@ -200,14 +218,18 @@ static int read_history(struct kmr_fencewatch *watch, stonith_t *st)
             !remember(watch, h)) {
             continue;
         }
-        n++;
         if (h != newest) {
             struct kmr_fence_event event = { .ok = true, .history = true };
 
             event.completed_us = (uint64_t)h->completed * 1000000 +
                                  (uint64_t)h->completed_nsec / 1000;
-            report(watch, st, h->target, h->action, &event);
+            if (!has_config) {
+                read_config(watch);
+                has_config = true;
+            }
+            report(watch, h->target, h->action, h->delegate, &event);
         }
+        n++;
     }
     watch->notified.target[0] = watch->notified.action[0] = '\0';
     stonith_history_free(list);
@@ -221,12 +243,16 @@ static void on_fence(stonith_t *st, stonith_event_t *e)
     struct kmr_fencewatch *watch = thread_watch;
     struct kmr_fence_event event = { .completed_us = kmr_wall_us() };
 
+    (void)st;
     if (!watch || !e || !e->target || !is_power_action(e->action)) {
         return;
     }
     g_hash_table_remove(watch->pending, e->target);
     event.ok = e->result == 0;
-    report(watch, st, e->target, e->action, &event);
+    if (event.ok) {
+        read_config(watch);
+    }
+    report(watch, e->target, e->action, e->executioner, &event);
     if (event.ok) {
         watch->notified = event;
         watch->reread = true;
@@ -312,6 +338,7 @@ static int open_and_serve(struct kmr_fencewatch *watch, stonith_t *st)
     }
     if (rc >= 0) {
         kmr_loop_post(watch, handle_connection, g_strdup(""));
+        read_config(watch);
         serve(watch, st);
         kmr_loop_post(watch, handle_connection,
                       g_strdup("the fencer closed the connection"));
@@ -357,9 +384,8 @@ int kmr_fencewatch_start(const char *fabric,
 
     watch->ops = *ops;
     watch->user = user;
-    /* A list that has only separators counts as empty. */
-    watch->fabric =
-        fabric[strspn(fabric, " ,")] ? g_strsplit_set(fabric, " ,", 0) : NULL;
+    watch->fabric = g_strdup(fabric);
+    xmlInitParser(); /* This must precede any use in a thread. */
     watch->pending =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
     err = kmr_loop_thread(fencer_thread, watch);

@@ -12,7 +12,8 @@
  * measured to arrive 5 to 7 ms after the completion.
  *
  * The fencer does not say which device it used. A success counts as power
- * fencing unless a fabric fencing device could have fenced the target.
+ * fencing unless fabric devices alone could have fenced the target
+ * (fence_devices.h). An administrator's confirmation always counts.
  * fence_kemari counts as power fencing: it succeeds only after the target's
  * QEMUs are dead and the node is gone (docs/design/node-fencing.md).
  *
@@ -59,7 +60,7 @@ struct kmr_fencewatch_ops {
 
 /*
  * Starts the watch without blocking. A process can have only one, because the
- * thread runs GLib's default context. `fabric` lists the fabric fencing
+ * thread runs GLib's default context. `fabric` lists further fabric fencing
  * devices, separated by spaces or commas. `ops` is copied, and its callbacks
  * run in the event loop. Returns 0 or -errno.
  */

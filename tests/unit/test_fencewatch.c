@@ -222,24 +222,45 @@ static void test_begins(void **state)
     assert_string_equal(events[count - 1].target, "slow");
 }
 
-/* Fencing that a fabric device could have done is not power fencing. */
-static void test_fabric(void **state)
+static void restart_watch(const char *fabric)
 {
-    static const char fabric[] = "other, dev-test";
     struct kmr_fencewatch_ops ops = { on_connected, on_fenced, NULL };
 
-    (void)state;
     kmr_fencewatch_stop(watch);
     is_up = false;
     assert_int_equal(kmr_fencewatch_start(fabric, &ops, NULL, &watch), 0);
     assert_true(run_until(up, NULL, 10000));
     run_for(300);
+}
+
+static bool has_notification(void *arg)
+{
+    (void)arg;
+    return count > 0 && !events[count - 1].history;
+}
+
+static bool counts_as_power(const char *command)
+{
     count = 0;
-    assert_int_equal(sh("stonith_admin --fence node8 -t 10"), 0);
-    wanted = 1;
-    assert_true(run_until(has_events, NULL, 3000));
-    assert_true(events[0].ok);
-    assert_false(events[0].power);
+    assert_int_equal(sh(command), 0);
+    assert_true(run_until(has_notification, NULL, 10000));
+    assert_true(events[count - 1].ok);
+    return events[count - 1].power;
+}
+
+/* Fencing that a fabric device could have done is not power fencing. */
+static void test_fabric(void **state)
+{
+    (void)state;
+    restart_watch("");
+    assert_int_equal(sh("sed -i s/fence_kemari_test/fence_scsi/ $CIB_file"), 0);
+    assert_false(counts_as_power("stonith_admin --fence node8 -t 10"));
+    assert_true(counts_as_power("stonith_admin --confirm node9"));
+    assert_int_equal(sh("sed -i s/fence_scsi/fence_kemari_test/ $CIB_file"), 0);
+    assert_true(counts_as_power("stonith_admin --fence node8 -t 10"));
+
+    restart_watch("other, dev-test");
+    assert_false(counts_as_power("stonith_admin --fence node8 -t 10"));
 }
 
 int main(void)

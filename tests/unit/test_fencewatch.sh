@@ -117,5 +117,10 @@ EOF
 chmod +x "$KMR_TMP/start" "$KMR_TMP/stop"
 export FENCER_START=$KMR_TMP/start FENCER_STOP=$KMR_TMP/stop
 "$FENCER_START"
+# The watch looks up the kind of each device in the CIB.
+export CIB_file=$KMR_TMP/cib.xml
+cibadmin --empty >"$CIB_file"
+cibadmin --create --scope resources --xml-text \
+    '<primitive id="dev-test" class="stonith" type="fence_kemari_test"/>'
 shift
 "$@" || { rc=$?; tail -40 "$KMR_TMP/fenced.log"; exit $rc; }
