@@ -393,8 +393,8 @@ static void read_key(struct kmr_cpg *cpg)
     } else if (!cpg->keys.present) {
         qb_log(LOG_WARNING,
                "the cluster has no key (%s): any member of the group "
-               "haclient can forge kemarid's messages, and replication "
-               "streams are not encrypted; run corosync-keygen and copy the "
+               "haclient can forge kemarid's messages, and tls = auto "
+               "allows no standby; run corosync-keygen and copy the "
                "key to all nodes",
                path);
     }
@@ -540,6 +540,11 @@ void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms)
 const struct kmr_hmac_keys *kmr_cpg_keys(const struct kmr_cpg *cpg)
 {
     return &cpg->keys;
+}
+
+bool kmr_cpg_awaits_key(const struct kmr_cpg *cpg)
+{
+    return cpg->next.present;
 }
 
 bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,

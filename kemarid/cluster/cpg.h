@@ -63,6 +63,9 @@ void kmr_cpg_check_key(struct kmr_cpg *cpg, uint64_t now_ms);
 /* Returns the currently valid keys, which belong to `cpg`. */
 const struct kmr_hmac_keys *kmr_cpg_keys(const struct kmr_cpg *cpg);
 
+/* Returns true if the key file has a key that some node still lacks. */
+bool kmr_cpg_awaits_key(const struct kmr_cpg *cpg);
+
 /* Calls kmr_hmac_stream_key() with the current key. */
 bool kmr_cpg_stream_key(const struct kmr_cpg *cpg, const char *instance,
                         uint8_t ret_key[KMR_HMAC_KEY_BYTES]);

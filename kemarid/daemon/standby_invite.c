@@ -125,6 +125,11 @@ static void send_invitation(struct kmr_vm *vm, void *unused)
         refuse(vm, reason);
         return;
     }
+    if (kmr_stream_setup_lacks_key(vm->daemon)) {
+        refuse(vm, "the cluster has no key to encrypt the guest's memory; run: "
+                   "kemarictl doctor");
+        return;
+    }
     if (kmr_domxml_tpm(root) && !kmr_stream_setup_has_tls(vm)) {
         refuse(vm, "the keys of a TPM are replicated only over TLS; see "
                    "[replication] tls in kemari.conf");

@@ -8,6 +8,7 @@
 #include <glib.h>
 
 #include "cluster/cpg.h"
+#include "cluster/hmac.h"
 #include "core/text.h"
 #include "hypervisor/stream_address.h"
 #include "hypervisor/streamkey.h"
@@ -77,6 +78,9 @@ int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
     int err;
 
     *ret_kind = NULL;
+    if (kmr_stream_setup_lacks_key(vm->daemon)) {
+        return -ENOKEY;
+    }
     if (!kmr_stream_setup_has_tls(vm)) {
         return 0;
     }
@@ -105,11 +109,11 @@ int kmr_stream_setup_tls(struct kmr_vm *vm, const char *instance,
 
 bool kmr_stream_setup_has_tls(const struct kmr_vm *vm)
 {
-    uint8_t key[KMR_STREAMKEY_BYTES];
-    bool has_key = kmr_cpg_stream_key(vm->daemon->cpg, vm->pair.instance, key);
+    return vm->daemon->config.tls != KMR_TLS_NO;
+}
 
-    explicit_bzero(key, sizeof(key));
-    return vm->daemon->config.tls == KMR_TLS_AUTO
-               ? has_key
-               : vm->daemon->config.tls != KMR_TLS_NO;
+bool kmr_stream_setup_lacks_key(const struct kmr_daemon *daemon)
+{
+    return daemon->config.tls == KMR_TLS_AUTO &&
+           (!daemon->cpg || !kmr_cpg_keys(daemon->cpg)->present);
 }
