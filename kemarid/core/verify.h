@@ -62,8 +62,9 @@ struct kmr_verify_run {
 struct kmr_verify_status {
     struct kmr_verify_run run;
     uint64_t verified_s; /* The end of the last comparison; since 1970, or 0. */
-    uint64_t mismatch_bytes;
-    bool due; /* An automatic comparison has yet to complete. */
+    uint64_t mismatch_bytes; /* It includes `lost_bytes`. */
+    uint64_t lost_bytes;     /* No replica can supply these. */
+    bool due;                /* An automatic comparison has yet to complete. */
     char first[KMR_VERIFY_TEXT_MAX]; /* Says where one of the mismatches is. */
 };
 

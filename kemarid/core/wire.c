@@ -183,6 +183,9 @@ static void walk_verify(struct walk *walk, struct kmr_verify_status *verify)
     if (walk->version >= 19) {
         walk_bool(walk, &verify->due);
     }
+    if (walk->version >= 20) {
+        walk_u64(walk, &verify->lost_bytes);
+    }
     end_part(walk, part);
 }
 

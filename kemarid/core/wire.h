@@ -38,7 +38,7 @@
 #define KMR_WIRE_OLDEST 18  /* the version of Kemari 0.1 */
 #define KMR_WIRE_SECURE 19  /* the first with challenges and encryption */
 #define KMR_WIRE_SPARES 19  /* the first with spares */
-#define KMR_WIRE_VERSION 19
+#define KMR_WIRE_VERSION 20
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */

@@ -51,11 +51,9 @@ static char *describe(const struct kmr_disk_status *disk)
             dirty);
     }
     if (disk->state == KMR_DISK_IN_SYNC && disk->unreadable) {
-        return g_strdup_printf(
-            "%s was resynchronized except for %" PRIu64 " bytes that "
-            "are UNREADABLE on the primary; see its QEMU log for the "
-            "offsets",
-            disk->name, disk->unreadable);
+        return g_strdup_printf("%s is in sync, except for %" PRIu64
+                               " bytes that are UNREADABLE",
+                               disk->name, disk->unreadable);
     }
     if (disk->state == KMR_DISK_IN_SYNC) {
         return g_strdup_printf("%s is in sync (%s compared, %s copied)",

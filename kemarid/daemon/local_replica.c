@@ -226,7 +226,12 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     /* The known mismatches refer to the old data. */
     if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
-        kmr_mismatch_reset(vm);
+        /* Only force-boot accepts images without opening the replica. */
+        if (!meta->open && kmr_replica_is_intact(&vm->pair.disks.replica)) {
+            kmr_mismatch_keep_lost(vm);
+        } else {
+            kmr_mismatch_reset(vm);
+        }
     }
     if (opened) {
         const struct kmr_replica *old = &vm->pair.disks.replica;

@@ -34,6 +34,10 @@
 
 #define FORMAT_VERSION 1
 #define RETRY_MS 10000u /* the delay after a failed write */
+#define SECTOR_BYTES 512
+
+/* The engine's name for the "other replica" of sectors that are lost. */
+#define LOST_PREFIX "ffffffff-ffff-ffff-"
 
 struct kmr_mismatch {
     json_t *stored;  /* the file's contents; NULL until first used */
@@ -139,6 +143,32 @@ void kmr_mismatch_reset(struct kmr_vm *vm)
     store(vm, "replica", json_string(replica));
 }
 
+static bool is_lost(const json_t *entry)
+{
+    const char *replica = json_string_value(json_object_get(entry, "replica"));
+
+    return replica && g_str_has_prefix(replica, LOST_PREFIX);
+}
+
+void kmr_mismatch_keep_lost(struct kmr_vm *vm)
+{
+    json_auto_t *lost = json_array();
+    json_t *entry;
+    size_t i;
+
+    json_array_foreach(json_object_get(stored(vm), "mismatches"), i, entry) {
+        if (is_lost(entry)) {
+            json_array_append(lost, entry);
+        }
+    }
+    /* The replica keeps its ID, by which the entries name their origin. */
+    if (json_array_size(lost) > 0) {
+        store(vm, "mismatches", json_incref(lost));
+    } else {
+        kmr_mismatch_reset(vm);
+    }
+}
+
 void kmr_mismatch_store(struct kmr_vm *vm, json_t *list)
 {
     vm->pair.demand.mismatched |= json_array_size(list) > 0;
@@ -206,6 +236,21 @@ int kmr_mismatch_restore(struct kmr_vm *vm)
     return text ? kmr_qemu_monitor_send(vm, text, on_restored) : -ENOMEM;
 }
 
+/* Returns the size of the entry's sectors, and advances `offset` to the first. */
+static json_int_t measure_sectors(const json_t *entry, json_int_t *offset)
+{
+    const char *text = json_string_value(json_object_get(entry, "sectors"));
+    gsize size = 0;
+    g_autofree guchar *bits = g_base64_decode(text ? text : "", &size);
+    json_int_t bytes = 0;
+
+    for (gsize i = 0; i < size * 8; i++) {
+        bytes += (bits[i / 8] >> i % 8) & 1 ? SECTOR_BYTES : 0;
+        *offset += bytes == 0 ? SECTOR_BYTES : 0;
+    }
+    return bytes;
+}
+
 void kmr_mismatch_status(const struct kmr_vm *vm, struct kmr_verify_status *ret)
 {
     json_int_t lowest = INT64_MAX, offset, bytes;
@@ -225,12 +270,19 @@ void kmr_mismatch_status(const struct kmr_vm *vm, struct kmr_verify_status *ret)
                         &offset, "bytes", &bytes) != 0) {
             continue;
         }
+        if (is_lost(entry)) {
+            bytes = measure_sectors(entry, &offset);
+            /* A lost sector is named in preference to a mismatch. */
+            lowest = ret->lost_bytes ? lowest : INT64_MAX;
+            ret->lost_bytes += (uint64_t)bytes;
+        }
         ret->mismatch_bytes += (uint64_t)bytes;
         /*
          * Find the lowest offset. An entry without "sectors" has none: it sums
          * up the blocks that did not fit into the engine's list.
          */
-        if (json_object_get(entry, "sectors") && offset < lowest) {
+        if (json_object_get(entry, "sectors") && offset < lowest &&
+            (is_lost(entry) || !ret->lost_bytes)) {
             lowest = offset;
             snprintf(ret->first, sizeof(ret->first), "byte %lld of %.40s",
                      offset, kmr_text_is_name(disk) ? disk : "a disk");
@@ -242,6 +294,16 @@ char *kmr_mismatch_text(const char *vm, const struct kmr_verify_status *status)
 {
     if (status->mismatch_bytes == 0) {
         return g_strdup("");
+    }
+    if (status->lost_bytes > 0) {
+        return g_strdup_printf(
+            "%" PRIu64
+            " bytes are UNREADABLE, from %s%s; let the guest rewrite "
+            "them, or see: kemarictl restore --help",
+            status->lost_bytes, status->first,
+            status->mismatch_bytes > status->lost_bytes
+                ? ", and the replicas also differ"
+                : "");
     }
     return g_strdup_printf("the replicas differ in %" PRIu64 " KiB%s%s; choose "
                            "the good one: kemarictl verify %s --keep=NODE",
@@ -256,14 +318,15 @@ json_t *kmr_mismatch_json(const char *vm,
     const struct kmr_verify_run *run = &status->run;
     g_autofree char *text = kmr_mismatch_text(vm, status);
 
-    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:o, s:I, s:I, s:o}",
+    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:o, s:I, s:I, s:I, s:o}",
                      "state", kmr_verify_state_text(run->state), "repair",
                      run->repair, "total", (json_int_t)run->total, "done",
                      (json_int_t)run->done, "skipped", (json_int_t)run->skipped,
                      "requests", (json_int_t)run->requests, "error",
                      kmr_json_text(run->error), "verified",
                      (json_int_t)status->verified_s, "mismatch_bytes",
-                     (json_int_t)status->mismatch_bytes, "mismatch",
+                     (json_int_t)status->mismatch_bytes, "lost_bytes",
+                     (json_int_t)status->lost_bytes, "mismatch",
                      kmr_json_text(text));
 }
 

@@ -359,13 +359,14 @@ static json_t *members_json(const struct kmr_daemon *daemon)
 
         if (member->nodeid && member->name[0]) {
             json_array_append_new(
-                members, json_pack("{s:o, s:I, s:b, s:b, s:b}", "name",
-                                   kmr_json_text(member->name), "id",
-                                   (json_int_t)member->nodeid, "corosync",
-                                   member->up, "responsive",
-                                   is_responsive(daemon, member), "vote_only",
-                                   member->releases.known &&
-                                       member->releases.count == 0));
+                members,
+                json_pack("{s:o, s:I, s:b, s:b, s:i, s:b}", "name",
+                          kmr_json_text(member->name), "id",
+                          (json_int_t)member->nodeid, "corosync", member->up,
+                          "responsive", is_responsive(daemon, member),
+                          "protocol", member->latest, "vote_only",
+                          member->releases.known &&
+                              member->releases.count == 0));
         }
     }
     return members;

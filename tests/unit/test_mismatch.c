@@ -87,6 +87,33 @@ static void list_is_dirty_after_a_failed_write(void **state)
     assert_true(kmr_mismatch_is_clean(&vm));
 }
 
+/* The second entry has the sectors 3 and 4 of its block. */
+static void lost_sectors_are_named_and_outlast_a_forced_boot(void **state)
+{
+    json_auto_t *list =
+        json_pack("[{s:s, s:s, s:i, s:i, s:s}, {s:s, s:s, s:i, s:i, s:s}]",
+                  "disk", "vda", "replica",
+                  "5b0e3c52-1f0a-4d57-9f51-0c5d0b8f3a11", "offset", 0, "bytes",
+                  65536, "sectors", "/////////////////////w==", "disk", "vdb",
+                  "replica", "ffffffff-ffff-ffff-9f51-0c5d0b8f3a11", "offset",
+                  65536, "bytes", 65536, "sectors", "GAAAAAAAAAAAAAAAAAAAAA==");
+    struct kmr_verify_status status;
+
+    (void)state;
+    vm.pair.consensus.record.replicated = true;
+    kmr_mismatch_reset(&vm);
+    kmr_mismatch_store(&vm, list);
+    kmr_mismatch_status(&vm, &status);
+    assert_int_equal(status.lost_bytes, 1024);
+    assert_int_equal(status.mismatch_bytes, 65536 + 1024);
+    assert_string_equal(status.first, "byte 67072 of vdb");
+
+    kmr_mismatch_keep_lost(&vm);
+    kmr_mismatch_status(&vm, &status);
+    assert_int_equal(status.lost_bytes, 1024);
+    assert_int_equal(status.mismatch_bytes, 1024);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -94,6 +121,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(list_is_dirty_until_the_last_write_ends),
         TEST(list_is_dirty_after_a_failed_write),
+        TEST(lost_sectors_are_named_and_outlast_a_forced_boot),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -28,6 +28,7 @@
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
 
 #define CHAIN_MAX 14u /* backups in a chain */
 #define KEEP_MAX 10000u
@@ -106,6 +107,12 @@ int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
     const char *xml;
     int err;
 
+    /* Only QEMU knows that the image has old data in place of a lost sector. */
+    if (!vm->primary[0] && kmr_ctl_pair_status_has_lost(vm->pair)) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s is not backed up: %s",
+                                 vm->name,
+                                 kmr_ctl_pair_status_mismatch(vm->pair));
+    }
     if ((err = kmr_ctl_vm_check_data(vm, ret_error)) ||
         (err = kmr_ctl_backup_check_store(store, ret_error)) ||
         (vm->runs_here &&
@@ -305,6 +312,10 @@ int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
                    : copy_stopped(&op->vm, path, link, ret_error)) ||
         (err = kmr_ctl_backup_store_commit(path, parent, &final, ret_error))) {
         kmr_ctl_backup_store_clean(store);
+        if (kmr_ctl_pair_status_has_lost(op->vm.pair)) {
+            kmr_ctl_error_prefix(ret_error, err, "%s; ",
+                                 kmr_ctl_pair_status_mismatch(op->vm.pair));
+        }
         return kmr_ctl_error_prefix(ret_error, err,
                                     "%s was not backed up: ", vm);
     }

@@ -239,7 +239,7 @@ static void print_vms(const json_t *pairs)
                      (double)kmr_ctl_json_int(pair, "used_percent") / 100);
     }
     print_family("kemari_vm_unreadable_bytes", "gauge",
-                 "Size of the sectors that the last resync could not read.");
+                 "Size of the sectors that no replica can supply.");
     json_array_foreach(pairs, i, pair) {
         print_sample("kemari_vm_unreadable_bytes", pair, NULL, NULL,
                      (double)kmr_ctl_pair_status_unreadable_bytes(pair));

@@ -93,8 +93,16 @@ const char *kmr_ctl_pair_status_mismatch(const json_t *pair);
 /* Returns the progress of the online verification, from 0 to 100. */
 int kmr_ctl_pair_status_verify_percent(const json_t *pair);
 
-/* Returns the bytes that the last resync could not read, on all disks. */
+/* Returns the bytes that a resync could not read, on all disks. */
 long long kmr_ctl_pair_status_unreadable_bytes(const json_t *pair);
+
+/* Returns true if the VM, running or not, has sectors that no replica has. */
+static inline bool kmr_ctl_pair_status_has_lost(const json_t *pair)
+{
+    const json_t *verify = json_object_get(pair, "verify");
+
+    return json_integer_value(json_object_get(verify, "lost_bytes")) > 0;
+}
 
 /* Returns why a protected VM would wait forever for a dead host, or "". */
 const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair);

@@ -42,6 +42,7 @@
 #include "heartbeat.h"
 #include "iothreads.h"
 #include "journal.h"
+#include "mismatch.h"
 #include "output.h"
 #include "overload.h"
 #include "poweroff.h"
@@ -454,6 +455,9 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
                 kemari_disks_are_settled()) {
                 c->flags |= KEMARI_CKPT_EQUAL;
             }
+        }
+        if (!kemari_primary.resync && kemari_mismatch_pack()) {
+            c->flags |= KEMARI_CKPT_MISMATCHES;
         }
         /*
          * Add the journal's records to this checkpoint, except in two cases:

@@ -138,6 +138,10 @@ static bool compare_block(KemariBlock *block, unsigned i)
     int64_t bytes = MIN(KEMARI_BLOCK_SIZE, disk->size - offset);
     bool readable = !kemari_digest_is_unreadable(digest);
 
+    /* One side or both cannot read it, and that is already reported. */
+    if (kemari_mismatch_has_lost(disk, offset)) {
+        return false;
+    }
     if (readable && !memcmp(digest, &scan.theirs.digests[i], sizeof(*digest))) {
         kemari_mismatch_equal(disk, offset, bytes);
         return false;

@@ -117,7 +117,10 @@ static void disk_removed(Notifier *notifier, void *data)
     KemariDisk *disk = container_of(notifier, KemariDisk, removed);
 
     notifier_remove(notifier);
-    disk->blk = NULL;
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        disk->blk = NULL;
+        disk->node = NULL;
+    }
     kemari_extents_disk_removed();
 }
 
@@ -181,6 +184,7 @@ static KemariDisk *get_disk(BlockBackend *blk)
     disk = g_new0(KemariDisk, 1);
     disk->blk = blk;
     disk->index = UINT_MAX;
+    disk->bad = g_array_new(false, false, sizeof(KemariBadSector));
     disk->name = g_strdup(kemari_blk_name(blk));
     disk->key = object_get_canonical_path(OBJECT(blk_get_attached_dev(blk)));
     disk->removed.notify = disk_removed;
@@ -234,16 +238,6 @@ bool kemari_disks_attach(bool standby, Error **errp)
         g_ptr_array_add(disks, get_disk(blk));
     }
     g_ptr_array_sort(disks, compare_keys);
-    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
-        for (unsigned i = 0; i < disks->len; i++) {
-            KemariDisk *disk = disks->pdata[i];
-
-            disk->index = i;
-            disk->n_failed_writes = 0;
-            disk->flush_failed = false;
-        }
-        kemari_mismatch_renumber();
-    }
     for (unsigned i = 0; i < disks->len; i++) {
         KemariDisk *disk = disks->pdata[i];
 
@@ -255,11 +249,25 @@ bool kemari_disks_attach(bool standby, Error **errp)
         stat64_set(&disk->done, 0);
         stat64_set(&disk->resumed, 0);
         stat64_set(&disk->copied, 0);
-        stat64_set(&disk->unreadable, 0);
     }
-    g_free(kemari_disks.disk);
-    kemari_disks.n = disks->len;
-    kemari_disks.disk = (KemariDisk **)g_ptr_array_steal(disks, NULL);
+    /* A read in an iothread may look for lost sectors at any time. */
+    bdrv_graph_rdlock_main_loop();
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        for (unsigned i = 0; i < disks->len; i++) {
+            KemariDisk *disk = disks->pdata[i];
+
+            disk->index = i;
+            disk->node = bdrv_skip_filters(blk_bs(disk->blk));
+            disk->n_failed_writes = 0;
+            disk->flush_failed = false;
+            g_array_set_size(disk->bad, 0);
+        }
+        kemari_mismatch_renumber();
+        g_free(kemari_disks.disk);
+        kemari_disks.n = disks->len;
+        kemari_disks.disk = (KemariDisk **)g_ptr_array_steal(disks, NULL);
+    }
+    bdrv_graph_rdunlock_main_loop();
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
         kemari_extents_attach();
     }
@@ -311,6 +319,14 @@ void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
 
     if (ret < 0 && disk->n_failed_writes++ < KEMARI_MAX_FAILED_WRITES) {
         disk->failed_writes[disk->n_failed_writes - 1] = span;
+    }
+    /* A sector that the guest has rewritten is no longer bad. */
+    for (unsigned i = disk->bad->len; ret >= 0 && i--;) {
+        int64_t at = g_array_index(disk->bad, KemariBadSector, i).offset;
+
+        if (at >= offset && at + disk->sector_size <= offset + bytes) {
+            g_array_remove_index_fast(disk->bad, i);
+        }
     }
     kemari_change_log_add(&kemari_spare_log, span);
     kemari_change_log_add(&kemari_handover_log, span);
@@ -443,7 +459,7 @@ KemariDiskInfoList *kemari_disks_query(void)
         info->total = stat64_get(&disk->total);
         info->done = MIN(stat64_get(&disk->done), info->total);
         info->copied = stat64_get(&disk->copied);
-        info->unreadable = stat64_get(&disk->unreadable);
+        info->unreadable = kemari_mismatch_lost_bytes(disk);
 
         /* The disks are resynchronized in order, so the estimates add up. */
         done += info->done - MIN(stat64_get(&disk->resumed), info->done);

@@ -47,6 +47,13 @@
 
 typedef struct KemariEntry KemariEntry;
 
+/* A sector that the current resync has failed to read, or is reading */
+typedef struct KemariBadSector {
+    int64_t offset;
+    bool failed;                /* The last attempt has failed. */
+    bool peer_has_it;           /* The peer's replica has its current data. */
+} KemariBadSector;
+
 typedef struct KemariDisk {
     /* Protected by BQL */
     BlockBackend *blk;          /* NULL after hot-unplug */
@@ -60,6 +67,8 @@ typedef struct KemariDisk {
     uint32_t sector_size;
 
     /* Protected by kemari_disks.lock */
+    BlockDriverState *node;     /* below all filters; NULL after hot-unplug */
+    GArray *bad;                /* KemariBadSector */
     uint8_t *regions;           /* write-intent bitmap: one KemariRegion each */
     size_t n_regions;
     unsigned long *skipped;     /* regions for the next resync pass */
@@ -85,7 +94,7 @@ typedef struct KemariDisk {
     uint64_t n_failed_writes;   /* in this stream; may exceed the array */
 
     /* Progress of the last resync, in bytes */
-    Stat64 total, done, copied, unreadable;
+    Stat64 total, done, copied;
     Stat64 resumed;             /* the part of @done from earlier attempts */
 } KemariDisk;
 

@@ -9,6 +9,11 @@
  * overwrite such a block until x-kemari-verify repairs it.  A sector that the
  * guest rewrites is no longer in doubt, and is replicated as usual.
  *
+ * The entry of a lost sector names its origin, the replica that could not read
+ * it.  Only the origin passes reads on to its disk, which may recover.  An
+ * older QEMU takes such an entry for a mismatch with a third replica, so it
+ * keeps and reports it.
+ *
  * The primary maintains the table, and sends it to the standby after each
  * change.  Management stores it on both hosts, and loads it at the next boot.
  *
@@ -16,9 +21,11 @@
  */
 
 #include "qemu/osdep.h"
+#include "block/lost-sectors.h"
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari.h"
 #include "qapi/util.h"
+#include "qemu/bitops.h"
 #include "qemu/bswap.h"
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
@@ -30,6 +37,7 @@
 #include "extents.h"
 #include "mismatch.h"
 #include "records.h"
+#include "resync-map.h"
 #include "state.h"
 
 /* Further blocks are only counted, in one entry for each other replica. */
@@ -40,7 +48,7 @@
 
 /* This is also the wire format, with big-endian numbers. */
 typedef struct Mismatch {
-    QemuUUID replica; /* the replica that differs from the local one */
+    QemuUUID replica; /* the one that differs from ours, or see lost_here() */
     uint64_t disk;              /* KemariDisk.index */
     uint64_t offset;
     uint64_t unlisted;          /* bytes that are only counted; 0 for a block */
@@ -90,8 +98,39 @@ bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp)
     return true;
 }
 
+/* Returns the name of the lost sectors whose origin is the local replica. */
+static QemuUUID lost_here(void)
+{
+    const uint8_t *id = local_replica()->data;
+    QemuUUID name;
+
+    stq_he_p(name.data, UINT64_MAX);
+    stq_he_p(name.data + 8, ldq_he_p(id) ^ ldq_he_p(id + 8));
+    return name;
+}
+
+static bool is_lost(const Mismatch *m)
+{
+    return !m->unlisted && ldq_he_p(m->replica.data) == UINT64_MAX;
+}
+
+static bool is_lost_here(const Mismatch *m)
+{
+    QemuUUID name = lost_here();
+
+    return is_lost(m) && qemu_uuid_is_equal(&m->replica, &name);
+}
+
+static const BdrvLostSectors lost_ops;
+
 static void table_changed(void)
 {
+    bool any_lost = false;
+
+    FOREACH_MISMATCH(m) {
+        any_lost |= is_lost(m);
+    }
+    qatomic_set(&bdrv_lost_sectors, any_lost ? &lost_ops : NULL);
     is_valid = is_unsent = true;
     kemari_disk_verify_notify();
 }
@@ -157,6 +196,160 @@ bool kemari_mismatch_add(const KemariDisk *disk, int64_t offset)
     m = m ?: &table.entry[table.n++];
     *m = (Mismatch) { peer_replica, disk->index, offset };
     memset(m->sectors, 0xff, sizeof(m->sectors));
+    table_changed();
+    return true;
+}
+
+/*
+ * Returns the first lost offset in a range, or -1.  With @elsewhere, only
+ * sectors of another origin count.
+ */
+static int64_t find_lost(const KemariDisk *disk, int64_t offset, int64_t bytes,
+                         bool elsewhere)
+{
+    int64_t first = offset + bytes;
+
+    FOREACH_MISMATCH(m) {
+        if (!is_lost(m) || !is_within(m, disk, offset, bytes) ||
+            (elsewhere && is_lost_here(m))) {
+            continue;
+        }
+        for (int64_t at = MAX(offset, m->offset);
+             at < MIN(first, m->offset + KEMARI_BLOCK_SIZE);
+             at = QEMU_ALIGN_UP(at + 1, BDRV_SECTOR_SIZE)) {
+            first = has_sector(m, at) ? at : first;
+        }
+    }
+    return first < offset + bytes ? first : -1;
+}
+
+static int64_t find_for_node(BlockDriverState *bs, int64_t offset,
+                             int64_t bytes)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        if (kemari_disks.disk[i]->node == bs) {
+            return find_lost(kemari_disks.disk[i], offset, bytes, true);
+        }
+    }
+    return -1;
+}
+
+static bool is_known_for_device(BlockBackend *blk, int64_t offset,
+                                int64_t bytes)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < kemari_disks.n; i++) {
+        if (kemari_disks.disk[i]->blk == blk) {
+            return find_lost(kemari_disks.disk[i], offset, bytes, false) >= 0;
+        }
+    }
+    return false;
+}
+
+static const BdrvLostSectors lost_ops = {
+    .find = find_for_node,
+    .is_known = is_known_for_device,
+};
+
+bool kemari_mismatch_has_lost(const KemariDisk *disk, int64_t offset)
+{
+    return find_lost(disk, QEMU_ALIGN_DOWN(offset, KEMARI_BLOCK_SIZE),
+                     KEMARI_BLOCK_SIZE, false) >= 0;
+}
+
+uint64_t kemari_mismatch_lost_bytes(const KemariDisk *disk)
+{
+    uint64_t sectors = 0;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    FOREACH_MISMATCH(m) {
+        if (is_lost(m) && m->disk == disk->index) {
+            for (unsigned i = 0; i < sizeof(m->sectors); i++) {
+                sectors += ctpop8(m->sectors[i]);
+            }
+        }
+    }
+    return sectors * BDRV_SECTOR_SIZE;
+}
+
+void kemari_mismatch_retry_lost(KemariDisk *disk, unsigned long *todo)
+{
+    FOREACH_MISMATCH(m) {
+        if (is_lost_here(m) && is_within(m, disk, 0, disk->size)) {
+            disk->regions[m->offset / KEMARI_REGION_SIZE] = KEMARI_REGION_DIRTY;
+            kemari_resync_map_invalidate(disk, m->offset, 1);
+            set_bit(m->offset / KEMARI_REGION_SIZE, todo);
+        }
+    }
+}
+
+/* Lists 512 bytes as lost here.  Returns false if the table is full. */
+static bool add_lost(const KemariDisk *disk, int64_t offset)
+{
+    unsigned i = offset % KEMARI_BLOCK_SIZE / BDRV_SECTOR_SIZE;
+    Mismatch *entry = NULL;
+
+    /* The read has failed because of that entry, not because of the disk. */
+    if (find_lost(disk, offset, 1, true) >= 0) {
+        return true;
+    }
+    FOREACH_MISMATCH(m) {
+        entry = is_lost_here(m) && is_within(m, disk, offset, 1) ? m : entry;
+    }
+    if (!entry && table.n >= MAX_LISTED) {
+        return false;
+    }
+    if (!entry) {
+        entry = &table.entry[table.n++];
+        *entry = (Mismatch) {
+            lost_here(), disk->index, QEMU_ALIGN_DOWN(offset, KEMARI_BLOCK_SIZE)
+        };
+    }
+    entry->sectors[i / 8] |= 1 << i % 8;
+    return true;
+}
+
+static bool add_bad_sector(const KemariDisk *disk, const KemariBadSector *bad)
+{
+    int64_t block = QEMU_ALIGN_DOWN(bad->offset, KEMARI_BLOCK_SIZE);
+    bool ok = true;
+
+    if (bad->peer_has_it) {
+        return find(disk, block) || kemari_mismatch_add(disk, block);
+    }
+    for (int64_t at = 0; at < disk->sector_size; at += BDRV_SECTOR_SIZE) {
+        ok = ok && add_lost(disk, bad->offset + at);
+    }
+    return ok;
+}
+
+bool kemari_mismatch_update_lost(Error **errp)
+{
+    g_autofree MismatchList *old = g_memdup2(&table, sizeof(table));
+
+    FOREACH_MISMATCH(m) {
+        if (is_lost_here(m)) {
+            *m = table.entry[--table.n];
+        }
+    }
+    for (unsigned d = 0; d < kemari_disks.n; d++) {
+        KemariDisk *disk = kemari_disks.disk[d];
+
+        for (unsigned i = 0; i < disk->bad->len; i++) {
+            KemariBadSector *bad = &g_array_index(disk->bad, KemariBadSector,
+                                                  i);
+
+            if (bad->failed && !add_bad_sector(disk, bad)) {
+                table = *old;
+                table_changed();
+                error_setg(errp, "the primary's disk '%s' can't be read, and "
+                           "more than %d blocks are damaged", disk->name,
+                           MAX_LISTED);
+                return false;
+            }
+        }
+    }
     table_changed();
     return true;
 }
@@ -282,6 +475,9 @@ static void mark_for_resync(const Mismatch *m)
 void kemari_mismatch_resolve(bool except_peers)
 {
     FOREACH_MISMATCH(m) {
+        if (is_lost(m)) {
+            continue;
+        }
         if (!except_peers) {
             mark_for_resync(m);
             drop(m);

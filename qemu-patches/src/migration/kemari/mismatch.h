@@ -11,6 +11,10 @@
  * a repair or the guest rewrites it.  After each change, the primary sends the
  * table with a checkpoint, so that it survives a takeover.
  *
+ * The table also lists "lost" sectors, which a resync could not read and the
+ * peer may lack.  Reads of them fail on all other replicas, until the guest
+ * rewrites them or a later resync can read the original.
+ *
  * Offsets and lengths are in bytes.  The peer is the other side of the current
  * stream.  The caller holds kemari_disks.lock, unless noted otherwise.
  *
@@ -45,6 +49,36 @@ bool kemari_mismatch_is_listed(const KemariDisk *disk, int64_t offset);
  * the table is full.
  */
 bool kemari_mismatch_add(const KemariDisk *disk, int64_t offset);
+
+/**
+ * kemari_mismatch_has_lost:
+ *
+ * Returns true if the block at @offset has a lost sector.
+ */
+bool kemari_mismatch_has_lost(const KemariDisk *disk, int64_t offset);
+
+/**
+ * kemari_mismatch_lost_bytes:
+ *
+ * Returns the size of the lost sectors of @disk.  Takes the lock itself.
+ */
+uint64_t kemari_mismatch_lost_bytes(const KemariDisk *disk);
+
+/**
+ * kemari_mismatch_retry_lost:
+ *
+ * Mark the regions dirty that have lost sectors of the local replica, and add
+ * them to the bitmap @todo.
+ */
+void kemari_mismatch_retry_lost(KemariDisk *disk, unsigned long *todo);
+
+/**
+ * kemari_mismatch_update_lost:
+ *
+ * After a resync, replace the lost sectors of the local replica by those in
+ * each disk's @bad.  Fails, and changes nothing, if they do not fit.
+ */
+bool kemari_mismatch_update_lost(Error **errp);
 
 /**
  * kemari_mismatch_exists:
@@ -114,7 +148,7 @@ void kemari_mismatch_renumber(void);
  * kemari_mismatch_resolve:
  *
  * Drop the entries, so that the next resync overwrites those blocks.  With
- * @except_peers, keep the entries for the current peer.
+ * @except_peers, keep the entries for the current peer.  Lost sectors stay.
  */
 void kemari_mismatch_resolve(bool except_peers);
 
@@ -129,7 +163,8 @@ bool kemari_mismatch_check_resync(Error **errp);
  * kemari_mismatch_pack:
  *
  * Copy the table for kemari_mismatch_send().  Returns false if the standby
- * does not need it.  Takes the lock itself.
+ * does not need it.  Called before the journal is cut, so that the table does
+ * not reflect a write that the checkpoint lacks.  Takes the lock itself.
  */
 bool kemari_mismatch_pack(void);
 

@@ -257,9 +257,6 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         c->flags |= kemari_primary.records.headers->len ? KEMARI_CKPT_RECORDS :
                                                           0;
         c->flags |= kemari_primary.resync ? KEMARI_CKPT_UNSYNCED : 0;
-        if (!kemari_primary.resync && kemari_mismatch_pack()) {
-            c->flags |= KEMARI_CKPT_MISMATCHES;
-        }
         /* A disk that fails must stop a handover, so that waits for all. */
         if (kemari.version >= KEMARI_VERSION_BACKLOG &&
             !(c->flags & (KEMARI_CKPT_UNSYNCED | KEMARI_CKPT_FINAL)) &&

@@ -155,6 +155,7 @@ void kemari_resync_plan(KemariResync *resync)
         KemariDisk *disk = kemari_disks.disk[i];
         uint64_t total = 0, resumed = 0;
 
+        kemari_mismatch_retry_lost(disk, resync->todo[i]);
         plan_samples(resync, disk);
         if (resync->log) {
             total = plan_logged(resync, disk, ticket);

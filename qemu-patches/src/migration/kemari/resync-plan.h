@@ -73,7 +73,6 @@ struct KemariResync {
     /* After a read error, the region is read in smaller parts. */
     int64_t salvage_at, salvage_end;
     int64_t bad_block_end;      /* Read single sectors up to this offset. */
-    GArray *bad;                /* KemariBadSector */
 
     KemariRecords records;      /* the differences in the previous region */
     GQueue ahead;               /* KemariRead: the next regions of this disk */

@@ -54,19 +54,12 @@
 /* With more unreadable sectors the whole disk counts as failed. */
 #define MAX_BAD_SECTORS 1024
 
-typedef struct KemariBadSector {
-    KemariDisk *disk;
-    int64_t offset;
-    bool failed;                /* The last attempt has failed too. */
-} KemariBadSector;
-
 KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq)
 {
     KemariResync *resync = g_new0(KemariResync, 1);
 
     resync->ioc = ioc;
     resync->seq = seq;
-    resync->bad = g_array_new(false, false, sizeof(KemariBadSector));
     resync->logged = g_array_new(false, false, sizeof(KemariSpan));
     resync->todo = g_new(unsigned long *, kemari_disks.n);
     for (unsigned i = 0; i < kemari_disks.n; i++) {
@@ -83,7 +76,6 @@ void kemari_resync_free(KemariResync *resync)
         g_free(resync->todo[i]);
     }
     g_free(resync->todo);
-    g_array_unref(resync->bad);
     g_array_unref(resync->logged);
     g_clear_pointer(&resync->flush, g_atomic_rc_box_release);
     kemari_records_destroy(&resync->records);
@@ -292,7 +284,8 @@ static bool should_send(KemariResync *resync, KemariDisk *disk, int64_t offset,
               !kemari_journal_is_writing(disk, offset, KEMARI_BLOCK_SIZE);
     *found |= resync->use_extents &&
               !kemari_extents_is_marked(disk, resync->region) &&
-              !kemari_mismatch_is_listed(disk, offset);
+              !kemari_mismatch_is_listed(disk, offset) &&
+              !kemari_mismatch_has_lost(disk, offset);
     if (!resync->use_bitmap ||
         disk->regions[resync->region] != KEMARI_REGION_CLEAN) {
         return true;
@@ -346,71 +339,112 @@ static bool is_clean(KemariDisk *disk, size_t region)
     return disk->regions[region] == KEMARI_REGION_CLEAN;
 }
 
-/*
- * The error may be transient, so a sector is given up only after a second
- * pass.
- */
-static bool note_bad_sector(KemariResync *resync, const KemariRead *read,
-                            Error **errp)
+/* Returns the entry for @offset, or NULL.  Called with the lock held. */
+static KemariBadSector *find_bad_sector(KemariDisk *disk, int64_t offset)
 {
-    KemariBadSector sector = { read->disk, read->offset, true };
-
-    for (unsigned i = 0; i < resync->bad->len; i++) {
-        KemariBadSector *bad = &g_array_index(resync->bad, KemariBadSector, i);
-
-        if (bad->disk == sector.disk && bad->offset == sector.offset) {
-            bad->failed = true;
-            return true;
+    for (unsigned i = 0; i < disk->bad->len; i++) {
+        if (g_array_index(disk->bad, KemariBadSector, i).offset == offset) {
+            return &g_array_index(disk->bad, KemariBadSector, i);
         }
     }
-    if (resync->bad->len == MAX_BAD_SECTORS) {
+    return NULL;
+}
+
+/*
+ * Lists a sector before it is read, so that a write in the meantime removes it.
+ * Returns true if it was not yet listed.
+ */
+static bool watch_sector(KemariResync *resync, KemariDisk *disk, int64_t offset)
+{
+    KemariBadSector sector = { offset };
+    int64_t bytes = BDRV_SECTOR_SIZE;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (find_bad_sector(disk, offset)) {
+        return false;
+    }
+    sector.peer_has_it =
+        !kemari_mismatch_has_lost(disk, offset) &&
+        (kemari_mismatch_protects(disk, offset, &bytes) ||
+         (resync->use_bitmap &&
+          disk->regions[resync->region] == KEMARI_REGION_CLEAN) ||
+         (resync->use_extents &&
+          !kemari_extents_is_marked(disk, resync->region)));
+    g_array_append_val(disk->bad, sector);
+    return true;
+}
+
+/*
+ * Notes the result of reading a watched sector.  An error may be transient, so
+ * a sector that @is_new is given up only after another pass.
+ */
+static bool note_sector(KemariResync *resync, const KemariRead *read,
+                        bool is_new, Error **errp)
+{
+    KemariDisk *disk = read->disk;
+    KemariBadSector *bad;
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    bad = find_bad_sector(disk, read->offset);
+    if (!bad) {
+        return true;
+    }
+    if (read->ret >= 0) {
+        g_array_remove_index_fast(disk->bad,
+                                  bad - (KemariBadSector *)disk->bad->data);
+        return true;
+    }
+    if (disk->bad->len > MAX_BAD_SECTORS) {
         error_setg_errno(errp, -read->ret, "the primary's disk '%s' can't be "
-                         "read in more than %d sectors", read->disk->name,
+                         "read in more than %d sectors", disk->name,
                          MAX_BAD_SECTORS);
         return false;
     }
-    g_array_append_val(resync->bad, sector);
-    QEMU_LOCK_GUARD(&kemari_disks.lock);
-    /* Have the next pass read this region again. */
-    set_bit(resync->region, read->disk->skipped);
+    bad->failed = true;
+    if (is_new) {
+        set_bit(resync->region, disk->skipped);
+    }
     return true;
 }
 
 /* Resets the failures in the current region, which is about to be read. */
 static void retry_bad_sectors(KemariResync *resync, KemariDisk *disk)
 {
-    for (unsigned i = 0; i < resync->bad->len; i++) {
-        KemariBadSector *bad = &g_array_index(resync->bad, KemariBadSector, i);
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    for (unsigned i = 0; i < disk->bad->len; i++) {
+        KemariBadSector *bad = &g_array_index(disk->bad, KemariBadSector, i);
 
-        if (bad->disk == disk &&
-            bad->offset / KEMARI_REGION_SIZE == resync->region) {
+        if (bad->offset / KEMARI_REGION_SIZE == resync->region) {
             bad->failed = false;
         }
     }
 }
 
-static void report_bad_sectors(KemariResync *resync)
+/* Moves the sectors that have failed twice to the table of mismatches. */
+static bool report_bad_sectors(Error **errp)
 {
-    for (unsigned i = 0; i < resync->bad->len; i++) {
-        KemariBadSector *bad = &g_array_index(resync->bad, KemariBadSector, i);
-        KemariDisk *disk = bad->disk;
-
-        if (!bad->failed) {
-            continue;
-        }
-        warn_report("disk '%s' can't be read at offset %" PRId64
-                    ": the resync skips %" PRIu32 " bytes",
-                    disk->name, bad->offset, disk->sector_size);
-        stat64_add(&disk->unreadable, disk->sector_size);
-        /*
-         * The region stays dirty, so each later resync retries and reports it.
-         */
-        WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
-            disk->regions[bad->offset / KEMARI_REGION_SIZE] =
-                KEMARI_REGION_DIRTY;
-            disk->failed = true;
-        }
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (!kemari_mismatch_update_lost(errp)) {
+        return false;
     }
+    for (unsigned d = 0; d < kemari_disks.n; d++) {
+        KemariDisk *disk = kemari_disks.disk[d];
+
+        for (unsigned i = 0; i < disk->bad->len; i++) {
+            KemariBadSector *bad = &g_array_index(disk->bad, KemariBadSector,
+                                                  i);
+
+            if (bad->failed) {
+                warn_report("disk '%s' can't be read at offset %" PRId64
+                            ": %s these %" PRIu32 " bytes", disk->name,
+                            bad->offset, bad->peer_has_it ?
+                            "only the standby has" : "neither side has",
+                            disk->sector_size);
+            }
+        }
+        g_array_set_size(disk->bad, 0);
+    }
+    return true;
 }
 
 /*
@@ -421,6 +455,7 @@ static void report_bad_sectors(KemariResync *resync)
 static bool salvage(KemariResync *resync, KemariDisk *disk, Error **errp)
 {
     bool by_sector = resync->salvage_at < resync->bad_block_end;
+    bool is_new = by_sector && watch_sector(resync, disk, resync->salvage_at);
     g_autoptr(KemariRead) read = kemari_read_start(
         disk, resync->salvage_at,
         by_sector ? disk->sector_size : KEMARI_BLOCK_SIZE, false);
@@ -431,13 +466,12 @@ static bool salvage(KemariResync *resync, KemariDisk *disk, Error **errp)
         resync->bad_block_end = read->offset + read->bytes;
         return true;
     }
-    if (read->ret < 0) {
-        if (!note_bad_sector(resync, read, errp)) {
-            return false;
-        }
-    } else if (resync->use_bitmap && is_clean(disk, resync->region)) {
-        /* A clean region is only compared as a check, and never copied. */
-    } else {
+    if (by_sector && !note_sector(resync, read, is_new, errp)) {
+        return false;
+    }
+    /* A clean region is only compared as a check, and never copied. */
+    if (read->ret >= 0 &&
+        !(resync->use_bitmap && is_clean(disk, resync->region))) {
         add_block(resync, disk, read->offset, read->bytes,
                   kemari_read_block(read, 0));
     }
@@ -602,8 +636,7 @@ bool kemari_resync_step(KemariResync *resync, Error **errp)
     if (!resync->done) {
         return kemari_resync_next_pass(resync, errp);
     }
-    report_bad_sectors(resync);
-    return true;
+    return report_bad_sectors(errp);
 }
 
 bool kemari_resync_drain(KemariResync *resync, Error **errp)
