@@ -147,6 +147,23 @@ static void test_qemu_dies_before_the_guest_runs(void **state)
                   "failed to take over (it hangs)\n");
 }
 
+static void test_standby_lost_without_the_owners_report(void **state)
+{
+    (void)state;
+    expect(BOOT "20 node1 STOPPED -> ADOPTING (found a QEMU)\n"
+                "20 node1 ADOPTING -> HOLDING (adopted)\n",
+           BOOTED "2026-02-03 12:00:20 vm0: its standby on node2 was lost, not "
+                  "protected yet\n");
+    /* It is one incident, however many nodes report it. */
+#define DIED "15 node2 SYNCHRONIZED -> IDLE (QEMU died)\n"
+#define LOST                                                               \
+    "2026-02-03 12:00:15 vm0: its standby on node2 was lost (QEMU died), " \
+    "not protected yet\n"
+    expect(BOOT DIED, BOOTED LOST);
+    expect(BOOT DIED "20 node1 ADOPTING -> HOLDING (adopted)\n", BOOTED LOST);
+    expect(BOOT DIED "15 node1 PROTECTED -> HOLDING (reset)\n", BOOTED LOST);
+}
+
 static void test_standby_lost(void **state)
 {
     (void)state;
@@ -212,6 +229,7 @@ int main(void)
         cmocka_unit_test(test_failover_inherits_no_earlier_link_failure),
         cmocka_unit_test(test_qemu_dies_before_the_guest_runs),
         cmocka_unit_test(test_standby_lost),
+        cmocka_unit_test(test_standby_lost_without_the_owners_report),
         cmocka_unit_test(test_handover_and_shutdown),
         cmocka_unit_test(test_non_promotable_boot_expects_no_standby),
     };

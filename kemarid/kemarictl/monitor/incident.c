@@ -41,6 +41,7 @@ struct guest {
     const char *handover_reason; /* NULL unless a handover is in progress */
     double handover_s;
     bool migrates; /* Its last standby was only the target of a migration. */
+    bool loss_is_known;            /* The standby has reported its end first. */
     struct kmr_incident *incident; /* most recent incident, or NULL */
 };
 
@@ -118,6 +119,7 @@ static struct kmr_incident *begin_incident(struct history *history,
         guest->incident->closed = true;
     }
     guest->incident = incident;
+    guest->loss_is_known = false;
     return incident;
 }
 
@@ -174,6 +176,12 @@ static void on_claimed(struct history *history, struct guest *guest,
     guest->owner = e->node;
 }
 
+/* Returns true unless an incident already says that the VM has no standby. */
+static bool counts_as_protected(const struct guest *guest)
+{
+    return !guest->incident || guest->incident->protected_s != 0;
+}
+
 /* Handles a QEMU that has exited or is being killed. */
 static void on_qemu_gone(struct history *history, struct guest *guest,
                          const struct event *e)
@@ -188,7 +196,12 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         equals(e->from, "SPARE")) {
         return; /* The node had neither a primary nor a standby. */
     }
-    if (!equals(guest->owner, e->node)) {
+    if (equals(e->from, "SYNCHRONIZED") && !equals(e->to, "KILLING") &&
+        counts_as_protected(guest) && !guest->migrates) {
+        /* The owner's kemarid may be down, and so never report this. */
+        begin_incident(history, guest, KMR_INCIDENT_STANDBY_LOSS, e);
+        guest->loss_is_known = true;
+    } else if (!equals(guest->owner, e->node)) {
         /*
          * If this is the lost primary or standby of the last incident, and its
          * QEMU has died by itself, the node now reports the actual cause.
@@ -337,6 +350,8 @@ static bool follow_owner(struct history *history, struct guest *guest,
         /* A lost standby is an incident only if it was protecting the VM. */
         if (has_reason(e, KMR_REASON_SUSPENDED)) {
             begin_incident(history, guest, KMR_INCIDENT_SUSPENSION, e);
+        } else if (guest->loss_is_known && !guest->incident->closed) {
+            guest->loss_is_known = false;
         } else if (equals(e->from, "PROTECTED") ||
                    equals(e->from, "HANDING_OVER")) {
             enum kmr_incident_kind kind =
@@ -369,6 +384,13 @@ static void on_transition(struct history *history, struct guest *guest,
     if (equals(e->from, "ADOPTING") || equals(e->to, "ADOPTING")) {
         /* A restart of kemarid is no incident, but may reveal the owner. */
         if (!guest->owner && equals(e->to, "PROTECTED")) {
+            guest->owner = e->node;
+        }
+        /* The standby was lost while the owner's kemarid was down. */
+        if (equals(e->to, "HOLDING") && counts_as_protected(guest)) {
+            begin_incident(history, guest, KMR_INCIDENT_STANDBY_LOSS, e);
+            guest->incident->node = guest->standby;
+            guest->incident->reason = NULL;
             guest->owner = e->node;
         }
         return;
