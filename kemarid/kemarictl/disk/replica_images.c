@@ -460,7 +460,7 @@ bool kmr_ctl_replica_images_inspect(json_t *found, json_t *recorded,
         /* Only the NVRAM file may be missing, because libvirt creates it. */
         if (empty && !is_kind(image, "nvram")) {
             return fail(ret_error,
-                        "disk %s: %s: %s; to give a standby an empty image, "
+                        "disk %s: %s: %s; if another node has the data, "
                         "run: kemarictl provision --all",
                         name, path, strerror(errno));
         }

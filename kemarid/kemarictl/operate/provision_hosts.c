@@ -13,6 +13,17 @@ static int measure(const struct kmr_ctl_vm *vm,
 {
     provision->source =
         vm->generation == 0 ? vm->definition->origin : kmr_ctl_vm_data_node(vm);
+    for (unsigned i = 0; !provision->source && i < vm->replica_count; i++) {
+        if (vm->replicas[i].current && vm->replicas[i].unusable) {
+            return kmr_ctl_error_set(
+                ret_error, -ENOENT,
+                "%s has a current replica of %s, but lacks an image of it, and "
+                "no online node has a copy. Put that image back, start the "
+                "node with another current replica, or run: kemarictl restore "
+                "%s DIRECTORY",
+                vm->replicas[i].node, vm->name, vm->name);
+        }
+    }
     if (!provision->source) {
         return kmr_ctl_error_set(ret_error, -ESTALE,
                                  "no online node has a current replica of %s; "
