@@ -245,7 +245,7 @@ int kmr_child_start(const struct kmr_child_spec *spec, kmr_child_cb cb,
     struct kmr_child *child;
     int pidfd;
 
-    if (spec->timeout_ms == 0 || spec->timeout_ms > KMR_CHILD_DEADLINE_MAX_MS) {
+    if (spec->timeout_ms == 0 || spec->timeout_ms > KMR_CHILD_JOB_MAX_MS) {
         return -EINVAL;
     }
     if (child_count >= KMR_CHILD_MAX) {

@@ -15,10 +15,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define KMR_CHILD_MAX 64                /* concurrent children */
-#define KMR_CHILD_NICE 5                /* nice value of each child */
-#define KMR_CHILD_OUTPUT_MAX (1u << 20) /* the usual out_max */
-#define KMR_CHILD_DEADLINE_MAX_MS 600000u
+#define KMR_CHILD_MAX 64                  /* concurrent children */
+#define KMR_CHILD_NICE 5                  /* nice value of each child */
+#define KMR_CHILD_OUTPUT_MAX (1u << 20)   /* the usual out_max */
+#define KMR_CHILD_DEADLINE_MAX_MS 600000u /* for kemarid's children */
+#define KMR_CHILD_JOB_MAX_MS 86400000u    /* for the jobs of a command */
 
 struct kmr_child;
 
@@ -26,7 +27,7 @@ struct kmr_child_spec {
     const char *const *argv; /* NULL-terminated; argv[0] is looked up in PATH */
     const char *const *env;  /* extra name, value, ..., NULL; may be NULL */
     const char *input;       /* text for stdin; may be NULL */
-    uint32_t timeout_ms;     /* 1 .. KMR_CHILD_DEADLINE_MAX_MS */
+    uint32_t timeout_ms;     /* 1 .. KMR_CHILD_JOB_MAX_MS */
     size_t out_max;          /* bytes kept of stdout and of stderr, each;
                               * the rest is read and dropped */
 };

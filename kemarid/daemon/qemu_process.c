@@ -33,6 +33,7 @@
 #include "daemon/storage_fence.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
+#include "hypervisor/saved_state.h"
 
 struct kmr_qemu {
     struct kmr_virt_worker *worker; /* makes the blocking libvirt calls */
@@ -377,6 +378,14 @@ static void on_created(const struct kmr_virt_reply *reply, void *user)
     on_libvirt_reply(reply, vm);
 }
 
+static uint32_t start_timeout_ms(const struct kmr_vm *vm)
+{
+    return vm->pair.timeouts.qemu_start_ms +
+           (kmr_domain_prepare_restores(vm)
+                ? kmr_saved_state_load_ms(vm->guest_mib)
+                : 0);
+}
+
 /* Passes the prepared XML to libvirt; see kmr_domain_prepare_cb. */
 static void create_domain(struct kmr_vm *vm, const char *xml, const char *error)
 {
@@ -386,9 +395,8 @@ static void create_domain(struct kmr_vm *vm, const char *xml, const char *error)
         enum kmr_virt_op op = kmr_domain_prepare_restores(vm)
                                   ? KMR_VIRT_OP_RESTORE
                                   : KMR_VIRT_OP_CREATE;
-        int err =
-            kmr_qemu_call_libvirt(vm, op, xml, vm->pair.timeouts.qemu_start_ms,
-                                  on_created);
+        int err = kmr_qemu_call_libvirt(vm, op, xml, start_timeout_ms(vm),
+                                        on_created);
 
         error = err ? strerror(-err) : NULL;
     }
@@ -480,7 +488,7 @@ static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
     enum kmr_process_action action;
 
     event->now_ms = kmr_now_ms();
-    event->start_ms = vm->pair.timeouts.qemu_start_ms;
+    event->start_ms = start_timeout_ms(vm);
     event->exists = vm->proc.pid != 0;
     action = kmr_process_step(&vm->lifecycle, event, &reason);
     arm_deadline(vm);

@@ -9,6 +9,14 @@
 
 #include <glib.h>
 
+#define SLOW_DISK_MIB_S 50u
+#define LOAD_MAX_S 3000u
+
+uint32_t kmr_saved_state_load_ms(uint32_t memory_mib)
+{
+    return MIN(memory_mib / SLOW_DISK_MIB_S, LOAD_MAX_S) * 1000;
+}
+
 char *kmr_saved_state_path(const char *vm)
 {
     return g_strdup_printf(KMR_SAVED_STATE_DIR "/%s.save", vm);

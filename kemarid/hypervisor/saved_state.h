@@ -12,8 +12,15 @@
  */
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #define KMR_SAVED_STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+
+/* kemarid must load a state within Pacemaker's longest promote, an hour. */
+#define KMR_SAVED_STATE_MAX_GIB 512u
+
+/* Returns how much longer than a boot the restore of such a guest may take. */
+uint32_t kmr_saved_state_load_ms(uint32_t memory_mib);
 
 /* Returns the path of the VM's saved state, to g_free(). */
 char *kmr_saved_state_path(const char *vm);

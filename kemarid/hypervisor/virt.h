@@ -19,6 +19,7 @@
 
 #define KMR_VIRT_QUEUE_MAX 16        /* queued requests per worker */
 #define KMR_VIRT_TEXT_MAX (1u << 20) /* bytes of a request's text */
+/* The start of a domain has no limit, because it depends on the size. */
 #define KMR_VIRT_DEADLINE_MAX_MS 600000u
 #define KMR_VIRT_URI_DEFAULT "qemu:///system"
 

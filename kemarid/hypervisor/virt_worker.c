@@ -332,7 +332,9 @@ int kmr_virt_submit(struct kmr_virt_worker *worker,
     bool wants_text = starts_domain(spec->op) || spec->op == KMR_VIRT_OP_DUMP;
     struct request *request;
 
-    if (spec->timeout_ms == 0 || spec->timeout_ms > KMR_VIRT_DEADLINE_MAX_MS ||
+    if (spec->timeout_ms == 0 ||
+        (spec->timeout_ms > KMR_VIRT_DEADLINE_MAX_MS &&
+         !starts_domain(spec->op)) ||
         wants_text != (spec->text != NULL)) {
         return -EINVAL;
     }

@@ -22,7 +22,7 @@
 
 /*
  * Runs `argv` with the optional standard input `input`, for at most
- * `timeout_ms` (1 to 600000).
+ * `timeout_ms` (1 to a day).
  */
 int kmr_ctl_program_run(const char *const *argv, const char *input,
                         uint32_t timeout_ms, char **ret_out, char **ret_error);
