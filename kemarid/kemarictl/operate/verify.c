@@ -16,6 +16,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
@@ -186,7 +187,14 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     printf("Plan: the mismatched blocks of %s get the data of %s.\n", vm->name,
            keep);
-    return 0;
+    kmr_ctl_operation_loses(op,
+                            "To be overwritten on the other node: %lld KiB "
+                            "that differ from the replica on %s.",
+                            kmr_ctl_json_int(job(vm), "mismatch_bytes") >> 10,
+                            keep);
+    return strcmp(keep, vm->primary) == 0
+               ? 0
+               : kmr_ctl_consequences_check_handover(vm->name, ret_error);
 }
 
 static int verify(struct kmr_ctl_operation *op, char **ret_error)
@@ -231,6 +239,7 @@ KMR_CTL_COMMAND(verify) = {
     .summary = "Compare or repair the disk replicas of a running VM",
     .unprivileged = true,
     .needs = KMR_CTL_NEEDS_GUEST,
+    .destructive = true,
     .moves_guests = true,
     .selects = selects,
     .parse = parse,

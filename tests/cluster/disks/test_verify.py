@@ -72,7 +72,10 @@ def hand_over():
 
 
 def repair_from(node):
-    assert_kemarictl(VOTER, f"verify vm0 --keep={node}", 0, f"blocks of {node}")
+    repair = f"verify vm0 --keep={node}"
+    assert_kemarictl(VOTER, repair, 2, "To be overwritten")
+    assert_kemarictl(VOTER, f"{repair} --accept-data-loss", 0,
+                     f"blocks of {node}")
     wait_for_pair()
     assert set(map(block, HOSTS)) == {"good"}
     assert_kemarictl(node, "verify vm0", 0, "are equal")
