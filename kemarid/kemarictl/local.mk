@@ -28,12 +28,14 @@ kemarictl_SOURCES = \
 	%D%/disk/sandbox.c %D%/disk/sandbox.h \
 	%D%/disk/swtpm.c %D%/disk/swtpm.h \
 	%D%/disk/tpm_image.c %D%/disk/tpm_image.h \
+	%D%/vm/boot_time.c %D%/vm/boot_time.h \
 	%D%/vm/cib.c %D%/vm/cib.h \
 	%D%/vm/client.c %D%/vm/client.h \
 	%D%/vm/consequences.c %D%/vm/consequences.h \
 	%D%/vm/constraints.c %D%/vm/constraints.h \
 	%D%/vm/definition.c %D%/vm/definition.h \
 	%D%/vm/definition_file.c %D%/vm/definition_file.h \
+	%D%/vm/drained.c %D%/vm/drained.h \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \
 	%D%/vm/lock.c %D%/vm/lock.h \
@@ -47,6 +49,7 @@ kemarictl_SOURCES = \
 	%D%/vm/scheduler.c %D%/vm/scheduler.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \
+	%D%/vm/undo_space.c %D%/vm/undo_space.h \
 	%D%/vm/unfinished.c %D%/vm/unfinished.h \
 	%D%/vm/uptime.c %D%/vm/uptime.h \
 	%D%/vm/virtual_domain.c %D%/vm/virtual_domain.h \
@@ -97,6 +100,7 @@ kemarictl_SOURCES = \
 	%D%/operate/handover.c \
 	%D%/operate/hotplug.c \
 	%D%/operate/move_disk.c %D%/operate/move_disk.h \
+	%D%/operate/move_disk_node.c %D%/operate/move_disk_node.h \
 	%D%/operate/power.c \
 	%D%/operate/protect.c \
 	%D%/operate/provision_hosts.c \

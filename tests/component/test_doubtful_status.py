@@ -198,3 +198,17 @@ def test_node_without_pacemaker_takes_no_guest(pacemaker, cib, node2):
     pacemaker(node2=node2)
     assert effect() == "down"
     assert "out of service" in drain(1)
+
+
+def test_drain_asks_for_the_only_replica_of_a_stopped_vm(cib):
+    def drain(current, *options, status):
+        set_status(state="stopped", primary=None, standby=None,
+                   replicated_disks={"current": current, "replicas": [
+                       {"node": node, "intact": True} for node in current]})
+        return kemarictl("drain", "node1", "--dry-run", *options, status=status)
+
+    cib()
+    assert "ONLY CURRENT" in drain(["node1"], status=1)
+    drain(["node1"], "--accept-unprotected", status=0)
+    drain(["node1", "node2"], status=0)
+    drain(["node2"], status=0)

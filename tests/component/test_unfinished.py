@@ -14,7 +14,8 @@ from xml.sax.saxutils import escape, quoteattr
 
 import pytest
 
-from kmrtest.component import cases, commands, kemarictl, mount_tmpfs, run
+from kmrtest.component import (cases, commands, kemarictl, mount_tmpfs, program,
+                               run)
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
@@ -220,3 +221,36 @@ def test_stopped_vm_gets_the_advice_to_start(state, cib):
     assert "start" not in kemarictl("status", "new", status=1)
     cib.write_text(cib.read_text().replace("vm0", "new"))
     assert "run: kemarictl start new" in kemarictl("status", "new", status=1)
+
+
+@cases("state", adopt=State("", set(), record(1, "adopt"), constraints=PIN))
+def test_adopted_guest_is_not_advised_to_shut_down(state, cib):
+    Path("/run/stub-status.json").write_text(json.dumps(dict(
+        node="node1", quorate=True, members=[], pairs=[dict(
+            name="vm0", state="stopped", unmanaged_on="node1",
+            reason="on that node, run: virsh shutdown vm0")])))
+    for text in (kemarictl("status", status=2),
+                 kemarictl("status", "vm0", status=2)):
+        assert "kemarictl adopt vm0" in text and "virsh" not in text
+
+
+@cases("state", finished=State("", set()))
+def test_repair_of_a_mismatch_needs_consent(state, cib, kemarid_stub):
+    Path("/run/stub-status.json").write_text(json.dumps(dict(
+        node="node1", pairs=[dict(
+            name="vm0", state="protected", primary=dict(node="node1"),
+            replicated_disks={},
+            verify=dict(mismatch="they differ", mismatch_bytes=65536))])))
+    assert "64 KiB" in kemarictl("verify", "vm0", "--keep=node1", status=2)
+    assert "[verify]" not in kemarid_stub.output()
+
+
+@cases("state", finished=State("", set()))
+def test_large_guest_gets_time_to_boot(state, cib, spawn):
+    """kemarid allows 30 s, and a second for each GiB above 16."""
+    Path("/run/stub-status.json").write_text('{"node": "node1", "pairs": []}')
+    cib.write_text(cib.read_text().replace("16384", str(256 << 20)).replace(
+        "</primitive>", "<operations><op id='op' name='promote' interval='0s' "
+        "timeout='90s'/></operations></primitive>"))
+    spawn(program("kemarictl"), "start", "vm0")
+    wait_for("the timeout", lambda: 'timeout="330s"' in cib.read_text(), 60)

@@ -16,6 +16,7 @@
 #include "core/phase.h"
 #include "hypervisor/saved_state.h"
 #include "kemarictl/adopt/adopt_plan.h"
+#include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
@@ -23,7 +24,9 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
@@ -33,6 +36,7 @@ struct adoption {
     struct kmr_ctl_vm *vm;
     struct kmr_ctl_local_domain domain; /* as the phase `check` has found it */
     uint64_t began_ms; /* Earlier events belong to another attempt. */
+    bool refused;      /* kemarid has failed to restore the guest. */
     struct kmr_ctl_transfer transfer;
     struct kmr_ctl_adopt_plan plan;
 };
@@ -134,6 +138,9 @@ static int promote(const struct adoption *adoption, char **ret_error)
             return kmr_ctl_error_set(ret_error, -EIO,
                                      "kemarid cannot start %s: %s",
                                      adoption->vm->name, history.failure);
+        } else if (kmr_file_used_percent(KMR_SAVED_STATE_DIR, NULL) == 100) {
+            /* If root cannot write, kemarid waits for room for its vote. */
+            err = kmr_ctl_transfer_store(&adoption->transfer, ret_error);
         }
     }
     return err ? err : time_out(adoption->vm, "promote", ret_error);
@@ -161,6 +168,10 @@ static int create_resource(struct adoption *adoption, char **ret_error)
     puts("Creating the resource");
     if ((err = kmr_ctl_definition_set(adoption->plan.definition, ret_error)) ||
         (err = kmr_ctl_vm_resource_create(adoption->vm->name, ret_error)) ||
+        (err = kmr_ctl_boot_time_allow(transfer->vm,
+                                       adoption->plan.method ==
+                                           KMR_CTL_ADOPT_SAVE,
+                                       NULL, ret_error)) ||
         (err = kmr_ctl_transfer_pin(transfer, adoption->vm->node, ret_error)) ||
         (err = kmr_ctl_transfer_store(transfer, ret_error))) {
         return err;
@@ -204,8 +215,9 @@ static int take_from_libvirt(struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     enum kmr_ctl_adopt_method method = adoption->plan.method;
-    int err = kmr_ctl_transfer_tpm_keep(transfer, ret_error);
+    int err = kmr_ctl_undo_space_reserve(transfer->vm, 0, ret_error);
 
+    err = err ? err : kmr_ctl_transfer_tpm_keep(transfer, ret_error);
     /*
      * libvirt deletes the TPM's state if a domain stops after it is undefined.
      */
@@ -254,6 +266,7 @@ static int start_in_cluster(struct adoption *adoption, char **ret_error)
              : "Booting the guest in Kemari's QEMU");
     err = accept_images(adoption, ret_error);
     if (!err && (err = promote(adoption, ret_error)) == -EIO) {
+        adoption->refused = kmr_saved_state_exists(adoption->vm->name);
         kmr_ctl_transfer_save_renew(&adoption->transfer, NULL);
     }
     return err;
@@ -312,24 +325,19 @@ static int finish(struct kmr_ctl_operation *op, char **ret_error)
     return err ? err : admit_others(op, ret_error);
 }
 
-/* Prints `*error`, gives the guest back, and replaces it by the outcome. */
-static int undo(struct kmr_ctl_operation *op, char **error)
+/* Gives the guest back to libvirt. */
+static int undo(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct adoption *adoption = op->state;
-    bool saved = kmr_saved_state_exists(op->vm.name);
-    int err;
+    int err = kmr_ctl_release_finish(op, &adoption->transfer, ret_error);
 
-    fprintf(stderr, "%s\nUndoing the adoption\n", *error);
-    g_clear_pointer(error, g_free);
-    err = kmr_ctl_release_finish(op, &adoption->transfer, error);
-    return err ? err
-               : kmr_ctl_error_set(
-                     error, -ECANCELED,
-                     "%s was not adopted, and is back in libvirt%s",
-                     op->vm.name,
-                     saved ? "; if its memory cannot be restored in Kemari's "
-                             "QEMU, add --save or --reboot"
-                           : "");
+    if (!err) {
+        printf("%s was not adopted, and is back in libvirt%s\n", op->vm.name,
+               adoption->refused ? "; if its memory cannot be restored in "
+                                   "Kemari's QEMU, add --save or --reboot"
+                                 : "");
+    }
+    return err;
 }
 
 /* ---- The phases ---- */
@@ -359,6 +367,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         printf("%s is already in the cluster.\n", vm->name);
         return 0;
     }
+    op->needs_node = true;
     return kmr_ctl_adopt_plan(op, &adoption->transfer, &adoption->plan,
                               ret_error);
 }
@@ -376,12 +385,13 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         return err;
     }
     adoption->began_ms = kmr_now_ms();
-    if (create_resource(adoption, ret_error) != 0 ||
-        kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer,
-                                 ret_error) != 0 ||
-        take_from_libvirt(adoption, ret_error) != 0 ||
-        start_in_cluster(adoption, ret_error) != 0) {
-        return undo(op, ret_error);
+    if ((err = create_resource(adoption, ret_error)) ||
+        (err = kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer,
+                                        ret_error)) ||
+        (err = take_from_libvirt(adoption, ret_error)) ||
+        (err = start_in_cluster(adoption, ret_error))) {
+        op->wants_undo = true;
+        return err;
     }
     return finish(op, ret_error);
 }
@@ -413,8 +423,9 @@ static int resume(struct kmr_ctl_operation *op, char **ret_error)
     if ((err = kmr_ctl_transfer_save_check(transfer, ret_error))) {
         return err;
     }
-    return start_in_cluster(adoption, ret_error) == 0 ? finish(op, ret_error)
-                                                      : undo(op, ret_error);
+    err = start_in_cluster(adoption, ret_error);
+    op->wants_undo = err;
+    return err ? err : finish(op, ret_error);
 }
 
 static void clear(void *state)
@@ -430,6 +441,8 @@ static const struct kmr_ctl_option adopt_options[] = {
     { "--reboot", NULL, "Shut the guest down, and boot it again", false },
     { "--save", NULL, "Pause the guest while its memory is saved and restored",
       false },
+    { KMR_CTL_PENDING_CHANGES_DROP, NULL,
+      "Drop the changes that await the next boot", false },
     { "--disks=replicated", NULL,
       "Replicate the disks (default if one is local)", false },
     { "--disks=shared", NULL, "Use the same disks on all nodes", false },
@@ -453,5 +466,6 @@ KMR_CTL_COMMAND(adopt) = {
     .check = check,
     .run = run,
     .resume = resume,
+    .undo = undo,
     .clear = clear,
 };

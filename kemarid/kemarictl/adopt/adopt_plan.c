@@ -7,7 +7,6 @@
 #include "kemarictl/adopt/adopt_plan.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -15,6 +14,7 @@
 
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
+#include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
@@ -27,12 +27,12 @@
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/util/settings.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/virtual_domain.h"
 
-#define PROMOTE_S 3u       /* from the end of the save to the restore */
-#define RESTORE_MIB_S 300u /* a cautious rate for loading a saved state */
+/* The pause includes the old QEMU's exit, which frees its memory. */
+#define FREED_MIB_S 4096u
+#define LIVE_PAUSE_S 3u
 
 /* ---- What rules an adoption out ---- */
 
@@ -115,10 +115,6 @@ static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
 static char *reason_to_reboot(xmlDoc *live, enum kmr_ctl_adopt_method method,
                               const struct kmr_ctl_conversion *conversion)
 {
-    g_autofree char *vm =
-        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
-    uint64_t restore_ms =
-        kmr_ctl_transfer_save_mib(live) * 1000 / RESTORE_MIB_S;
     char *reason = NULL;
 
     if (conversion->hardware->len > 0) {
@@ -126,12 +122,10 @@ static char *reason_to_reboot(xmlDoc *live, enum kmr_ctl_adopt_method method,
                                conversion->hardware->str);
     }
     if (method == KMR_CTL_ADOPT_SAVE &&
-        restore_ms > kmr_ctl_settings_start_ms(vm)) {
-        return g_strdup_printf(
-            "restoring its memory may take %" PRIu64
-            " ms; to allow that, raise qemu_start_ms in kemari.conf, and "
-            "reload kemarid",
-            restore_ms);
+        kmr_ctl_transfer_save_mib(live) > KMR_SAVED_STATE_MAX_GIB << 10) {
+        return g_strdup_printf("more than %u GiB of memory cannot be restored "
+                               "in time",
+                               KMR_SAVED_STATE_MAX_GIB);
     }
     /* Undoing a live migration needs the space of a save, too. */
     kmr_ctl_transfer_save_check_domain(live, &reason);
@@ -247,8 +241,10 @@ static int build_definition(const struct kmr_ctl_args *args,
         plan->definition->xml = convert(live, next, transfer->replicated, args,
                                         &plan->method, ret_reason);
         plan->pause_s =
-            PROMOTE_S +
-            (unsigned)(2 * kmr_ctl_transfer_save_mib(live) / RESTORE_MIB_S);
+            plan->method == KMR_CTL_ADOPT_SAVE
+                ? kmr_ctl_transfer_save_pause_s(live)
+                : LIVE_PAUSE_S +
+                      (unsigned)(kmr_ctl_transfer_save_mib(live) / FREED_MIB_S);
     }
     xmlFreeDoc(next);
     xmlFreeDoc(live);
@@ -269,8 +265,9 @@ static int announce_method(const struct kmr_ctl_operation *op,
                saves ? "cannot be migrated live" : "has to reboot", reason);
     }
     if (plan->method == KMR_CTL_ADOPT_MIGRATE) {
-        puts("The guest pauses for a few seconds, after a live migration of "
-             "its memory.");
+        printf("The guest pauses for about %u s, after a live migration of its "
+               "memory.\n",
+               plan->pause_s);
     } else if (saves) {
         printf("The guest pauses while its memory is saved and restored, for "
                "about %u s if all of it is in use.\n",
@@ -336,7 +333,7 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     if ((err = kmr_ctl_provision(&plan->provision, ret_error)) ||
         (err = kmr_ctl_checksum_compare(plan->definition, NULL, ret_error)) ||
         (plan->method != KMR_CTL_ADOPT_BOOT && !transfer->transient &&
-         (err = kmr_ctl_pending_changes_print(vm, ret_error)))) {
+         (err = kmr_ctl_pending_changes_check(op, ret_error)))) {
         return err;
     }
     printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"

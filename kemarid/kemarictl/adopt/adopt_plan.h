@@ -20,7 +20,7 @@ struct kmr_ctl_adopt_plan {
     struct kmr_ctl_provision provision;
     char *backends; /* as planned, if the guest runs; the caller frees it */
     enum kmr_ctl_adopt_method method;
-    unsigned pause_s; /* an estimate for a save and a restore */
+    unsigned pause_s; /* an estimate, unless the guest boots */
 };
 
 /*

@@ -2,6 +2,7 @@
 /* Compares a domain's live XML with that of its next boot. */
 #include "kemarictl/adopt/pending_changes.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #include <glib.h>
@@ -21,8 +22,8 @@ static const char ignored[] =
     "//disk[target/@dev='" KMR_DOMXML_TPM_TARGET "']";
 
 /* Adds a line to `list` for each device and each other part of the domain. */
-static int list_parts(const char *vm, const char *option, GPtrArray *list,
-                      char **ret_error)
+static int list_parts(const char *vm, const char *option, bool *host_model,
+                      GPtrArray *list, char **ret_error)
 {
     g_autofree char *xml = NULL;
     xmlNode *root, *part;
@@ -37,6 +38,11 @@ static int list_parts(const char *vm, const char *option, GPtrArray *list,
     doc = kmr_xml_parse(xml, strlen(xml));
     root = xmlDocGetRootElement(doc);
     kmr_xml_drop_all(root, ignored);
+    /* libvirt replaces this CPU by the host's model at each start. */
+    *host_model |= kmr_xml_find(root, "cpu[@mode='host-model']") != NULL;
+    if (*host_model) {
+        kmr_xml_drop_all(root, "cpu/@* | cpu/model | cpu/vendor | cpu/feature");
+    }
     kmr_xml_drop_all(root, "//@passwd | //cookies");
     while ((part = kmr_xml_find(root, "*[not(self::devices)] | devices/*"))) {
         xmlBuffer *buffer = xmlBufferCreate();
@@ -62,24 +68,36 @@ static void add_missing(GString *text, char sign, const GPtrArray *list,
     }
 }
 
-int kmr_ctl_pending_changes_print(const char *vm, char **ret_error)
+int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
+                                  char **ret_error)
 {
+    const char *vm = op->vm.name;
     g_autoptr(GPtrArray) live = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GPtrArray) next = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GString) text = g_string_new(NULL);
+    bool host_model = false;
     int err;
 
-    if ((err = list_parts(vm, NULL, live, ret_error)) ||
-        (err = list_parts(vm, "--inactive", next, ret_error))) {
+    if ((err = list_parts(vm, "--inactive", &host_model, next, ret_error)) ||
+        (err = list_parts(vm, NULL, &host_model, live, ret_error))) {
         return err;
     }
     add_missing(text, '-', live, next);
     add_missing(text, '+', next, live);
-    if (text->len > 0) {
-        printf(
-            "These changes are pending for the next boot, and are dropped:\n"
-            "%sTo apply them, add --reboot, or later run: kemarictl edit %s\n",
-            text->str, vm);
+    if (text->len == 0) {
+        return 0;
     }
-    return 0;
+    printf("These changes are pending for the next boot, and would be "
+           "dropped:\n%s",
+           text->str);
+    if (op->dry_run ||
+        kmr_ctl_command_flag(op->args, KMR_CTL_PENDING_CHANGES_DROP) ||
+        kmr_ctl_command_confirm("Drop the pending changes of", vm)) {
+        return 0;
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ECANCELED,
+        "%s was not adopted; to apply its pending changes, add --reboot; to "
+        "give them up, add " KMR_CTL_PENDING_CHANGES_DROP,
+        vm);
 }

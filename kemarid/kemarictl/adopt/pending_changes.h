@@ -2,10 +2,16 @@
 #ifndef KMR_KEMARICTL_ADOPT_PENDING_CHANGES_H
 #define KMR_KEMARICTL_ADOPT_PENDING_CHANGES_H
 
+#include "kemarictl/vm/operation.h"
+
+#define KMR_CTL_PENDING_CHANGES_DROP "--drop-pending"
+
 /*
  * A live adoption takes the domain as it runs. This prints what libvirt would
- * have changed at the next boot of `vm`. It blocks, and follows error.h.
+ * have changed at the VM's next boot, and fails unless the user gives that up.
+ * It blocks, and follows error.h.
  */
-int kmr_ctl_pending_changes_print(const char *vm, char **ret_error);
+int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
+                                  char **ret_error);
 
 #endif

@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include <glib.h>
 
@@ -23,6 +24,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
 #include "kemarictl/adopt/transfer_live.h"
 
@@ -31,8 +33,9 @@
 
 struct release {
     struct kmr_ctl_transfer transfer;
-    bool done;      /* An interrupted command has left only its record. */
-    char *live_xml; /* the domain in which the guest resumes, or NULL */
+    bool done;        /* An interrupted command has left only its record. */
+    char *live_xml;   /* the domain in which the guest resumes, or NULL */
+    unsigned pause_s; /* an estimate for its save and restore */
 };
 
 /* ---- Starting the guest in libvirt ---- */
@@ -55,15 +58,21 @@ static int restore(struct kmr_ctl_transfer *transfer, char **ret_error)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm), *error = NULL;
     int err = kmr_ctl_transfer_save_check(transfer, ret_error);
+    struct stat status = { 0 };
 
-    if (err || (err = kmr_ctl_transfer_live_join(transfer, ret_error)) ||
-        (err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
+    if (err || (err = kmr_ctl_transfer_live_join(transfer, ret_error))) {
+        return err;
+    }
+    kmr_ctl_undo_space_free(transfer->vm);
+    if ((err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
                                                   ret_error))) {
         return err;
     }
     puts("Restoring the guest in libvirt");
-    err = kmr_ctl_local_domain_run(KMR_ARGV("restore", "--paused", file), NULL,
-                                   &error);
+    stat(file, &status);
+    err =
+        kmr_ctl_local_domain_run_sized(KMR_ARGV("restore", "--paused", file),
+                                       NULL, (uint64_t)status.st_size, &error);
     if (err) {
         kmr_ctl_transfer_save_renew(transfer, NULL);
         kmr_ctl_error_set(ret_error, err,
@@ -106,8 +115,11 @@ static int start_in_libvirt(const struct kmr_ctl_vm *view,
         err = restore(transfer, ret_error);
         domain.state = KMR_CTL_RUN_RESTORED;
     }
-    if (err ||
-        (err = kmr_ctl_transfer_save_resume(vm, domain.state, ret_error)) ||
+    if (err) {
+        return err;
+    }
+    kmr_ctl_undo_space_free(vm);
+    if ((err = kmr_ctl_transfer_save_resume(vm, domain.state, ret_error)) ||
         (err = define(transfer, &domain, ret_error))) {
         return err;
     }
@@ -124,8 +136,8 @@ static int start_in_libvirt(const struct kmr_ctl_vm *view,
     return err;
 }
 
-int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
-                           struct kmr_ctl_transfer *transfer, char **ret_error)
+static int leave_cluster(struct kmr_ctl_operation *op,
+                         struct kmr_ctl_transfer *transfer, char **ret_error)
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_vm_resource resource;
@@ -167,6 +179,19 @@ int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
     }
     op->unfinished = false;
     return 0;
+}
+
+int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
+                           struct kmr_ctl_transfer *transfer, char **ret_error)
+{
+    const char *vm = transfer->vm;
+    int err = leave_cluster(op, transfer, ret_error);
+
+    return err && kmr_saved_state_exists(vm)
+               ? kmr_ctl_error_prefix(ret_error, err,
+                                      "%s is PAUSED, and its memory is saved: ",
+                                      vm)
+               : err;
 }
 
 /* ---- The plan ---- */
@@ -319,6 +344,7 @@ static int prepare_live(struct release *release, char **ret_error)
         return err;
     }
     xml = kmr_xml_dump(live, "UTF-8");
+    release->pause_s = kmr_ctl_transfer_save_pause_s(live);
     if ((err = kmr_ctl_transfer_save_check_domain(live, &error)) ||
         (err = kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL)) ||
         (err = kmr_domxml_derive(dom, NULL, &plain, &release->live_xml))) {
@@ -348,7 +374,7 @@ static int plan(struct kmr_ctl_operation *op,
     transfer->reserved = vm->definition->storage == KMR_CTL_STORAGE_RESERVED;
     transfer->to_libvirt = true;
     transfer->virtual_domain = transfer->transient = former;
-    transfer->running = domain->managed;
+    op->needs_node = transfer->running = domain->managed;
     if ((err = check_domain(vm->definition, domain, ret_error)) ||
         (err = prepare_definition(release, vm->definition->xml, ret_error)) ||
         (domain->managed && vm->resource.enabled &&
@@ -357,12 +383,16 @@ static int plan(struct kmr_ctl_operation *op,
         return err;
     }
     printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
-           "%s.\n%s\n",
-           vm->name, vm->node,
-           release->live_xml
-               ? "The guest pauses while its memory is saved and restored."
-           : transfer->running ? "The guest is shut down, and boots again."
+           "%s.\n",
+           vm->name, vm->node);
+    if (release->live_xml) {
+        printf("The guest pauses while its memory is saved and restored, for "
+               "about %u s if all of it is in use.\n",
+               release->pause_s);
+    } else {
+        puts(transfer->running ? "The guest is shut down, and boots again."
                                : "The guest stays shut off.");
+    }
     if (former) {
         printf("Its VirtualDomain resource %s is restored, and gets its "
                "constraints.\n",
@@ -452,6 +482,7 @@ static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
     puts("Stopping the standby");
     /* The transfer is stored only when this node alone has the guest. */
     if ((err = kmr_ctl_transfer_pin(transfer, vm->node, ret_error)) ||
+        (err = kmr_ctl_undo_space_reserve(vm->name, 0, ret_error)) ||
         (err = wait_until_alone(vm, ret_error))) {
         return err;
     }

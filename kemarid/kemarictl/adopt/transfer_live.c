@@ -34,9 +34,10 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/undo_space.h"
 
-#define TIMEOUT_MS 120000u /* for QEMU's next reply or data */
-#define EXIT_TIMEOUT_MS 15000u
+#define TIMEOUT_MS 120000u     /* for QEMU's next reply or data */
+#define EXIT_TIMEOUT_MS 15000u /* and 1 ms for each MiB that QEMU frees */
 #define PROGRESS_MS 5000u
 #define PIPE_BYTES (1 << 20)
 #define RESERVE_MIB 512u
@@ -310,9 +311,10 @@ static int commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
                   const char *scratch, char **ret_error)
 {
     const char *vm = transfer->vm;
-    struct kmr_ctl_ram_holder holder =
-        holder_in(json_object_get(transfer->evidence, "split"));
-    struct kmr_ctl_wait wait = { .timeout_ms = EXIT_TIMEOUT_MS,
+    const json_t *split = json_object_get(transfer->evidence, "split");
+    struct kmr_ctl_ram_holder holder = holder_in(split);
+    uint32_t mib = (uint32_t)(kmr_ctl_json_int(split, "bytes") >> 20);
+    struct kmr_ctl_wait wait = { .timeout_ms = EXIT_TIMEOUT_MS + mib,
                                  .interval_ms = 5 };
     g_autofree char *path = kmr_saved_state_path(vm);
     struct kmr_proc qemu;
@@ -392,20 +394,24 @@ bool kmr_ctl_transfer_live_is_lost(const struct kmr_ctl_transfer *transfer)
     return fd == -ENOENT || fd == -ECONNREFUSED;
 }
 
-static int join(struct kmr_ctl_ram_stream stream, const char *path,
-                const char *scratch)
+static int join(struct kmr_ctl_ram_stream stream, const char *vm,
+                const char *path, const char *scratch)
 {
-    g_autoptr(FILE) in = stream.in = fopen(path, "re");
-    g_autoptr(FILE) out = stream.out = create_file(scratch);
+    int fd = kmr_ctl_undo_space_take(vm, scratch);
+    g_autoptr(FILE) out = stream.out = fd < 0 ? NULL : fdopen(fd, "w");
+    g_autoptr(FILE) in = stream.in = out ? fopen(path, "re") : NULL;
     struct stat status;
     int err;
 
-    if (!in || !out || fstat(fileno(in), &status) != 0) {
+    if (!in || fstat(fileno(in), &status) != 0) {
         return -errno;
     }
     if ((err = kmr_ctl_transfer_xml_copy_head(in, out)) ||
         (err = kmr_ctl_ram_stream_join(&stream))) {
         return err;
+    }
+    if (fflush(out) != 0 || ftruncate(fd, ftello(out)) != 0) {
+        return -errno;
     }
     /* transfer_save.c takes the mtime for the time of the save. */
     futimens(fileno(out),
@@ -431,7 +437,9 @@ int kmr_ctl_transfer_live_join(const struct kmr_ctl_transfer *transfer,
     err = fd = fetch_ram(split);
     if (fd >= 0) {
         stream.ram = mmap(NULL, stream.ram_bytes, PROT_READ, MAP_SHARED, fd, 0);
-        err = stream.ram == MAP_FAILED ? -errno : join(stream, path, scratch);
+        err = stream.ram == MAP_FAILED
+                  ? -errno
+                  : join(stream, transfer->vm, path, scratch);
         munmap(stream.ram, stream.ram_bytes);
         close(fd);
     }

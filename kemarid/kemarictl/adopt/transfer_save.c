@@ -31,12 +31,16 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/undo_space.h"
 #include "state/replicajson.h"
 #include "storage/imagewatch.h"
 
 #define LIBVIRT_LOG "/var/log/libvirt/qemu/%s.log"
 #define COMPLETE_MAGIC "LibvirtQemudSave" /* libvirt writes this header last. */
-#define RESERVE_MIB 256u /* for video memory, and for kemarid's state files */
+#define START_S 3u       /* from the end of the save to the restore */
+#define DISK_MIB_S 300u  /* a cautious rate for a saved state */
+#define DEVICES_MIB 112u /* Most of the devices' state is video memory. */
+#define PAGE_BYTES_PER_HEADER_BYTE 256u /* A page's header has 8 bytes. */
 
 uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
 {
@@ -46,10 +50,25 @@ uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
     return kib ? g_ascii_strtoull(kib, NULL, 10) >> 10 : 0;
 }
 
+unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live)
+{
+    return START_S +
+           (unsigned)(2 * kmr_ctl_transfer_save_mib(live) / DISK_MIB_S);
+}
+
+static uint64_t state_bytes(xmlDoc *live)
+{
+    uint64_t ram = kmr_ctl_transfer_save_mib(live) << 20;
+
+    return ram + ram / PAGE_BYTES_PER_HEADER_BYTE + (DEVICES_MIB << 20);
+}
+
 int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error)
 {
-    uint64_t needed_mib = kmr_ctl_transfer_save_mib(live) + RESERVE_MIB,
-             free_mib;
+    /* While a split state is joined, the devices' state exists twice. */
+    uint64_t needed_mib =
+        (kmr_ctl_undo_space_size(state_bytes(live)) >> 20) + DEVICES_MIB;
+    uint64_t free_mib;
     g_autofree char *vm =
         kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
     struct statvfs fs = { 0 };
@@ -219,16 +238,16 @@ int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
 /* ---- Saving and resuming ---- */
 
 static int save_paused(const struct kmr_ctl_transfer *transfer, const char *xml,
-                       char **ret_error)
+                       uint64_t bytes, char **ret_error)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm);
     int err = kmr_ctl_transfer_store(transfer, ret_error);
 
     return err ? err
-               : kmr_ctl_local_domain_run(KMR_ARGV("save", transfer->vm, file,
-                                                   xml ? "--xml=/dev/stdin"
-                                                       : NULL),
-                                          xml, ret_error);
+               : kmr_ctl_local_domain_run_sized(
+                     KMR_ARGV("save", transfer->vm, file,
+                              xml ? "--xml=/dev/stdin" : NULL),
+                     xml, bytes, ret_error);
 }
 
 /* With `cb`, the save is a live migration. */
@@ -243,8 +262,13 @@ static int save(struct kmr_ctl_transfer *transfer, const char *xml,
     }
     json_decref(transfer->evidence);
     transfer->evidence = collect_evidence(transfer->vm, live);
-    err = cb ? kmr_ctl_transfer_live_save(transfer, live, cb, user, ret_error)
-             : save_paused(transfer, xml, ret_error);
+    /* A stock QEMU can get the guest back only from a complete state. */
+    err = cb ? kmr_ctl_undo_space_reserve(transfer->vm, state_bytes(live),
+                                          ret_error)
+             : save_paused(transfer, xml, state_bytes(live), ret_error);
+    if (!err && cb) {
+        err = kmr_ctl_transfer_live_save(transfer, live, cb, user, ret_error);
+    }
     xmlFreeDoc(live);
     if (err) {
         return err;

@@ -22,6 +22,9 @@
 /* Returns the memory size in `live`, an XML that libvirt has printed. */
 uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live);
 
+/* Estimates the pause for a save and a restore of all its memory. */
+unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live);
+
 /* Checks that there is room to save that domain, and that it could resume. */
 int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error);
 

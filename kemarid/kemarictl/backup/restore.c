@@ -294,6 +294,7 @@ int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
     restore->images =
         g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
     restore->own = own_replica(&op->vm);
+    op->needs_node = op->vm.definition->storage == KMR_CTL_STORAGE_REPLICATED;
     if ((err = read_vm(&op->vm, &restore->dom, ret_error)) ||
         (err = kmr_ctl_restore_replicas_check_node(&op->vm, ret_error)) ||
         (err = kmr_ctl_restore_replicas_judge(&op->vm, &restore->own, named,

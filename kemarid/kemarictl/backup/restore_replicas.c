@@ -5,11 +5,9 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
-#include "kemarictl/vm/pacemaker.h"
 
 #define FORCE_BOOT_TIMEOUT_MS 120000
 
@@ -28,17 +26,6 @@ static bool needs_new_origin(const struct kmr_ctl_vm *vm)
 int kmr_ctl_restore_replicas_check_node(const struct kmr_ctl_vm *vm,
                                         char **ret_error)
 {
-    g_autofree char *drained =
-        g_strdup_printf("node[@name='%s'][@standby='true']", vm->node);
-
-    if (is_replicated(vm) &&
-        kmr_xml_find(kmr_ctl_pacemaker_section("nodes"), drained)) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY,
-            "%s could not boot on this drained node; use another one, or run: "
-            "pcs node unstandby %s",
-            vm->name, vm->node);
-    }
     /* While the marker is set, no other command could replace a lost origin. */
     if (needs_new_origin(vm) &&
         (!vm->unfinished.enforced || vm->definition->file)) {

@@ -310,8 +310,15 @@ int kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
                                const char *store, const char *suffix,
                                char **ret_error)
 {
+    int err;
+
     g_strlcpy(image->suffix, suffix, sizeof(image->suffix));
-    return image->in_place ? save_disk(image, store, suffix, ret_error) : 0;
+    if (!image->in_place) {
+        return 0;
+    }
+    /* The saved copy may have taken the room that the new data needs. */
+    err = save_disk(image, store, suffix, ret_error);
+    return err || is_device(image) ? err : check_space(image, ret_error);
 }
 
 /*

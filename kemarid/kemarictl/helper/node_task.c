@@ -13,7 +13,7 @@
 #include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/helper/qualify.h"
 #include "kemarictl/monitor/streams.h"
-#include "kemarictl/operate/move_disk.h"
+#include "kemarictl/operate/move_disk_node.h"
 #include "kemarictl/operate/upgrade_node.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"

@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Gives up an interrupted operation that has left its VM safe to run. */
+/* Undoes or gives up an interrupted operation whose VM is safe to run. */
 #include <errno.h>
 #include <stdio.h>
 
 #include "kemarictl/disk/restore_image.h"
-#include "kemarictl/operate/device_change.h"
+#include "kemarictl/operate/move_disk.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/protection.h"
 #include "kemarictl/vm/virtual_domain.h"
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
+    const struct kmr_ctl_move_disk *move = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
+    bool moves = strcmp(vm->unfinished.command, "move-disk") == 0;
     int err;
 
     if (!op->resuming) {
@@ -27,11 +29,15 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if ((err = kmr_ctl_device_change_check_cancel(op, ret_error))) {
         return err;
     }
+    if (moves) {
+        kmr_ctl_move_disk_plan_undo(op);
+    }
+    if (move->back) {
+        return 0;
+    }
     printf("Plan: the %s is given up, and %s stays as it is now.\n",
            vm->unfinished.command, vm->name);
-    if (strcmp(vm->unfinished.command, "move-disk") == 0) {
-        puts("Keep the old images: the new path may be a link to them.");
-    } else if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
+    if (!moves && vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
         printf(
             "Its devices may change at the next boot; see: kemarictl dumpxml "
             "%s\n",
@@ -47,9 +53,14 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 /* The runner deletes the record. */
 static int cancel(struct kmr_ctl_operation *op, char **ret_error)
 {
-    int err = kmr_ctl_virtual_domain_end(op->vm.name, ret_error);
+    const struct kmr_ctl_move_disk *move = op->state;
+    int err;
 
-    if (err) {
+    if (move->back) {
+        err = kmr_ctl_operation_watch_guests(op, ret_error);
+        return err ? err : kmr_ctl_move_disk_undo(op, ret_error);
+    }
+    if ((err = kmr_ctl_virtual_domain_end(op->vm.name, ret_error))) {
         return err;
     }
     if (op->vm.definition) {
@@ -65,6 +76,8 @@ KMR_CTL_COMMAND(cancel) = {
     .group = KMR_CTL_GROUP_RECOVERY,
     .summary = "Give up an interrupted operation, if that is safe",
     .finishes = KMR_CTL_UNFINISHED_ANY,
+    .state_size = sizeof(struct kmr_ctl_move_disk),
     .check = check,
     .run = cancel,
+    .clear = kmr_ctl_move_disk_clear,
 };

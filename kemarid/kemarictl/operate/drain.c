@@ -19,6 +19,7 @@
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
+#include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/move.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -34,6 +35,8 @@ struct drain {
     json_t *accepted; /* Its keys are the VMs that move without a spare. */
     json_t *moving;   /* for each other VM, the last line about its progress */
     json_t *stuck;    /* since when a VM has had an obstacle */
+    json_t *stranded; /* the stopped VMs that the user has accepted */
+    struct kmr_ctl_lock *announcement;
     uint64_t renewed_ms;
     json_t *checked; /* the overview on which the plan rests */
 };
@@ -202,6 +205,48 @@ static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),
         node, node);
 }
 
+/* Returns true if the VM is stopped, and could boot only on `node`. */
+static bool is_stranded(const json_t *pair, const char *node)
+{
+    const json_t *disks = kmr_ctl_pair_status_disks(pair), *name;
+    bool here = false, elsewhere = false;
+    size_t i;
+
+    json_array_foreach(json_object_get(disks, "current"), i, name) {
+        const json_t *report =
+            kmr_ctl_json_find(json_object_get(disks, "replicas"), "node",
+                              json_string_value(name));
+
+        if (g_strcmp0(json_string_value(name), node) == 0) {
+            here = true;
+        } else {
+            elsewhere |= kmr_ctl_json_bool(report, "intact");
+        }
+    }
+    return here && !elsewhere && !*kmr_ctl_pair_status_node(pair, "primary");
+}
+
+/* Returns true if it has listed a VM that the user has yet to accept. */
+static bool print_stranded(struct drain *drain, const json_t *overview,
+                           const char *node)
+{
+    size_t i, known = json_object_size(drain->stranded);
+    const json_t *pair;
+
+    json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
+        const char *vm = kmr_ctl_json_str(pair, "name");
+
+        if (is_stranded(pair, node) && !json_object_get(drain->stranded, vm)) {
+            printf("%s is stopped, and its ONLY CURRENT REPLICA is on %s: it "
+                   "cannot boot without that node. To copy it, first run: "
+                   "kemarictl start %s; kemarictl protect %s\n",
+                   vm, node, vm, vm);
+            json_object_set_new(drain->stranded, vm, json_true());
+        }
+    }
+    return json_object_size(drain->stranded) > known;
+}
+
 static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *node = op->args->operands[0];
@@ -223,7 +268,8 @@ static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
             json_object_set_new(drain->accepted, vm, json_true());
         }
     }
-    if (json_object_size(drain->accepted) > 0 &&
+    if ((print_stranded(drain, drain->checked, node) ||
+         json_object_size(drain->accepted) > 0) &&
         ask(op, NULL, ret_error) != 0) {
         return -ECANCELED;
     }
@@ -476,7 +522,11 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     drain->accepted = json_object();
     drain->moving = json_object();
     drain->stuck = json_object();
-    err = check_node(node, &drain->checked, ret_error);
+    drain->stranded = json_object();
+    err = op->dry_run || !kmr_text_is_name(node)
+              ? 0
+              : kmr_ctl_drained_announce(node, &drain->announcement, ret_error);
+    err = err ? err : check_node(node, &drain->checked, ret_error);
     return err ? err : print_plan(op, ret_error);
 }
 
@@ -513,6 +563,8 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     kmr_ctl_operation_hold_signals(true);
     if (!(err = move_vms(op, ret_error)) &&
         !(err = check_node(node, &overview, ret_error)) &&
+        !(print_stranded(drain, overview, node) &&
+          (err = ask(op, keep_moving, ret_error))) &&
         !(err = move_vms(op, ret_error))) {
         kmr_ctl_operation_hold_signals(false);
         err = set_standby_mode(node, true, ret_error);
@@ -530,10 +582,13 @@ static void clear(void *state)
     json_decref(drain->accepted);
     json_decref(drain->moving);
     json_decref(drain->stuck);
+    json_decref(drain->stranded);
+    kmr_ctl_lock_release(drain->announcement);
 }
 
 static const struct kmr_ctl_option options[] = {
-    { ACCEPT, NULL, "Also move the VMs that can have no spare", false },
+    { ACCEPT, NULL, "Also if a VM can have no spare, or is stopped there",
+      false },
     { "--cancel", NULL, "Return the node to service", false },
     { 0 },
 };

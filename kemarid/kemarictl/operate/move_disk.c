@@ -6,141 +6,30 @@
  * the definition can change at once, and each replica stays as it is. A host
  * without the guest then replaces its link with an empty image, which a resync
  * fills. A handover frees the last host. The definition leads to the current
- * data at all times, and no image is deleted.
+ * data at all times, and no old image is deleted.
+ *
+ * The undo takes the same rounds, in which the links replace the new images.
+ * Then the definition gets the old path again.
  */
 #include "kemarictl/operate/move_disk.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <stdlib.h>
+#include <stdio.h>
 
-#include "common/safepath.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/operate/device_change.h"
-#include "kemarictl/util/fd.h"
+#include "kemarictl/operate/move_disk_node.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/util/program.h"
-#include "kemarictl/util/wait.h"
-#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 
-#define EMPTY_SUFFIX ".kemari-move" /* the image that awaits the new path */
-#define CLOSE_TIMEOUT_MS 30000u
 #define ROUNDS_MAX 8 /* It takes four, unless the guest moves by itself. */
 
-struct move {
-    struct kmr_ctl_device_change change; /* This comes first, as the state. */
-    xmlNode *source;                     /* of the defined disk */
-    json_t *hosts, *request;
-};
-
-/* ---- On each host ---- */
-
-/* Waits until kemarid has closed this node's replica, and may overwrite it. */
-static int await_stale(const char *name, char **ret_error)
-{
-    struct kmr_ctl_wait wait = { .timeout_ms = CLOSE_TIMEOUT_MS };
-    KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
-    int err = 0;
-
-    while (kmr_ctl_wait_next(&wait) &&
-           !(err = kmr_ctl_vm_refresh(&vm, ret_error))) {
-        const struct kmr_ctl_replica *own = kmr_ctl_vm_replica(&vm, vm.node);
-
-        if (vm.suspended_s && !vm.runs_here &&
-            !(own && (own->open || own->current || own->kept))) {
-            return 0;
-        }
-    }
-    return err ? err
-               : kmr_ctl_error_set(ret_error, -EBUSY,
-                                   "its replica is in use or kept; see: "
-                                   "kemarictl status %s",
-                                   name);
-}
-
-static int change_entry(const json_t *request, int directory, char **ret_error)
-{
-    const char *new = kmr_ctl_json_str(request, "new");
-    const char *old = kmr_ctl_json_str(request, "old");
-    const char *vm = kmr_ctl_json_str(request, "vm");
-    g_autofree char *name = g_path_get_basename(new);
-    g_autofree char *empty = g_strconcat(name, EMPTY_SUFFIX, NULL);
-    g_autofree char *link = g_file_read_link(new, NULL);
-    int err = 0;
-
-    if (kmr_ctl_json_is(request, "step", "replace")) {
-        if ((err = await_stale(vm, ret_error))) {
-            return err;
-        }
-        err = renameat(directory, empty, directory, name) ? -errno : 0;
-        /* kemarid may still watch the old path. */
-        kmr_ctl_client_call(KMR_ARGV("check-replica", vm),
-                            KMR_CTL_CLIENT_WAIT_MS, NULL, NULL);
-    } else if (kmr_ctl_json_is(request, "step", "link")) {
-        err = symlinkat(old, directory, name) ? -errno : 0;
-    } else if (g_strcmp0(link, old) != 0) {
-        err = link || access(new, F_OK) == 0 ? -EEXIST : 0;
-    } else if (kmr_ctl_json_is(request, "step", "unlink")) {
-        err = unlinkat(directory, name, 0) ? -errno : 0;
-    }
-    if (err == -EEXIST) {
-        return kmr_ctl_error_set(ret_error, err,
-                                 "%s exists; choose an unused path, on storage "
-                                 "that the hosts do not share",
-                                 new);
-    }
-    return err || fsync(directory) != 0
-               ? kmr_ctl_error_file("create", new, err ? err : -errno,
-                                    ret_error)
-               : 0;
-}
-
-/*
- *   check    The new path is unused, or has the link of an interrupted run.
- *   unlink   Likewise, and deletes that link.
- *   link     Creates the link. Of two hosts that share the path, one fails.
- *   query    Gets the link's target, if it has yet to be replaced.
- *   replace  Replaces the link with the empty image.
- */
-int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
-                           char **ret_error)
-{
-    const char *new = kmr_ctl_json_str(request, "new");
-    g_autofree char *parent = g_path_get_dirname(new);
-    KMR_CTL_FD_AUTO int directory =
-        kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
-
-    if (directory < 0) {
-        return kmr_ctl_error_file("open the directory", parent, directory,
-                                  ret_error);
-    }
-    if (kmr_ctl_json_is(request, "step", "query")) {
-        g_autofree char *empty = g_strconcat(new, EMPTY_SUFFIX, NULL);
-
-        /* Such a link may be the administrator's own. */
-        if (g_file_test(new, G_FILE_TEST_IS_SYMLINK) &&
-            access(empty, F_OK) != 0) {
-            return kmr_ctl_error_set(
-                ret_error, -EEXIST,
-                "%s is a symbolic link, and there is no %s to replace it; "
-                "choose an unused path",
-                new, empty);
-        }
-        *ret_out = g_file_read_link(new, NULL);
-        return 0;
-    }
-    return change_entry(request, directory, ret_error);
-}
-
-/* ---- In the command ---- */
-
 /* Runs a step on `hosts`, and adds each output to the optional `outputs`. */
-static int run_step(const struct move *move, json_t *hosts, const char *step,
-                    json_t *outputs, char **ret_error)
+static int run_step(const struct kmr_ctl_move_disk *move, json_t *hosts,
+                    const char *step, json_t *outputs, char **ret_error)
 {
     const char *node;
     json_t *unused;
@@ -162,10 +51,11 @@ static int run_step(const struct move *move, json_t *hosts, const char *step,
 }
 
 /* Checks or creates the empty images, and leaves the new path in the XML. */
-static int provide_images(struct move *move, bool apply, char **ret_error)
+static int provide_images(struct kmr_ctl_move_disk *move, bool apply,
+                          char **ret_error)
 {
     const char *new = kmr_ctl_json_str(move->request, "new");
-    g_autofree char *empty = g_strconcat(new, EMPTY_SUFFIX, NULL);
+    g_autofree char *empty = g_strconcat(new, KMR_CTL_MOVE_DISK_EMPTY, NULL);
     int err;
 
     kmr_xml_set(move->source, "file", empty);
@@ -205,7 +95,8 @@ static int check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
                                    vm->name);
 }
 
-static int select_disk(struct move *move, const char *target, char **ret_error)
+static int select_disk(struct kmr_ctl_move_disk *move, const char *target,
+                       char **ret_error)
 {
     struct kmr_ctl_device_change *change = &move->change;
     const xmlNode *disk = kmr_ctl_device_change_find(change->defined, target);
@@ -234,30 +125,119 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
                                    "%s is not an absolute path", path);
 }
 
-static int check(struct kmr_ctl_operation *op, char **ret_error)
+/* ---- The plan ---- */
+
+static int begin(struct kmr_ctl_operation *op, const char *target,
+                 const char *new, char **ret_error)
 {
-    g_autofree char *new = g_canonicalize_filename(op->args->operands[2], NULL);
-    struct move *move = op->state;
-    struct kmr_ctl_device_change *change = &move->change;
+    struct kmr_ctl_move_disk *move = op->state;
     char old[PATH_MAX];
     int err;
 
     if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
-        (err = select_disk(move, op->args->operands[1], ret_error)) ||
-        (err = kmr_ctl_nodes_hosts(change->vm, &move->hosts, ret_error))) {
+        (err = select_disk(move, target, ret_error)) ||
+        (err = kmr_ctl_nodes_hosts(op->vm.name, &move->hosts, ret_error))) {
         return err;
     }
     kmr_xml_prop(move->source, "file", old, sizeof(old));
     move->request =
-        json_pack("{s:s, s:s, s:s}", "vm", change->vm, "old", old, "new", new);
+        json_pack("{s:s, s:s, s:s}", "vm", op->vm.name, "old", old, "new", new);
+    return 0;
+}
+
+/* Sets the request's old path to the one to which all hosts can return. */
+static int find_origin(struct kmr_ctl_move_disk *move, char **ret_error)
+{
+    json_auto_t *origins = json_object();
+    int err = run_step(move, move->hosts, "origin", origins, ret_error);
+    json_t *origin = json_object_get(origins, move->change.op->vm.primary);
+    const char *node;
+    json_t *unused;
+
+    json_object_foreach(move->hosts, node, unused) {
+        if (!err && !json_equal(json_object_get(origins, node), origin)) {
+            err = kmr_ctl_error_set(ret_error, -ENOENT,
+                                    "%s does not know the old path", node);
+        }
+    }
+    return err ? err : json_object_set(move->request, "old", origin);
+}
+
+static void announce_undo(struct kmr_ctl_move_disk *move)
+{
+    move->back = true;
+    printf("Plan: disk %s of %s returns to %s on each host.\n"
+           "Its new images are deleted. The guest may be handed over, and is "
+           "unprotected during the resyncs.\n",
+           move->change.name, move->change.vm,
+           kmr_ctl_json_str(move->request, "old"));
+}
+
+void kmr_ctl_move_disk_plan_undo(struct kmr_ctl_operation *op)
+{
+    g_autofree char *new = NULL, *error = NULL;
+    g_auto(GStrv) words = NULL;
+    int count = 0;
+
+    /* The command line ends with the operands. */
+    if (!g_shell_parse_argv(op->vm.unfinished.finish, &count, &words, NULL) ||
+        count < 2) {
+        return;
+    }
+    new = g_canonicalize_filename(words[count - 1], NULL);
+    if (kmr_ctl_vm_require(&op->vm,
+                           KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_DEFINITION,
+                           &error) == 0 &&
+        begin(op, words[count - 2], new, &error) == 0 &&
+        find_origin(op->state, &error) == 0) {
+        announce_undo(op->state);
+        return;
+    }
+    printf("The move cannot be undone now: %s\n"
+           "Keep the old images: the new path may be a link to them. To go "
+           "back later, give move-disk the old path.\n",
+           error);
+}
+
+/* Returns true if the request reverses a move that was given up. */
+static bool turn_around(struct kmr_ctl_move_disk *move)
+{
+    json_auto_t *forward = move->request;
+
+    move->request = json_copy(forward);
+    json_object_set(move->request, "new", json_object_get(forward, "old"));
+    if (find_origin(move, NULL) == 0 &&
+        json_equal(json_object_get(move->request, "old"),
+                   json_object_get(forward, "new"))) {
+        return true;
+    }
+    json_object_update(move->request, forward);
+    return false;
+}
+
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    g_autofree char *new = g_canonicalize_filename(op->args->operands[2], NULL);
+    struct kmr_ctl_move_disk *move = op->state;
+    struct kmr_ctl_device_change *change = &move->change;
+    int err = begin(op, op->args->operands[1], new, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (turn_around(move)) {
+        announce_undo(move);
+        return 0;
+    }
     printf("Plan: disk %s of %s moves to %s on each host.\n"
            "The guest is handed over, and is unprotected during two full "
            "resyncs.\n",
            change->name, change->vm, new);
-    if ((change->done = strcmp(old, new) == 0)) {
+    if ((change->done = kmr_ctl_json_is(move->request, "old", new))) {
         return run_step(move, move->hosts, "query", NULL, ret_error);
     }
     if ((err = check_vm(&op->vm, ret_error)) ||
+        (err = kmr_ctl_consequences_check_handover(change->vm, ret_error)) ||
         (err = measure(change, ret_error)) ||
         (err = provide_images(move, false, ret_error)) ||
         (err = run_step(move, move->hosts, "check", NULL, ret_error))) {
@@ -266,55 +246,145 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     return kmr_ctl_device_change_store(change, false, ret_error);
 }
 
-/* `links` maps hosts without the guest to their old images. */
-static int replace_links(struct move *move, json_t *links, char **ret_error)
-{
-    int err = kmr_ctl_device_change_suspend(&move->change, ret_error);
-    const char *node;
-    json_t *old;
+/* ---- The rounds ---- */
 
-    if (!err && !(err = run_step(move, links, "replace", NULL, ret_error))) {
-        json_object_foreach(links, node, old) {
-            printf("  %s no longer uses %s\n", node, json_string_value(old));
+static int define_old_path(struct kmr_ctl_move_disk *move, char **ret_error)
+{
+    kmr_xml_set(move->source, "file", kmr_ctl_json_str(move->request, "old"));
+    return kmr_ctl_device_change_store(&move->change, true, ret_error);
+}
+
+/*
+ * `idle` maps hosts without the guest to the images that they give up. If they
+ * are the `last` to go back, the next standby already gets the old path.
+ */
+static int swap_images(struct kmr_ctl_move_disk *move, json_t *idle, bool last,
+                       char **ret_error)
+{
+    const char *node;
+    json_t *image;
+    int err;
+
+    json_object_set_new(move->request, "standby",
+                        json_string(move->change.op->vm.standby));
+    if (!(err = kmr_ctl_device_change_suspend(&move->change, ret_error)) &&
+        !(err = run_step(move, idle, move->back ? "revert" : "replace", NULL,
+                         ret_error))) {
+        json_object_foreach(idle, node, image) {
+            printf("  %s no longer uses %s\n", node, json_string_value(image));
         }
+        err = move->back && last ? define_old_path(move, ret_error) : 0;
     }
     return kmr_ctl_device_change_end(&move->change, err, ret_error);
 }
 
+static int await_standby(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    int err = vm->suspended_s ? kmr_ctl_protection_resume(vm, ret_error) : 0;
+
+    return err ? err : kmr_ctl_protection_wait_replaced(vm, 0, ret_error);
+}
+
 /* Does what the hosts' present state calls for. */
-static int advance(struct move *move, bool *ret_done, char **ret_error)
+static int advance(struct kmr_ctl_move_disk *move, bool *ret_done,
+                   char **ret_error)
 {
     struct kmr_ctl_vm *vm = &move->change.op->vm;
-    json_auto_t *links = json_object(), *idle = NULL;
+    json_auto_t *left = json_object(), *idle = NULL;
     int err;
 
-    if ((err = run_step(move, move->hosts, "query", links, ret_error)) ||
+    if ((err = run_step(move, move->hosts, move->back ? "moved" : "query", left,
+                        ret_error)) ||
         (err = kmr_ctl_vm_refresh(vm, ret_error))) {
         return err;
     }
-    idle = json_copy(links);
+    if ((*ret_done = json_object_size(left) == 0)) {
+        return 0;
+    }
+    idle = json_copy(left);
     json_object_del(idle, vm->primary);
     if (json_object_size(idle) > 0) {
-        return replace_links(move, idle, ret_error);
+        return swap_images(move, idle, json_equal(idle, left), ret_error);
     }
-    if ((vm->suspended_s && (err = kmr_ctl_protection_resume(vm, ret_error))) ||
-        (err = kmr_ctl_protection_wait_replaced(vm, 0, ret_error))) {
+    if ((err = await_standby(vm, ret_error)) ||
+        !json_object_get(left, vm->primary)) {
         return err;
-    }
-    *ret_done = json_object_size(links) == 0;
-    if (!json_object_get(links, vm->primary)) {
-        return 0;
     }
     printf("Handing %s over to %s\n", vm->name, vm->standby);
     return kmr_ctl_vm_move(vm, "handover", ret_error);
 }
 
-static int run(struct kmr_ctl_operation *op, char **ret_error)
+static int swap_all(struct kmr_ctl_move_disk *move, char **ret_error)
 {
-    struct move *move = op->state;
+    const struct kmr_ctl_vm *vm = &move->change.op->vm;
     bool done = false;
     int err = 0;
 
+    for (unsigned i = 0; !err && !done && i < ROUNDS_MAX; i++) {
+        err = advance(move, &done, ret_error);
+    }
+    return err || done ? err
+                       : kmr_ctl_error_set(ret_error, -EAGAIN,
+                                           "%s keeps returning to %s; remove "
+                                           "its location constraint",
+                                           vm->name, vm->primary);
+}
+
+/* Deletes the move's files, and names those that are still needed. */
+static int clean(struct kmr_ctl_move_disk *move, char **ret_error)
+{
+    json_auto_t *links = json_object();
+    const char *node;
+    json_t *link;
+    int err;
+
+    json_object_set_new(move->request, "protected",
+                        json_boolean(move->change.op->vm.is_protected));
+    err = run_step(move, move->hosts, "clean", links, ret_error);
+    json_object_foreach(links, node, link) {
+        printf("Keep the link %s on %s until the VM has left that node.\n",
+               json_string_value(link), node);
+    }
+    return err;
+}
+
+int kmr_ctl_move_disk_undo(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_move_disk *move = op->state;
+    g_autofree char *obstacle = NULL;
+    int err;
+
+    /* The definition has never had the new path. */
+    if (!op->unfinished) {
+        return clean(move, ret_error);
+    }
+    move->back = true;
+    if ((err = find_origin(move, ret_error)) ||
+        (err = swap_all(move, ret_error)) ||
+        (err = define_old_path(move, ret_error))) {
+        return err;
+    }
+    /* Whatever prevents a standby now, it is not the move. */
+    if (await_standby(&op->vm, &obstacle) != 0) {
+        printf("Warning: %s\n", obstacle);
+    }
+    op->await_protection = false;
+    printf("Disk %s is back in %s.\n", move->change.name,
+           kmr_ctl_json_str(move->request, "old"));
+    return clean(move, ret_error);
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_move_disk *move = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    if (move->back) {
+        op->unfinished = true;
+        return kmr_ctl_move_disk_undo(op, ret_error);
+    }
+    op->wants_undo = !op->resuming;
     if (!move->change.done &&
         ((err = provide_images(move, true, ret_error)) ||
          (err = run_step(move, move->hosts, "unlink", NULL, ret_error)) ||
@@ -323,16 +393,15 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         return err;
     }
     op->unfinished = op->await_protection = true;
-    for (unsigned i = 0; !err && !done && i < ROUNDS_MAX; i++) {
-        err = advance(move, &done, ret_error);
+    if ((err = swap_all(move, ret_error)) ||
+        (err = await_standby(vm, ret_error))) {
+        /* With a standby, there is time to ask before hours of work are lost. */
+        op->wants_undo = kmr_ctl_vm_refresh(vm, NULL) == 0 && vm->primary[0] &&
+                         !vm->is_protected;
+        return err;
     }
-    if (!done) {
-        return err ? err
-                   : kmr_ctl_error_set(ret_error, -EAGAIN,
-                                       "%s keeps returning to %s; remove its "
-                                       "location constraint",
-                                       op->vm.name, op->vm.primary);
-    }
+    /* A link that is left behind does no harm. */
+    run_step(move, move->hosts, "finish", NULL, NULL);
     printf(
         move->change.suspended || op->resuming
             ? "Disk %s has moved. You can delete its old image on each host.\n"
@@ -341,9 +410,9 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-static void clear(void *state)
+void kmr_ctl_move_disk_clear(void *state)
 {
-    struct move *move = state;
+    struct kmr_ctl_move_disk *move = state;
 
     json_decref(move->hosts);
     json_decref(move->request);
@@ -362,9 +431,10 @@ KMR_CTL_COMMAND(move_disk) = {
     .leaves = KMR_CTL_UNFINISHED_DEVICE,
     .finishes = KMR_CTL_UNFINISHED_DEVICE,
     .moves_guests = true,
-    .state_size = sizeof(struct move),
+    .state_size = sizeof(struct kmr_ctl_move_disk),
     .parse = parse,
     .check = check,
     .run = run,
-    .clear = clear,
+    .undo = kmr_ctl_move_disk_undo,
+    .clear = kmr_ctl_move_disk_clear,
 };

@@ -2,13 +2,27 @@
 #ifndef KMR_KEMARICTL_OPERATE_MOVE_DISK_H
 #define KMR_KEMARICTL_OPERATE_MOVE_DISK_H
 
-#include <jansson.h>
+/* The undo of `kemarictl move-disk`, which `cancel` shares. */
+
+#include "kemarictl/operate/device_change.h"
+
+/* This is the operation's state. */
+struct kmr_ctl_move_disk {
+    struct kmr_ctl_device_change change; /* This comes first, as the state. */
+    xmlNode *source;                     /* of the defined disk */
+    json_t *hosts, *request;
+    bool back; /* The disk returns to its old path. */
+};
 
 /*
- * Runs one host's "step" of `kemarictl move-disk`, for the "vm" whose image
- * moves from "old" to "new". Follows error.h, and may get a text to g_free().
+ * Prints the plan to undo the VM's unfinished move, and sets `back`. If the
+ * move cannot go back now, this prints why.
  */
-int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
-                           char **ret_error);
+void kmr_ctl_move_disk_plan_undo(struct kmr_ctl_operation *op);
+
+/* Returns the disk to its old images, and waits for a standby (error.h). */
+int kmr_ctl_move_disk_undo(struct kmr_ctl_operation *op, char **ret_error);
+
+void kmr_ctl_move_disk_clear(void *state);
 
 #endif

@@ -117,6 +117,7 @@ struct kmr_ctl_command {
     bool (*selects)(const struct kmr_ctl_args *args,
                     const struct kmr_ctl_vm *vm);
     kmr_ctl_phase *parse, *check, *run, *resume; /* `run` is required. */
+    kmr_ctl_phase *undo;        /* for a failure that `wants_undo`; optional */
     void (*clear)(void *state); /* frees the members of `state`; optional */
 };
 

@@ -9,6 +9,7 @@
 #include <glib.h>
 #include <libvirt/libvirt.h>
 
+#include "common/child.h"
 #include "common/clock.h"
 #include "common/proc.h"
 #include "hypervisor/qmp_client.h"
@@ -20,6 +21,8 @@
 
 #define QUERY_TIMEOUT_MS 60000u
 #define JOB_TIMEOUT_MS 600000u
+/* A timeout does not end libvirt's job, and only leaves the guest paused. */
+#define JOB_BYTES_PER_MS 10000u
 #define SHUTDOWN_TIMEOUT_MS 300000u
 #define POWER_BUTTON_MS 5000u
 
@@ -197,13 +200,22 @@ int kmr_ctl_local_domain_qmp(const char *vm, const char *command,
     return 0;
 }
 
+int kmr_ctl_local_domain_run_sized(const char *const *args, const char *input,
+                                   uint64_t bytes, char **ret_error)
+{
+    uint32_t timeout_ms =
+        (uint32_t)MIN(JOB_TIMEOUT_MS + bytes / JOB_BYTES_PER_MS,
+                      KMR_CHILD_JOB_MAX_MS);
+
+    return kmr_ctl_program_virsh(args, input, timeout_ms, NULL, ret_error) == 0
+               ? 0
+               : -EIO;
+}
+
 int kmr_ctl_local_domain_run(const char *const *args, const char *input,
                              char **ret_error)
 {
-    return kmr_ctl_program_virsh(args, input, JOB_TIMEOUT_MS, NULL,
-                                 ret_error) == 0
-               ? 0
-               : -EIO;
+    return kmr_ctl_local_domain_run_sized(args, input, 0, ret_error);
 }
 
 int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error)

@@ -9,6 +9,7 @@
  */
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include <jansson.h>
 #include <libxml/tree.h>
@@ -56,6 +57,10 @@ int kmr_ctl_local_domain_qmp(const char *vm, const char *command,
 /* Runs a virsh command that may take minutes. `input` may be NULL. */
 int kmr_ctl_local_domain_run(const char *const *args, const char *input,
                              char **ret_error);
+
+/* Likewise for one that writes or reads `bytes` of the guest's memory. */
+int kmr_ctl_local_domain_run_sized(const char *const *args, const char *input,
+                                   uint64_t bytes, char **ret_error);
 
 /*
  * Asks the guest to power off, and waits up to five minutes for that. A guest

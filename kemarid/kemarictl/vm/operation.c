@@ -12,8 +12,10 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/protection.h"
+#include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/uptime.h"
 
 #define CLUSTER_LOCK "standby-mode"
@@ -104,6 +106,10 @@ int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error)
         unfinished->kind & ~(command->finishes | command->tolerates)) {
         return kmr_ctl_operation_refuse(op, ret_error);
     }
+    /* Another node may have canceled the operation that reserved it. */
+    if (op->lock && !unfinished->kind) {
+        kmr_ctl_undo_space_free(op->vm.name);
+    }
     op->resuming = unfinished->kind & command->finishes;
     return kmr_ctl_vm_require(&op->vm, command->needs, ret_error);
 }
@@ -172,7 +178,11 @@ static int check_consent(const struct kmr_ctl_operation *op, char **ret_error)
                    g_file_get_contents(path, &earlier, NULL, NULL) &&
                    exceeds(preview, earlier);
 
-    if (!op->dry_run && !changed && (op->accepted || op->losses->len == 0)) {
+    /* A timer's `verify` must not replace the preview of another command. */
+    if (op->losses->len == 0) {
+        return 0;
+    }
+    if (!op->dry_run && !changed && op->accepted) {
         unlink(path);
         return 0;
     }
@@ -195,12 +205,25 @@ static int call(kmr_ctl_phase *phase, struct kmr_ctl_operation *op,
     return phase ? phase(op, ret_error) : 0;
 }
 
+static int check_node(const struct kmr_ctl_operation *op, char **ret_error)
+{
+    return op->needs_node
+               ? kmr_ctl_drained_check(op->vm.name, op->vm.node, ret_error)
+               : 0;
+}
+
+static int forget(const struct kmr_ctl_operation *op, char **ret_error)
+{
+    kmr_ctl_undo_space_free(op->vm.name);
+    return kmr_ctl_unfinished_forget(op->vm.name, ret_error);
+}
+
 int kmr_ctl_operation_boot(struct kmr_ctl_operation *op, char **ret_error)
 {
     int err;
 
     if ((err = kmr_ctl_vm_resource_enable(op->vm.name, true, ret_error)) ||
-        (err = kmr_ctl_unfinished_forget(op->vm.name, ret_error))) {
+        (err = forget(op, ret_error))) {
         return err;
     }
     op->record.kind = 0;
@@ -216,6 +239,24 @@ int kmr_ctl_operation_watch_guests(struct kmr_ctl_operation *op,
     return kmr_ctl_uptime_begin(op->vm.name, &op->guests, ret_error);
 }
 
+/* Prints the failure in `error`, goes back, and replaces it by the outcome. */
+static int undo(struct kmr_ctl_operation *op, char **error)
+{
+    const struct kmr_ctl_command *command = op->args->command;
+    int err;
+
+    fprintf(stderr, "%s\nUndoing the %s of %s\n", *error, command->name,
+            op->vm.name);
+    g_clear_pointer(error, g_free);
+    if ((err = command->undo(op, error))) {
+        return kmr_ctl_error_prefix(error, err, "the undo has failed: ");
+    }
+    op->unfinished = false;
+    return kmr_ctl_error_set(error, -ECANCELED,
+                             "the %s of %s has failed, and was undone",
+                             command->name, op->vm.name);
+}
+
 /* Deletes the record after a failure, or else adds its advice to `error`. */
 static void end_failed(struct kmr_ctl_operation *op, char **error)
 {
@@ -223,8 +264,7 @@ static void end_failed(struct kmr_ctl_operation *op, char **error)
     g_autofree char *cause = NULL, *advice = NULL;
 
     if (kmr_ctl_unfinished_get(op->vm.name, &left, NULL) == 0 &&
-        !left.enforced && !op->unfinished &&
-        kmr_ctl_unfinished_forget(op->vm.name, NULL) == 0) {
+        !left.enforced && !op->unfinished && forget(op, NULL) == 0) {
         return;
     }
     left.running = false;
@@ -252,10 +292,19 @@ static int apply(struct kmr_ctl_operation *op, char **ret_error)
         }
         set_last_words(record);
     }
-    err = call(op->resuming && command->resume ? command->resume : command->run,
-               op, ret_error);
+    /* A drain that begins from now on finds the record. */
+    if ((err = check_node(op, ret_error))) {
+        op->unfinished = op->resuming;
+    } else {
+        err = call(op->resuming && command->resume ? command->resume
+                                                   : command->run,
+                   op, ret_error);
+    }
+    if (err && op->wants_undo) {
+        err = undo(op, ret_error);
+    }
     if (!err && (record->kind || op->resuming)) {
-        err = kmr_ctl_unfinished_forget(op->vm.name, ret_error);
+        err = forget(op, ret_error);
     } else if (record->kind) {
         end_failed(op, ret_error);
     }
@@ -282,7 +331,8 @@ static int run_phases(struct kmr_ctl_operation *op, char **ret_error)
     signal(SIGHUP, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
     if ((err = prepare(op, ret_error)) ||
-        (err = call(command->check, op, ret_error))) {
+        (err = call(command->check, op, ret_error)) ||
+        (err = check_node(op, ret_error))) {
         return exit_status(err);
     }
     if (command->destructive && check_consent(op, ret_error) != 0) {

@@ -14,7 +14,9 @@
  * 5. ends a dry run, or one that lacks the consent to a loss of data;
  * 6. records the operation if it `leaves` something, and calls `run`, or
  *    `resume` if the command has that phase and finishes earlier work;
- * 7. deletes the record, unlocks, and waits for the protection if asked to;
+ *    after a failure that `wants_undo`, it calls `undo`;
+ * 7. deletes the record and the reserved space (undo_space.h), unlocks, and
+ *    waits for the protection if asked to;
  * 8. fails a command that `moves_guests` if its VM has stopped meanwhile, or
  *    any VM if the command names none.
  *
@@ -37,12 +39,14 @@ struct kmr_ctl_operation {
     enum kmr_ctl_locking locking;
 
     /* `check` may set these. */
-    bool accepted;                    /* The user consents to the losses. */
+    bool accepted;   /* The user consents to the losses. */
+    bool needs_node; /* The guest can run only on this node (drained.h). */
     struct kmr_ctl_unfinished record; /* `finish` is this command line. */
 
     /* `run` may set these. */
     bool await_protection; /* after a success */
     bool unfinished;       /* The failure keeps the record, as a marker does. */
+    bool wants_undo;       /* The failure is followed by the phase `undo`. */
     bool halt;             /* With --all, no further VM is put at risk. */
 
     struct kmr_ctl_lock *lock; /* private */

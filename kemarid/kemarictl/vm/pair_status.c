@@ -6,6 +6,7 @@
 
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/unfinished.h"
 
 #define LONG_ROUND_MS 10000
 
@@ -31,10 +32,29 @@ const char *kmr_ctl_pair_status_state(const json_t *pair)
                                             : kmr_ctl_json_str(pair, "state");
 }
 
+/* kemarid does not know that an adoption or a release has that domain. */
+static bool is_being_transferred(const json_t *pair)
+{
+    const json_t *operation;
+
+    if (!*kmr_ctl_json_str(pair, "unmanaged_on") ||
+        *kmr_ctl_pair_status_node(pair, "primary")) {
+        return false;
+    }
+    operation = kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm",
+                                  kmr_ctl_json_str(pair, "name"));
+    return kmr_ctl_json_is(operation, "operation", "adopt") ||
+           kmr_ctl_json_is(operation, "operation", "release");
+}
+
 const char *kmr_ctl_pair_status_reason(const json_t *pair)
 {
     const char *reason = kmr_ctl_json_str(pair, "reason");
 
+    if (is_being_transferred(pair)) {
+        return "plain libvirt has the guest until `kemarictl adopt` or "
+               "`release` has finished";
+    }
     if (!*reason && kmr_ctl_json_bool(pair, "stale")) {
         return "kemarid does not report from one of this VM's nodes";
     }

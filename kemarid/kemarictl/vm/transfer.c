@@ -17,6 +17,7 @@
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/unfinished.h"
 #include "kemarictl/vm/vm_resource.h"
 
@@ -71,8 +72,12 @@ int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
     FLAGS(X)
 #undef X
     text = json_dumps(json, JSON_INDENT(1));
-    err = text ? kmr_file_replace_secret(KMR_SAVED_STATE_DIR, name, text)
-               : -EINVAL;
+    /* The reserved space is only for the way back to libvirt. */
+    do {
+        err = text ? kmr_file_replace_secret(KMR_SAVED_STATE_DIR, name, text)
+                   : -EINVAL;
+    } while ((err == -ENOSPC || err == -EDQUOT) && transfer->to_libvirt &&
+             kmr_ctl_undo_space_spend(transfer->vm));
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "cannot write " FILE_PATH ": %s",
                                    transfer->vm, strerror(-err))

@@ -12,6 +12,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/nodes.h"
@@ -318,12 +319,14 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
     uint64_t explained_ms = kmr_now_ms();
     g_autofree char *unplanned = NULL;
     const char *obstacle = "";
+    uint32_t boot_ms = 0;
     int err;
 
     if (!vm->primary[0]) {
         printf("%s: booting\n", vm->name);
     }
-    err = kmr_ctl_vm_resource_enable(vm->name, true, ret_error);
+    err = kmr_ctl_boot_time_allow(vm->name, false, &boot_ms, ret_error);
+    err = err ? err : kmr_ctl_vm_resource_enable(vm->name, true, ret_error);
     while (
         !err && kmr_ctl_wait_next(&wait) &&
         !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error))) {
@@ -345,8 +348,9 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
                    : vm->resource.active     ? ""
                                          : "Pacemaker has not started it yet";
         /* A boot may take long, but a lasting obstacle needs a person. */
-        wait.timeout_ms = *obstacle && !vm->primary[0] ? STUCK_TIMEOUT_MS
-                                                       : RESOURCE_TIMEOUT_MS;
+        wait.timeout_ms = *obstacle && !vm->primary[0]
+                              ? STUCK_TIMEOUT_MS
+                              : MAX(RESOURCE_TIMEOUT_MS, boot_ms);
         if (*obstacle) {
             kmr_ctl_wait_progress(&wait, "  %s", obstacle);
         }

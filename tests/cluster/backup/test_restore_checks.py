@@ -227,6 +227,17 @@ def test_canceled_restore_leaves_no_file(guest):
     guest.write()
 
 
+def test_restore_is_refused_during_a_drain(guest):
+    """The restored replica would be the only one, on a node in standby mode."""
+    guest.deploy()
+    Backup("node1", guest.name)
+    intercept("node1", "drain node1", "crm_simulate", "--run",
+              f"env -u CIB_file kemarictl restore {guest.name} {SHARED} "
+              "--accept-data-loss >/run/restore.out 2>&1; kill -9 $KEMARICTL")
+    assert "is being drained" in pair.on("node1", "cat", "/run/restore.out")
+    guest.write()
+
+
 def test_restore_is_finished_without_its_node(guest):
     name = guest.name
     guest.deploy()
@@ -240,7 +251,7 @@ def test_restore_is_finished_without_its_node(guest):
     for command in f"cancel {name}", f"start {name}", f"backup {name} {SHARED}":
         assert_kemarictl("node2", command, 1, advice)
     pair.on("node1", "pcs", "node", "standby", "node1")
-    restore("node1", name, status=1, text="pcs node unstandby node1")
+    restore("node1", name, status=1, text="kemarictl drain node1 --cancel")
     pair.on("node1", "pcs", "node", "unstandby", "node1")
 
     faults.power_off("node1")

@@ -16,6 +16,37 @@ def move(clone, path, *outcome):
     assert_kemarictl("node3", f"move-disk {clone.name} vda {path}", *outcome)
 
 
+def kill_move(clone, path, line):
+    pair.shell("node3", f"""
+        exec 3< <(exec kemarictl move-disk {clone.name} vda {path})
+        grep -q '{line}' <&3; kill -KILL $!""")
+
+
+def new_storage(clone):
+    """Mounts a small file system on each host. Returns an image's path."""
+    directory = f"{clone.directory}/new"
+    for node in ledger.NODES:
+        pair.shell(node, f"mkdir {directory}; "
+                   f"mount -t tmpfs -o size=8m none {directory}")
+    return f"{directory}/root.qcow2"
+
+
+def assert_is_back(clone, path):
+    """The old images are in sync, and the VM boots without the new ones."""
+    assert_kemarictl("node2", f"status {clone.name}", 0)
+    assert not clone.kept()
+    clone.write()
+    clone.kemarictl("node2", "verify")
+    clone.stop()
+    directory = path.rpartition("/")[0]
+    for node in ledger.NODES:
+        assert not pair.on(node, "find", directory, "-type", "f", "-name",
+                           "root*")
+        pair.on(node, "umount", directory)
+    clone.start()
+    clone.write()
+
+
 def read_ledger_from(clone, path):
     reader = ledger.VMNodeLedgerVM(clone.name)
     reader.image = lambda node: path
@@ -59,9 +90,7 @@ def test_guest_crashes_at_each_step(clone):
     path = f"{clone.directory}/root.qcow2"
     # The second suspension comes after the handover.
     for line in "Updating", "Suspending", "no longer uses", "Suspending":
-        pair.shell("node3", f"""
-            exec 3< <(exec kemarictl move-disk {clone.name} vda {path})
-            grep -q '{line}' <&3; kill -KILL $!""")
+        kill_move(clone, path, line)
         read_ledger_from(clone, path)
         assert_kemarictl("node2", f"status {clone.name}", 1, "move-disk")
         clone.kemarictl("node2", "protect")
@@ -76,3 +105,37 @@ def test_guest_crashes_at_each_step(clone):
     delete_old_images(clone)
     clone.write()
     assert_kemarictl("node2", f"status {clone.name}", 0)
+
+
+@pytest.mark.ci
+def test_cancel_returns_to_the_old_images(clone):
+    """The guest already runs on a new image."""
+    path = new_storage(clone)
+    since_us = now_us()
+    for line in "Handing", "no longer uses":
+        kill_move(clone, path, line)
+    clone.kemarictl("node2", "protect")
+    assert_kemarictl("node2", f"cancel {clone.name}", 0, "is back in")
+    assert not pair.transitions(since_us, "BOOTING", vm=clone.name)
+    assert_is_back(clone, path)
+
+
+def test_old_path_reverses_a_move_that_was_given_up(clone):
+    path = new_storage(clone)
+    kill_move(clone, path, "no longer uses")
+    clone.stop()
+    assert_kemarictl("node2", f"cancel {clone.name}", 0, "cannot be undone")
+    clone.start()
+    clone.wait_running()
+    move(clone, clone.image("node1"), 0, "is back in")
+    assert_is_back(clone, path)
+
+
+def test_move_to_full_storage_is_undone(clone):
+    path = new_storage(clone)
+    fill(clone, 7, 20, 4)
+    kill_move(clone, path, "Suspending")
+    for node in ledger.NODES:
+        pair.shell(node, f"fallocate -l 6M {clone.directory}/new/other")
+    move(clone, path, 1, "was undone")
+    assert_is_back(clone, path)

@@ -123,13 +123,25 @@ def test_adoption_overwrites_no_data(domain, guest):
     guest.qemu_io("node2", "read -P 7 1M 4k", "-r")
 
 
-def test_pending_changes_are_listed(domain):
+def test_pending_changes_need_consent(domain):
     assert "pending" not in domain.run("adopt --dry-run")
     pair.shell("node1", f"virsh setvcpus {domain.name} 2 --maximum --config; "
                f"virsh detach-disk {domain.name} vda --config")
     printed = domain.run("adopt --dry-run", 0, "pending")
     assert re.search(r"\+ <vcpu.*>2<", printed) and "- <disk" in printed
     assert "<memory" not in printed
+    domain.run("adopt", 1, "add --drop-pending")
+    domain.assert_plain()
+    domain.run("adopt --drop-pending", 0, "is protected")
+    domain.assert_runs()
+
+
+def test_host_model_is_no_pending_change(domain, guest):
+    domain.virsh("destroy")
+    pair.on("node1", "sed", "-i", "s|<devices>|<cpu mode='host-model'/>&|",
+            guest.xml)
+    domain.boot()
+    assert "pending" not in domain.run("adopt --dry-run", 0, "Plan")
     domain.virsh("destroy")
 
 
@@ -372,6 +384,30 @@ def test_failed_restore_is_undone(domain):
     hook.unlink()
     domain.run("adopt", 0, "is protected")
     domain.assert_runs()
+
+
+def test_full_state_directory_does_not_stop_the_guest(domain, lab):
+    """The file system fills up when the guest has no QEMU."""
+    lab.discard()
+    pair.shell("node1", """
+        systemctl stop kemarid; mkdir /var/small
+        mount -t tmpfs -o size=400m,mode=755 none /var/small
+        cp -a /var/lib/kemari/. /var/small
+        mount --bind /var/small /var/lib/kemari; systemctl start kemarid""")
+    pair.wait_for_output("node1", f"kemarictl adopt {domain.name} --dry-run",
+                         "The guest pauses")
+    fill = "cat /dev/zero >/var/small/fill; true"
+    for command, step, outcome in (
+        ("adopt", "virsh destroy", "is back in libvirt"),
+        ("adopt", "cibadmin --delete-all target-role*", "is back in libvirt"),
+        ("release", "virsh --xml=/dev/stdin", "is a plain libvirt domain"),
+    ):
+        if command == "release":
+            domain.run("adopt")
+        printed = domain.disturb(command, step, fill)
+        assert outcome in printed, printed
+        domain.assert_plain()
+        pair.on("node1", "rm", "/var/small/fill")
 
 
 def test_refusals_change_nothing(domain, guest, lab):

@@ -70,7 +70,7 @@ class Domain:
     def assert_runs(self, rebooted=False):
         self.write()
         assert ("0x5a" not in self.cmos("i /b 0x71")) == rebooted
-        assert not re.search(rf"{self.name}\.(save|retired|transfer)",
+        assert not re.search(rf"{self.name}\.(save|retired|transfer|undo)",
                              pair.on("node1", "ls", "-a", "/var/lib/kemari"))
 
     def assert_plain(self, rebooted=False):

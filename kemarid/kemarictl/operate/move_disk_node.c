@@ -1,0 +1,350 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Changes one host's files for `kemarictl move-disk`.
+ *
+ * A second link to the old image, the way back, exists until the move is
+ * complete. Going back only renames, so it works on a full file system.
+ */
+#include "kemarictl/operate/move_disk_node.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/safepath.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/vm.h"
+
+#define BACK_SUFFIX ".kemari-old"
+#define UNDONE_SUFFIX ".kemari-undone"
+/* A move has 30 s to close a replica, and kemarid ends a task after 60 s. */
+#define CLOSE_TIMEOUT_MS 30000u
+#define INSPECT_TIMEOUT_MS 15000
+
+struct task {
+    const json_t *request;
+    const char *old, *new;              /* paths */
+    int directory;                      /* of the new path */
+    char *name, *empty, *back, *undone; /* entries of that directory */
+    struct kmr_ctl_vm vm;
+    char *out;
+};
+
+static bool has_entry(const struct task *task, const char *name)
+{
+    return faccessat(task->directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+/* Returns the target of a link to g_free(), or NULL. */
+static char *read_link(const struct task *task, const char *name)
+{
+    char target[PATH_MAX];
+    ssize_t length = readlinkat(task->directory, name, target, sizeof(target));
+
+    return length < 0 ? NULL : g_strndup(target, (size_t)length);
+}
+
+static bool links_to_old(const struct task *task, const char *name)
+{
+    g_autofree char *target = read_link(task, name);
+
+    return g_strcmp0(target, task->old) == 0;
+}
+
+/* Makes a change durable. `result` is that of its system call. */
+static int commit(const struct task *task, int result, char **ret_error)
+{
+    if (result == 0 && fsync(task->directory) == 0) {
+        return 0;
+    }
+    return errno == EEXIST
+               ? kmr_ctl_error_set(ret_error, -EEXIST,
+                                   "%s exists; choose an unused path, on "
+                                   "storage that the hosts do not share",
+                                   task->new)
+               : kmr_ctl_error_file("create", task->new, -errno, ret_error);
+}
+
+/* ---- The replica ---- */
+
+static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm)
+{
+    const struct kmr_ctl_replica *own = kmr_ctl_vm_replica(vm, vm->node);
+
+    return own ? *own : (struct kmr_ctl_replica){ 0 };
+}
+
+/* Waits until kemarid has closed this node's replica, and may overwrite it. */
+static int await_stale(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = CLOSE_TIMEOUT_MS };
+    int err = 0;
+
+    while (kmr_ctl_wait_next(&wait) &&
+           !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
+        struct kmr_ctl_replica own = own_replica(vm);
+
+        if (vm->suspended_s && !vm->runs_here &&
+            !(own.open || own.current || own.kept)) {
+            return 0;
+        }
+    }
+    return err ? err
+               : kmr_ctl_error_set(ret_error, -EBUSY,
+                                   "its replica is in use or kept; see: "
+                                   "kemarictl status %s",
+                                   vm->name);
+}
+
+/* kemarid may still watch the previous path. */
+static int inspect(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name), INSPECT_TIMEOUT_MS,
+                        NULL, NULL);
+    return kmr_ctl_vm_refresh(vm, ret_error);
+}
+
+/* ---- Forward ---- */
+
+static int check(struct task *task, char **ret_error)
+{
+    errno = EEXIST;
+    return has_entry(task, task->name) && !links_to_old(task, task->name)
+               ? commit(task, -1, ret_error)
+               : 0;
+}
+
+static int remove_link(struct task *task, char **ret_error)
+{
+    return links_to_old(task, task->name)
+               ? commit(task, unlinkat(task->directory, task->name, 0),
+                        ret_error)
+               : check(task, ret_error);
+}
+
+static int create_link(struct task *task, char **ret_error)
+{
+    int result = symlinkat(task->old, task->directory, task->name);
+
+    if (result == 0) {
+        unlinkat(task->directory, task->back, 0);
+        result = symlinkat(task->old, task->directory, task->back);
+    }
+    return commit(task, result, ret_error);
+}
+
+static int query(struct task *task, char **ret_error)
+{
+    task->out = read_link(task, task->name);
+    if (!task->out || has_entry(task, task->empty)) {
+        return 0;
+    }
+    if (has_entry(task, task->back)) {
+        return kmr_ctl_error_set(ret_error, -EALREADY,
+                                 "the move is being undone; to finish that, "
+                                 "run: kemarictl cancel %s",
+                                 task->vm.name);
+    }
+    /* Such a link may be the administrator's own. */
+    return kmr_ctl_error_set(
+        ret_error, -EEXIST,
+        "%s is a symbolic link, and there is no %s to replace it; "
+        "choose an unused path",
+        task->new, task->empty);
+}
+
+static int replace(struct task *task, char **ret_error)
+{
+    int directory = task->directory, err = await_stale(&task->vm, ret_error);
+    struct stat image;
+
+    if (err) {
+        return err;
+    }
+    /* kemarid forgets the old image's stamp, so the way back gets its mtime. */
+    if (fstatat(directory, task->back, &image, 0) == 0) {
+        utimensat(directory, task->back,
+                  (struct timespec[]){ image.st_atim, image.st_mtim },
+                  AT_SYMLINK_NOFOLLOW);
+    }
+    err = commit(task, renameat(directory, task->empty, directory, task->name),
+                 ret_error);
+    inspect(&task->vm, NULL);
+    return err;
+}
+
+static int finish(struct task *task, char **ret_error)
+{
+    unlinkat(task->directory, task->back, 0);
+    return commit(task, 0, ret_error);
+}
+
+/* ---- Back ---- */
+
+static int get_origin(struct task *task, char **ret_error)
+{
+    if (!(task->out = read_link(task, task->back))) {
+        return kmr_ctl_error_set(ret_error, -ENOENT, "there is no link %s%s",
+                                 task->new, BACK_SUFFIX);
+    }
+    return access(task->out, F_OK) == 0
+               ? 0
+               : kmr_ctl_error_file("find", task->out, -errno, ret_error);
+}
+
+static int get_moved(struct task *task, G_GNUC_UNUSED char **ret_error)
+{
+    task->out = links_to_old(task, task->name) ? NULL : g_strdup(task->new);
+    return 0;
+}
+
+static bool old_is_unchanged(const struct task *task)
+{
+    struct stat image, link;
+
+    return fstatat(task->directory, task->back, &image, 0) == 0 &&
+           fstatat(task->directory, task->back, &link, AT_SYMLINK_NOFOLLOW) ==
+               0 &&
+           image.st_mtim.tv_sec == link.st_mtim.tv_sec &&
+           image.st_mtim.tv_nsec == link.st_mtim.tv_nsec;
+}
+
+static int revert(struct task *task, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &task->vm;
+    int directory = task->directory, err = await_stale(vm, ret_error);
+    struct kmr_ctl_replica own;
+
+    if (err) {
+        return err;
+    }
+    /* Until the next standby is in sync, this is the second newest data. */
+    if (kmr_ctl_json_is(task->request, "standby", vm->node)) {
+        unlinkat(directory, task->undone, 0);
+        if (linkat(directory, task->name, directory, task->undone, 0) != 0 &&
+            errno != ENOENT && errno != ENOSPC) {
+            return kmr_ctl_error_file("keep", task->new, -errno, ret_error);
+        }
+    }
+    unlinkat(directory, task->empty, 0);
+    /* A hard link to the symbolic link needs no new inode. */
+    if ((err =
+             commit(task,
+                    linkat(directory, task->back, directory, task->empty, 0) ||
+                        renameat(directory, task->empty, directory, task->name),
+                    ret_error)) ||
+        (err = inspect(vm, ret_error))) {
+        return err;
+    }
+    /* The move has found that image stale. One that has changed is kept. */
+    own = own_replica(vm);
+    return own.intact || own.empty || !old_is_unchanged(task)
+               ? 0
+               : kmr_ctl_client_call(KMR_ARGV("discard", vm->name,
+                                              "--accept-data-loss"),
+                                     INSPECT_TIMEOUT_MS, NULL, ret_error);
+}
+
+/* kemarid takes an open image that has left its path for damaged. */
+static bool needs_link(struct task *task)
+{
+    g_autoptr(xmlDoc) live = NULL;
+    const xmlNode *source;
+
+    if (inspect(&task->vm, NULL) != 0) {
+        return true;
+    }
+    if (!own_replica(&task->vm).open) {
+        return false;
+    }
+    if (kmr_ctl_local_domain_full_xml(task->vm.name, &live, NULL) != 0) {
+        return true;
+    }
+    for (int i = 1; (source = kmr_xml_findf(xmlDocGetRootElement(live),
+                                            "(devices/disk/source)[%d]", i));
+         i++) {
+        if (kmr_xml_prop_is(source, "file", task->new)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int clean(struct task *task, char **ret_error)
+{
+    if (links_to_old(task, task->name) && needs_link(task)) {
+        task->out = g_strdup(task->new);
+    } else if (links_to_old(task, task->name)) {
+        unlinkat(task->directory, task->name, 0);
+    }
+    if (kmr_ctl_json_bool(task->request, "protected")) {
+        unlinkat(task->directory, task->undone, 0);
+    }
+    unlinkat(task->directory, task->empty, 0);
+    return finish(task, ret_error);
+}
+
+static int run_step(struct task *task, char **ret_error)
+{
+    static const struct {
+        const char *name;
+        int (*run)(struct task *task, char **ret_error);
+    } steps[] = {
+        { "check", check },       { "unlink", remove_link },
+        { "link", create_link },  { "query", query },
+        { "replace", replace },   { "finish", finish },
+        { "origin", get_origin }, { "moved", get_moved },
+        { "revert", revert },     { "clean", clean },
+    };
+
+    for (size_t i = 0; i < G_N_ELEMENTS(steps); i++) {
+        if (kmr_ctl_json_is(task->request, "step", steps[i].name)) {
+            return steps[i].run(task, ret_error);
+        }
+    }
+    return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                             "its kemarictl is too old for this move");
+}
+
+int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
+                           char **ret_error)
+{
+    const char *new = kmr_ctl_json_str(request, "new");
+    g_autofree char *parent = g_path_get_dirname(new);
+    g_autofree char *name = g_path_get_basename(new);
+    g_autofree char *empty = g_strconcat(name, KMR_CTL_MOVE_DISK_EMPTY, NULL);
+    g_autofree char *back = g_strconcat(name, BACK_SUFFIX, NULL);
+    g_autofree char *undone = g_strconcat(name, UNDONE_SUFFIX, NULL);
+    KMR_CTL_FD_AUTO int directory =
+        kmr_safepath_open(parent, O_RDONLY | O_DIRECTORY);
+    struct task task = {
+        .request = request,
+        .old = kmr_ctl_json_str(request, "old"),
+        .new = new,
+        .directory = directory,
+        .name = name,
+        .empty = empty,
+        .back = back,
+        .undone = undone,
+        .vm.name = kmr_ctl_json_str(request, "vm"),
+    };
+    int err = directory < 0 ? kmr_ctl_error_file("open the directory", parent,
+                                                 directory, ret_error)
+                            : run_step(&task, ret_error);
+
+    if (!err) {
+        *ret_out = g_steal_pointer(&task.out);
+    }
+    g_free(task.out);
+    kmr_ctl_vm_clear(&task.vm);
+    return err;
+}

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_OPERATE_MOVE_DISK_NODE_H
+#define KMR_KEMARICTL_OPERATE_MOVE_DISK_NODE_H
+
+#include <jansson.h>
+
+/* This follows the new path, in the name of the image that awaits that path. */
+#define KMR_CTL_MOVE_DISK_EMPTY ".kemari-move"
+
+/*
+ * Runs one host's "step" of `kemarictl move-disk`, for the "vm" whose image
+ * moves from "old" to "new". Follows error.h, and may get a text to g_free().
+ *
+ *   check    The new path is unused, or has the link of an interrupted run.
+ *   unlink   Likewise, and deletes that link.
+ *   link     Creates the link. Of two hosts that share the path, one fails.
+ *   query    Gets the link's target, if it has yet to be replaced.
+ *   replace  Replaces the link with the empty image.
+ *   finish   Gives up the way back.
+ *
+ * These steps go back:
+ *
+ *   origin   Gets the old path, and fails if the host cannot return to it.
+ *   moved    Gets the new path, unless that is a link.
+ *   revert   Replaces the new image with the link. The host that has the
+ *            "standby" keeps the image under another name.
+ *   clean    Deletes the move's files, but that image only if the VM is
+ *            "protected". Gets the new path if a QEMU still needs its link.
+ */
+int kmr_ctl_move_disk_node(const json_t *request, char **ret_out,
+                           char **ret_error);
+
+#endif

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_BOOT_TIME_H
+#define KMR_KEMARICTL_VM_BOOT_TIME_H
+
+/*
+ * kemarid gives a large guest more time to start. Pacemaker has to wait at
+ * least as long, or it stops the instance in the middle of the boot.
+ */
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/*
+ * Raises the timeout of the action that boots the VM, if the defined memory
+ * needs that. With `restores`, the boot loads a saved state. Gets the time that
+ * the boot may take in the optional `ret_ms`. It blocks, and follows error.h.
+ */
+int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
+                            char **ret_error);
+
+#endif
