@@ -3,10 +3,13 @@
 #include "kemarictl/vm/constraints.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/client.h"
 
 /*
  * A service runs on each host, as a cloned Filesystem does. DRBD with a single
@@ -233,6 +236,118 @@ void kmr_ctl_constraints_move(xmlNode *config, const char *from, const char *to)
         }
     }
 }
+
+/* ---- Constraints between VMs ---- */
+
+#define VMS                       \
+    "//clone[" KMR_CTL_CIB_VM "]" \
+    "[*/nvpair[@name='promotable'][" KMR_CTL_CIB_TRUE "]]/@id"
+#define PROTOCOL_0_2 19
+#define ONLY_VMS "[resource_set][not(*/resource_ref[not(@id=" VMS ")])]"
+#define NO_STANDBY "[not(.//@*[.='Unpromoted' or .='Slave' or .='Stopped'])]"
+#define SET_WITHOUT_ROLE "resource_set[not(@role!='Started')]"
+
+static void promote_both(xmlNode *constraint)
+{
+    for (size_t i = 0; i < G_N_ELEMENTS(references); i++) {
+        if (kmr_xml_is(constraint, references[i].element)) {
+            qualify(constraint, &references[i], true);
+        }
+    }
+}
+
+static void promote_sets(xmlNode *colocation)
+{
+    xmlNode *set;
+
+    while ((set = kmr_xml_find(colocation, SET_WITHOUT_ROLE))) {
+        kmr_xml_set(set, "role", "Promoted");
+    }
+}
+
+/*
+ * Pacemaker ignores clone-min for a set, and would then boot a VM only on its
+ * predecessor's node. So the first link of the chain becomes a plain ordering.
+ */
+static void detach_first(xmlNode *order)
+{
+    xmlNode *set = kmr_xml_child(order, "resource_set");
+    g_autofree char *id = kmr_xml_text(kmr_xml_find(order, "@id"));
+    g_autofree char *first = kmr_xml_text(kmr_xml_find(set, "*[1]/@id"));
+    g_autofree char *then = kmr_xml_text(kmr_xml_find(set, "*[2]/@id"));
+    xmlNode *plain = order;
+
+    if (kmr_xml_find(set, "*[3]")) {
+        g_autofree char *name = g_strconcat(id, "-", first, NULL);
+
+        plain = xmlAddPrevSibling(order, xmlCopyNode(order, 2));
+        kmr_xml_set(plain, "id", name);
+        kmr_xml_drop(kmr_xml_find(set, "*[1]"));
+    } else {
+        kmr_xml_drop(set);
+    }
+    kmr_xml_set(plain, "first", first);
+    kmr_xml_set(plain, "then", then);
+    promote_both(plain);
+}
+
+/* A constraint that has been completed no longer matches its path. */
+static const struct {
+    const char *path;
+    void (*complete)(xmlNode *constraint);
+} incomplete[] = {
+    { "rsc_order[@first=" VMS "][@then=" VMS "]"
+      "[not(@*[.='stop' or .='demote'])]"
+      "[not(@first-action='promote') or @then-action='start']",
+      promote_both },
+    { "rsc_order" ONLY_VMS "[count(*)=1][resource_set[*[2]]"
+      "[not(@sequential='false' or @action='stop' or @action='demote')]]",
+      detach_first },
+    { "rsc_colocation[@rsc=" VMS "][@with-rsc=" VMS "]" NO_STANDBY
+      "[not(@rsc-role!='Started' and @with-rsc-role!='Started')]",
+      promote_both },
+    { "rsc_colocation" ONLY_VMS NO_STANDBY "[" SET_WITHOUT_ROLE "]",
+      promote_sets },
+};
+
+/* The agent of release 0.2 shuts a guest down that breaks a constraint. */
+static bool all_nodes_keep_guests(void)
+{
+    json_auto_t *status =
+        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "members"), i, member) {
+        long long protocol = kmr_ctl_json_int(member, "protocol");
+
+        if (protocol != 0 && protocol <= PROTOCOL_0_2) {
+            return false;
+        }
+    }
+    return status != NULL;
+}
+
+void kmr_ctl_constraints_complete(xmlNode *config, GString *changes)
+{
+    xmlNode *constraints = kmr_xml_child(config, "constraints"), *found;
+
+    for (size_t i = 0; i < G_N_ELEMENTS(incomplete); i++) {
+        while ((found = kmr_xml_find(constraints, incomplete[i].path)) &&
+               all_nodes_keep_guests()) {
+            g_autofree char *id = kmr_xml_text(kmr_xml_find(found, "@id"));
+            g_autofree char *line = g_strdup_printf(
+                "The constraint %s now applies to the promoted role.\n", id);
+
+            incomplete[i].complete(found);
+            if (!strstr(changes->str, line)) {
+                g_string_append(changes, line);
+            }
+        }
+    }
+}
+
+/* ---- Kemari's own constraints ---- */
 
 xmlNode *kmr_ctl_constraints_pin(xmlNode *config, const char *id,
                                  const char *resource, const char *node)

@@ -7,6 +7,7 @@
  * promotable clone, in a copy of the CIB's <configuration> (cib.h).
  */
 
+#include <glib.h>
 #include <libxml/tree.h>
 
 /*
@@ -28,6 +29,15 @@ int kmr_ctl_constraints_check_promotable(const xmlNode *config, const char *id,
  */
 void kmr_ctl_constraints_move(xmlNode *config, const char *from,
                               const char *to);
+
+/*
+ * Makes each ordering or colocation between promotable VMs apply to their
+ * guests, if it names no role. Every node has an instance of such a clone, so
+ * the constraint would have no effect, or stop them all. Appends a line to
+ * `changes` for each constraint that it has changed. Nothing changes unless
+ * kemarid reports that no node runs release 0.2.
+ */
+void kmr_ctl_constraints_complete(xmlNode *config, GString *changes);
 
 /* Bans `resource` from all nodes but `node`, and returns that constraint. */
 xmlNode *kmr_ctl_constraints_pin(xmlNode *config, const char *id,
