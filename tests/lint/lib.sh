@@ -33,6 +33,14 @@ scripts()
         'FILENAME ~ name || $0 ~ line { print FILENAME } { nextfile }'
 }
 
+# Copies the paths on stdin to stdout, except for those in exempt.list and
+# those that a build in the source tree has made from NAME.in.
+only_new()
+{
+    awk 'NR == FNR { if (!/^#/) exempt[$NF]; next }
+        !($0 in exempt) && system("test -e " $0 ".in")' tests/lint/exempt.list -
+}
+
 # require PROGRAM: skips the check if PROGRAM is missing.
 require()
 {

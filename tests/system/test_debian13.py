@@ -29,6 +29,7 @@ COMPONENT_TESTS = (
 # As in `make distcheck`, the sources are read-only. There is no network.
 MAKE_CHECK = """
 export CLANG_FORMAT=/nonexistent FLAKE8=/nonexistent SHELLCHECK=/nonexistent
+export CLANG_TIDY=/nonexistent MYPY=/nonexistent
 cp -a /kemari /tmp/source
 /tmp/source/autogen.sh
 mount --bind -o ro /tmp/source /tmp/source

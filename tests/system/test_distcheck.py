@@ -38,6 +38,7 @@ def test_tarball_builds_and_installs(workdir):
 
 
 def test_make_check_passes_in_tarball_without_root(workdir):
+    run(build.TOP / "cockpit/modules")  # Only root can write to the cache.
     results = distcheck(workdir).splitlines()
     assert "PASS: tests/unit/test_pair" in results
     assert [line for line in results if line.startswith("SKIP:")] == []
