@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from kmrtest import build
 from kmrtest.engine import nested, qtest, two_vcpus
 from kmrtest.engine.kept import KeepingNode, KeepingVm, keep_for, open_ram
 from kmrtest.engine.machine import PAGE, assert_same_memory, dirty_ring_sizes
@@ -142,6 +143,23 @@ def test_dirty_log_misses_no_write(qemu, firmware, primary, standby, channels):
         assert dirty_ring_sizes(maps) == ([1024, 1024] if ring else [])
     ram = guest.primary.command("query-migrate")["ram"]
     assert bool(ram["multifd-bytes"]) == (channels > 1)
+    guest.assert_standby_is_equal()
+
+
+def test_interrupted_reset_of_the_dirty_ring(qemu, firmware, workdir,
+                                             monkeypatch):
+    """KVM may have left pages writable, so all of them are sent again."""
+    trigger = workdir / "interrupt"
+    monkeypatch.setenv("INTERRUPT_RESET", str(trigger))
+    monkeypatch.setenv("LD_PRELOAD", build.shared_library(
+        build.TESTS / "engine/ring_reset.c", workdir))
+    guest = Guest(qemu, firmware, *RING, mib=WRITER_MIB)
+    guest.out(COMMAND_PORT, CMD_WRITE)
+    guest.protect()
+    trigger.touch()
+    wait_for("the interruption", lambda: not trigger.exists(), EVENT_S)
+    guest.primary.wait_checkpoints(2)
+    assert "all memory counts as dirty" in guest.primary.stderr_text()
     guest.assert_standby_is_equal()
 
 
