@@ -17,7 +17,7 @@ pytestmark = pytest.mark.nested_kvm
 MIB = 3
 COMMAND_PORT, COUNTERS, MSRS = 0x81, 0x1000, 0x10000
 COMMANDS = {f"CMD_{name}": number for number, name in enumerate(
-    "LIST CHANGE RESTORE READ TIMER SHADOW FAULT STEP".split(), 1)}
+    "LIST CHANGE RESTORE READ TIMER SHADOW FAULT STEP KICK HALT".split(), 1)}
 TAKEOVERS = 2
 
 
@@ -116,6 +116,17 @@ def test_apic_timer_continues(qemu, machine):
     guest.protect()
     guest.fail_over()
     guest.assert_iterates()
+
+
+def test_kick_of_a_spinlock_waiter(qemu, machine):
+    """The first HLT shows that this host delivers such a kick at all."""
+    guest = Guest(qemu, *machine)
+    guest.run("KICK")
+    guest.run("HALT")
+    guest.run("KICK")
+    guest.protect()
+    guest.fail_over()
+    guest.run("HALT")
 
 
 @pytest.mark.parametrize("loop", [

@@ -14,6 +14,7 @@
 #define VECTOR 0x40
 #define BAD_SELECTOR 0xf8
 #define IOAPIC_INDEX 0xfec00000
+#define AMD_SIGNATURE 0x68747541
 #define DR6_SINGLE_STEP 0xffff4ff0
 
 .macro gate vector, label
@@ -68,6 +69,8 @@ done:
     on CMD_CHANGE, change
     on CMD_RESTORE, restore
     on CMD_READ, read
+    on CMD_KICK, kick
+    on CMD_HALT, halt
     movl $FIRST_PAGE + 2048, %edi
     on CMD_TIMER, timer
     on CMD_SHADOW, shadow
@@ -138,6 +141,23 @@ read:
     movl %eax, 12(%edi)
     addl $16, %edi
     jmp 1b
+
+kick:                                   /* KVM_HC_KICK_CPU for this vCPU */
+    xorl %eax, %eax
+    cpuid
+    cmpl $AMD_SIGNATURE, %ebx
+    movl $5, %eax
+    movl $0, %ebx
+    movl $0, %ecx
+    je 1f
+    vmcall
+    jmp done
+1:  vmmcall
+    jmp done
+
+halt:                                   /* Only a kick ends this. */
+    hlt
+    jmp done
 
 timer:                                  /* One shot takes nine minutes. */
     set_msr 0x83e, 0xa

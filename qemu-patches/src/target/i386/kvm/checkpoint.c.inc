@@ -31,6 +31,9 @@
 
 #define EXTRA_MSRS_MAX 32
 
+/* KVM_HC_KICK_CPU uses the reserved delivery mode "remote read". */
+#define MSI_DATA_KICK (3 << MSI_DATA_DELIVERY_MODE_SHIFT)
+
 typedef struct KVMExtraMSRs {
     struct kvm_msrs info;
     struct kvm_msr_entry entries[EXTRA_MSRS_MAX];
@@ -42,6 +45,8 @@ typedef struct KVMExtraState {
     uint32_t apic_timer_count;
     /* Without it, an interrupt could come between STI and HLT. */
     uint8_t interrupt_shadow;
+    /* The state is loaded, and the vCPU has yet to run; see kvm_extra_kick(). */
+    bool needs_kick;
     /* These MSRs differ from their initial values. */
     uint32_t n_msrs;
     uint32_t msr_index[EXTRA_MSRS_MAX];
@@ -80,6 +85,39 @@ static bool kvm_extra_msrs_fit(void *opaque, int version_id)
     return extra->state.n_msrs <= EXTRA_MSRS_MAX;
 }
 
+static int kvm_extra_post_load(void *opaque, int version_id)
+{
+    KVMExtra *extra = opaque;
+
+    extra->state.needs_kick = true;
+    return 0;
+}
+
+/*
+ * KVM keeps the kick of a paravirtual spinlock until the vCPU's next HLT, but
+ * reports it only for a halted vCPU.  A waiter that loses its kick halts for
+ * ever, whereas a spurious kick only makes it look at its lock again.
+ */
+static void kvm_extra_kick(void *opaque, bool running, RunState state)
+{
+    KVMExtra *extra = opaque;
+    X86CPU *cpu = extra->cpu;
+
+    if (!running || !extra->state.needs_kick) {
+        return;
+    }
+    extra->state.needs_kick = false;
+    if (cpu->env.features[FEAT_KVM] & CPUID_KVM_PV_UNHALT &&
+        cpu->env.mp_state == KVM_MP_STATE_RUNNABLE && kvm_irqchip_in_kernel()) {
+        kvm_irqchip_send_msi(kvm_state, (MSIMessage) {
+            .address = APIC_DEFAULT_ADDRESS |
+                       (cpu->apic_id & 0xff) << MSI_ADDR_DEST_ID_SHIFT |
+                       (uint64_t)(cpu->apic_id & ~0xff) << 32,
+            .data = cpu_to_le32(MSI_DATA_KICK),
+        });
+    }
+}
+
 /* The section "cpu" has the rest of an exception that is being delivered. */
 static const VMStateDescription vmstate_kvm_error_code = {
     .name = "kvm-extra-cpu",
@@ -94,6 +132,7 @@ static const VMStateDescription vmstate_kvm_extra = {
     .version_id = 1,
     .minimum_version_id = 1,
     .needed = kvm_extra_needed,
+    .post_load = kvm_extra_post_load,
 #ifndef KEMARI_QEMU_10_0
     .priority = MIG_PRI_APIC,
 #endif
@@ -170,6 +209,7 @@ static void kvm_extra_init(X86CPU *cpu)
     }
     *kvm_extra(cpu) = (KVMExtra) { .cpu = cpu };
     kvm_extra_list_msrs(cpu);
+    qemu_add_vm_change_state_handler(kvm_extra_kick, kvm_extra(cpu));
     vmstate_register(NULL, CPU(cpu)->cpu_index, &vmstate_kvm_extra,
                      kvm_extra(cpu));
 }
