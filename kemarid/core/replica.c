@@ -124,6 +124,14 @@ enum kmr_relation kmr_replica_compare_history(const struct kmr_metadata *source,
         (shared == &source->history[0] || !target->crashed)) {
         return KMR_RELATION_EARLIER;
     }
+    /*
+     * A spare cannot have taken over, so it is also covered in the epoch that
+     * force-quorum leaves out. What it was fed later is no state of the guest.
+     */
+    if (shared && target->spare &&
+        target->history[0].epoch <= shared->epoch + 1) {
+        return KMR_RELATION_EARLIER;
+    }
     for (unsigned i = 0; i < KMR_HISTORY_MAX; i++) {
         if (find_timeline(source, target->history[i].id)) {
             return KMR_RELATION_DIVERGED;

@@ -81,6 +81,9 @@ struct kmr_metadata {
     bool outdated;
     bool tainted; /* Another process was seen writing to it. */
     bool in_sync; /* It equals the replica `peer_copy`. */
+    /* Only a spare has written to it since it was opened. It is cleared on disk
+     * before that QEMU can become the standby. */
+    bool spare;
 };
 
 /* The metadata, and what the last inspection found. */
@@ -95,7 +98,10 @@ struct kmr_replica {
     uint64_t written_s;  /* The last write, in seconds since 1970; or 0. */
 };
 
-/* These list the scalar members of the two structures, for the encoders. */
+/*
+ * These list the scalar members of the two structures, for the encoders.
+ * `spare` is missing, because not every version of the wire format has it.
+ */
 /* clang-format off */
 #define KMR_METADATA_FIELDS(NUMBER, FLAG)                                  \
     NUMBER(vm) NUMBER(instance) NUMBER(source) NUMBER(copy) NUMBER(serial) \

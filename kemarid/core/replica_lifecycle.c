@@ -130,7 +130,7 @@ static void open_to_boot(struct kmr_step *step)
     meta.instance = kmr_replica_id(pair->instance);
     meta.serial++;
     meta.open = true;
-    meta.crashed = meta.in_sync = false;
+    meta.crashed = meta.in_sync = meta.spare = false;
     request_store(step, KMR_STORE_ACCEPT, &meta);
 }
 
@@ -188,6 +188,7 @@ static void open_as_target(struct kmr_step *step)
     if (pair->spare.is_local) {
         meta.source = meta.copy = meta.instance;
     }
+    meta.spare = pair->spare.is_local;
     meta.serial = ours->meta.serial + 1;
     meta.peer_copy = source.copy;
     meta.peer_serial = source.serial;
@@ -291,6 +292,7 @@ static void on_stored(struct kmr_step *step)
     const struct kmr_event *event = step->event;
     const struct kmr_metadata *meta = &event->replica.state.meta;
     enum kmr_store_op op = disks->request.op;
+    bool was_spare = disks->replica.meta.spare;
 
     disks->request.op = KMR_STORE_NONE;
     disks->failed = !event->replica.ok;
@@ -300,6 +302,9 @@ static void on_stored(struct kmr_step *step)
         disks->replica.images = KMR_IMAGES_UNUSABLE;
         disks->replica.empty = false;
         disks->inspect = true;
+    }
+    if (was_spare && pair->phase == KMR_PHASE_STANDBY_READY) {
+        kmr_standby_send_ready(step); /* It has waited for this write. */
     }
     /* Keep the description of any damage while the images are in use. */
     if (disks->damage == KMR_DAMAGE_NONE ||
@@ -500,6 +505,12 @@ static bool update_metadata(const struct kmr_pair *pair,
         meta->history[0].epoch = data->min_epoch;
         meta->outdated = true;
         meta->crashed = false;
+        changed = true;
+    }
+    if (meta->spare && kmr_pair_replica_is_open(pair) &&
+        (pair->phase == KMR_PHASE_STANDBY_PREPARING ||
+         pair->phase == KMR_PHASE_STANDBY_READY)) {
+        meta->spare = false;
         changed = true;
     }
     /* A foreign write also voids an earlier consent to overwrite the data. */

@@ -142,9 +142,16 @@ void kmr_standby_abort(struct kmr_step *step, const char *reason)
 
 void kmr_standby_send_ready(struct kmr_step *step)
 {
-    struct kmr_effect *effect = kmr_step_effect(step, KMR_EFFECT_READY);
+    const struct kmr_pair *pair = step->pair;
+    struct kmr_effect *effect;
 
-    kmr_text_set(effect->id, sizeof(effect->id), step->pair->instance);
+    /* R9: a replica that is marked as a spare's may be overwritten. */
+    if (pair->consensus.record.replicated &&
+        (pair->disks.replica.meta.spare || !kmr_pair_replica_is_open(pair))) {
+        return;
+    }
+    effect = kmr_step_effect(step, KMR_EFFECT_READY);
+    kmr_text_set(effect->id, sizeof(effect->id), pair->instance);
 }
 
 void kmr_standby_on_done(struct kmr_step *step)

@@ -254,6 +254,9 @@ static void walk_metadata(struct walk *walk, struct kmr_metadata *object)
         walk_u64(walk, &object->replaces[i]);
     }
     KMR_METADATA_FIELDS(WALK_NUMBER, WALK_FLAG)
+    if (walk->version >= 20) {
+        walk_bool(walk, &object->spare);
+    }
     end_part(walk, part);
 }
 

@@ -36,6 +36,7 @@ json_t *kmr_metadata_to_json(const struct kmr_metadata *from)
         json_pack("{s:o, s:o}", "history", history, "replaces", replaces);
 
     KMR_METADATA_FIELDS(PUT_NUMBER, PUT_FLAG)
+    PUT_FLAG(spare)
     for (unsigned i = 0; i < KMR_HISTORY_MAX && from->history[i].id; i++) {
         json_t *item = json_object();
 
@@ -57,6 +58,7 @@ struct kmr_metadata kmr_metadata_from_json(const json_t *json)
     struct kmr_metadata to = { 0 };
 
     KMR_METADATA_FIELDS(GET_NUMBER, GET_FLAG)
+    GET_FLAG(spare)
     for (unsigned i = 0; i < KMR_HISTORY_MAX; i++) {
         const json_t *item =
             json_array_get(json_object_get(json, "history"), i);

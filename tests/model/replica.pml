@@ -23,6 +23,7 @@ byte data[3];
 byte timeline[3], epoch[3];
 byte parent[3], forked[3]; /* the earlier timeline, and its last epoch */
 bool changed[3], crashed[3], outdated[3];
+bool spare[3];
 bool open[2];
 
 /* The ownership record. */
@@ -64,18 +65,26 @@ byte timelines, writes;
 #else
 #define HAS_PAST(n) (INTACT(n) && !outdated[n])
 #endif
+#ifdef JOIN_MARKED
+#define MAY_JOIN(n) true
+#else
+#define MAY_JOIN(n) (!spare[n])
+#endif
 
+#define IDLE_SPARE(n) (spare[n] && epoch[n] <= forked[OTHER] + 1)
 /* This is kmr_replica_compare(). A discarded replica counts as empty. */
 #define MAY_OVERWRITE(n) (data[n] == 0 || (INTACT(n) && timeline[n] != 0 &&    \
     ((SAME(n) && epoch[n] <= r_epoch) ||                                       \
-     (timeline[n] == parent[OTHER] && epoch[n] <= forked[OTHER] && CLOSED(n)))))
+     (timeline[n] == parent[OTHER] &&                                          \
+      ((epoch[n] <= forked[OTHER] && CLOSED(n)) || IDLE_SPARE(n))))))
 
 inline assign(to, from)
 {
     data[to] = data[from]; timeline[to] = timeline[from];
     epoch[to] = epoch[from]; parent[to] = parent[from];
     forked[to] = forked[from]; changed[to] = changed[from];
-    crashed[to] = crashed[from]; outdated[to] = outdated[from]
+    crashed[to] = crashed[from]; outdated[to] = outdated[from];
+    spare[to] = spare[from]
 }
 
 inline catch_up(n)
@@ -87,6 +96,7 @@ inline catch_up(n)
 inline boot(n)
 {
     r_epoch++; writes++; epoch[n] = r_epoch; crashed[n] = false;
+    spare[n] = false;
     open[n] = true; owner = n; paired = false; started = false;
     was_current = current[OTHER]; current[n] = true; current[OTHER] = false
 }
@@ -126,13 +136,23 @@ end:
             timeline[n] = r_timeline; epoch[n] = r_epoch;
             parent[n] = parent[OTHER]; forked[n] = forked[OTHER];
             changed[n] = false; crashed[n] = false; outdated[n] = true;
-            open[n] = true
+            open[n] = true; spare[n] = false
         :: else ->
             assert(changed[n] || timeline[n] != r_timeline) /* NO QUESTION */
         fi
     }
+#ifdef SPARES
+    :: d_step { /* It is for a spare. The standby is not modeled. */
+        owner == OTHER && started && !paired && !open[n] && MAY_OVERWRITE(n) ->
+        timeline[n] = r_timeline; epoch[n] = r_epoch;
+        parent[n] = parent[OTHER]; forked[n] = forked[OTHER];
+        changed[n] = false; crashed[n] = false; outdated[n] = true;
+        open[n] = true; spare[n] = true
+    }
+    :: d_step { open[n] && spare[n] -> spare[n] = false } /* It joins. */
+#endif
     :: d_step { /* The resync completes, and the pair is recorded. */
-        EPOCHS_LEFT && owner == OTHER && !paired && open[n] ->
+        EPOCHS_LEFT && owner == OTHER && !paired && open[n] && MAY_JOIN(n) ->
         data[n] = data[OTHER]; paired = true; current[n] = true; NEW_EPOCH
     }
     :: d_step { /* The survivor continues degraded, or takes over. */

@@ -316,6 +316,51 @@ static void test_force_quorum_keeps_diverged_replica(void **state)
     }
 }
 
+static void protect_with_spare(void)
+{
+    protect_replicated(3);
+    sim.permanent_spare = true;
+    scenario_event(2, KMR_EVENT_START);
+    expect_phase(2, KMR_PHASE_SPARE);
+}
+
+static void test_force_quorum_overwrites_a_spares_replica(void **state)
+{
+    (void)state;
+    protect_with_spare();
+    scenario_power_off(2);
+    scenario_power_off(0);
+    expect_phase(1, KMR_PHASE_PRIMARY_LOST);
+    assert_true(sim_disaster_force_quorum(&sim, 1));
+    expect_phase(1, KMR_PHASE_DEGRADED);
+    scenario_power_on(2);
+    scenario_event(2, KMR_EVENT_START);
+    scenario_run(scenario_pair(1)->timeouts.rebuild_delay_ms);
+    expect_phase(1, KMR_PHASE_PROTECTED);
+}
+
+/* The primary records its new standby without waiting for that node's disk. */
+static void test_spare_joins_only_without_its_mark(void **state)
+{
+    const struct kmr_metadata *stored = &sim.node[2].replica.store.meta;
+
+    (void)state;
+    protect_with_spare();
+    assert_true(stored->spare);
+    scenario_kill_qemu(1);
+    for (unsigned ms = 0; ms < 2000; ms++) {
+        if (sim.node[2].replica.due_ms != 0) {
+            sim.node[2].replica.due_ms = sim.now_ms + 10;
+        }
+        scenario_run(1);
+    }
+    assert_true(stored->spare);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_INVITING);
+    expect_phase(0, KMR_PHASE_PROTECTED);
+    assert_string_equal(scenario_pair(0)->peer_node, "node3");
+    assert_false(stored->spare);
+}
+
 static void test_force_quorum_refuses_newer_shared_disks(void **state)
 {
     (void)state;
@@ -438,6 +483,8 @@ int main(void)
         cmocka_unit_test(test_fencing_during_claim),
         cmocka_unit_test(test_four_nodes_survive_two_failures),
         cmocka_unit_test(test_force_quorum_keeps_diverged_replica),
+        cmocka_unit_test(test_force_quorum_overwrites_a_spares_replica),
+        cmocka_unit_test(test_spare_joins_only_without_its_mark),
         cmocka_unit_test(test_force_quorum_refuses_newer_shared_disks),
         cmocka_unit_test(test_force_quorum_after_lost_file),
         cmocka_unit_test(test_no_standby_without_majority),
