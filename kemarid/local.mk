@@ -64,6 +64,7 @@ kemari_core_sources = \
 	kemarid/core/timeouts.h \
 	kemarid/core/transport.h \
 	kemarid/core/unprotected.c kemarid/core/unprotected.h \
+	kemarid/core/verdict.c kemarid/core/verdict.h \
 	kemarid/core/verify.h \
 	kemarid/core/vm_state.c kemarid/core/vm_state.h \
 	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \
@@ -140,6 +141,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/storage_watch.c kemarid/daemon/storage_watch.h \
 	kemarid/daemon/stream_commands.c kemarid/daemon/stream_commands.h \
 	kemarid/daemon/stream_setup.c kemarid/daemon/stream_setup.h \
+	kemarid/daemon/verdict_watch.c kemarid/daemon/verdict_watch.h \
 	kemarid/daemon/vm.c kemarid/daemon/vm.h
 kemarid_kemarid_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
 kemarid_kemarid_LDADD = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \

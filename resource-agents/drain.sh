@@ -1,8 +1,9 @@
 # shellcheck shell=sh
 # SPDX-License-Identifier: GPL-2.0-or-later
 #
-# This part of ocf:kemari:vm keeps a demote or a stop from shutting down a guest
-# that has no standby yet. It uses the agent's functions and variables.
+# This part of ocf:kemari:vm runs a demote or a stop under Pacemaker. It uses the
+# agent's functions and variables. kemarictl's verdict says whether the guest
+# ends, leaves or stays; see docs/design/pacemaker.md.
 #
 # A resync can take hours. An action must not wait that long, because Pacemaker
 # recovers nothing else meanwhile. So the action fails with on-fail=block, and
@@ -19,9 +20,6 @@ TIMED_OUT=124 # exit code of timeout(1)
 SCORE_OWNER=10000 # KMR_SCORE_OWNER
 SCORE_WAIT_S=30
 RETRY_TIMEOUT_MS=7000
-# Pacemaker gives up its shutdown after 20 minutes (shutdown-escalation), and
-# then the node is fenced. A clean shutdown of the guest is better than that.
-SHUTDOWN_WAIT_S=900
 
 cib()
 {
@@ -38,18 +36,6 @@ cib_lacks()
 {
     cib_has "$1"
     [ $? -eq "$NO_SUCH_OBJECT" ]
-}
-
-# Succeeds if the promoted role is banned from this node, as by "pcs resource
-# move --promoted". A ban with a lifetime uses a rule. Pacemaker names no node
-# to promote until a standby is in sync.
-is_banned()
-{
-    timeout 5 cibadmin --query --xpath "//rsc_location[(@rsc='$RESOURCE' or \
-@rsc='$RESOURCE-clone') and (@role='Promoted' or @role='Master' or \
-rule/@role='Promoted' or rule/@role='Master') and ((@node='$NODE' and \
-@score='-INFINITY') or rule[@score='-INFINITY']/expression[\
-@attribute='#uname' and @value='$NODE'])]" >/dev/null 2>&1
 }
 
 # Succeeds if the clone itself sets all of $CLONE_OPTIONS, and its primitive
@@ -111,34 +97,20 @@ would_stay_promoted()
             >/dev/null 2>&1
 }
 
-# Succeeds if Pacemaker leaves another node promoted, as it does with a node in
-# maintenance that the guest has left.
-another_stays_promoted()
-{
-    for other in ${OCF_RESKEY_CRM_meta_notify_promoted_uname:-\
-${OCF_RESKEY_CRM_meta_notify_master_uname:-}}; do
-        case " $NODE ${OCF_RESKEY_CRM_meta_notify_demote_uname:-} " in
-        *" $other "*) ;;
-        *) return 0 ;;
-        esac
-    done
-    return 1
-}
-
-# Succeeds if the demote has no cause but another node's outdated role, or a
-# missing promotion score. When a node joins, the CIB can briefly lack the
-# attributes of the other nodes. The score may be back by now, so only the
-# scheduler can tell whether that was the cause.
+# Succeeds if another node is to be promoted only for a missing promotion score.
+# When a node joins, the CIB can briefly lack the attributes of the other nodes.
+# The score may be back by now, so only the scheduler can tell whether that was
+# the cause.
 demote_is_spurious()
 {
-    ! names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-} \
-${OCF_RESKEY_CRM_meta_notify_promote_uname:-}" || return
+    [ -n "$(normalize_list "${OCF_RESKEY_CRM_meta_notify_promote_uname:-}")" ] &&
+        ! names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-}" || return
     case $(timeout 5 attrd_updater --query --name "master-$RESOURCE" \
         --node "$NODE" 2>/dev/null) in
     *"value=\"$SCORE_OWNER\""*) ;;
     *value=\"[-0-9]*) return 1 ;; # The guest has already moved.
     esac
-    another_stays_promoted || ! timed await_score || timed would_stay_promoted
+    ! timed await_score || timed would_stay_promoted
 }
 
 # ---- on-fail=block ----
@@ -158,6 +130,8 @@ $2//nvpair[@name='fail-count-$RESOURCE#$1_0'][@value!=''][@value!='0']"
 block()
 {
     op="$PRIMITIVE/operations/op[@name='$__OCF_ACTION']"
+    # Without quorum, the change could be lost, and the failure remain.
+    cib_has "/cib[@have-quorum=1]" || return
     cib_has "${op}[@on-fail='block']" && return
     cib_lacks "${op}[@on-fail]" || return
     id=$(cib --query --xpath "$op" |
@@ -184,33 +158,10 @@ unblock()
 
 # ---- the drain ----
 
-# Succeeds if the guest must be shut down: the resource is disabled or deleted,
-# quorum is lost and the policy is to stop, the whole cluster is shutting down,
-# or this node has been shutting down for SHUTDOWN_WAIT_S.
-must_shut_down()
-{
-    shutdown="nvpair[@name='shutdown'][@value>0]"
-    is_disabled || cib_has "/cib[not($PRIMITIVE) or \
-(@have-quorum=0 and not(//nvpair[@name='no-quorum-policy']\
-[@value='freeze' or @value='ignore'])) or \
-$NODE_STATE//${shutdown}[@value<$(($(date +%s) - SHUTDOWN_WAIT_S)) or \
-not(//node_state[@crmd!='offline'][@crmd!='0'][not(.//$shutdown)])]]"
-}
-
-# Succeeds if this node is in standby mode and another node is not. The guest
-# then keeps running, even if no other node can take it yet.
-only_some_in_standby()
-{
-    standby="instance_attributes/nvpair[@name='standby']\
-[@value='on' or @value='true' or @value='yes' or @value='1']"
-    cib_has "//nodes[node[@uname='$NODE']/$standby][node[not($standby)]]" &&
-        ! must_shut_down
-}
-
 retry_demote()
 {
     TIMEOUT_MS=$RETRY_TIMEOUT_MS
-    call_kemarid demote if-stuck=report
+    call_kemarid demote verdict=leave if-stuck=retry
     set -- $?
     TIMEOUT_MS=${OCF_RESKEY_CRM_meta_timeout:-$TIMEOUT_MS}
     return "$1"
@@ -227,12 +178,10 @@ await_handover()
         "$NO_SUCH_OBJECT") return 1 ;;
         "$NOT_CONNECTED") pidof pacemakerd >/dev/null || return 1 ;;
         esac
-        if must_shut_down; then
-            call_kemarid stop if-stuck=end-now && return
-        elif retry_demote; then
+        if retry_demote; then
             # A node that shuts down gets no stop after the cleanup.
             if names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-}"; then
-                call_kemarid stop if-stuck=report || continue
+                call_kemarid stop verdict=leave if-stuck=retry || continue
             fi
             return 0
         fi
@@ -259,18 +208,39 @@ finish_drain()
     unblock
 }
 
-# Runs a demote or a stop. The arguments are those of call_kemarid.
+# Sets $verdict. Without the CIB, nobody is known to have asked for anything.
+# kemarid repeats the question for as long as the guest stays.
+get_verdict()
+{
+    deadline=$(($(date +%s) + TIMEOUT_MS / 4000))
+    until call_kemarid_with_nodes verdict "action=$__OCF_ACTION" "node=$NODE"
+    do
+        if [ "$(date +%s)" -ge "$deadline" ]; then
+            ocf_log warn "cannot tell why Pacemaker wants this: ${reason:-}"
+            verdict=stay
+            return
+        fi
+        sleep 1
+    done
+    verdict=$reason
+}
+
+# Runs the demote or the stop.
 drain()
 {
-    if timed only_some_in_standby; then
-        set -- "$@" waits=1
+    timed get_verdict
+    if [ "$__OCF_ACTION:$verdict" = demote:leave ] && demote_is_spurious; then
+        ocf_log warn "ignoring a demote: the guest has no reason to leave"
+        verdict=stay
     fi
-    timed call_kemarid_with_nodes "$@" if-stuck=report
+    timed call_kemarid_with_nodes "$__OCF_ACTION" "verdict=$verdict" \
+        if-stuck=report
     rc=$?
     [ "$rc" -eq "$HANDOVER_PENDING" ] || return "$rc"
-    if timed must_shut_down || ! timed block; then
-        call_kemarid_with_nodes "$@" if-stuck=end-now
-        return
+    # Any other failure would get the node fenced. kemarid hands over later.
+    if ! block; then
+        ocf_log warn "${reason:-}"
+        return "$OCF_SUCCESS"
     fi
     ocf_exit_reason "%s" "${reason:-}"
     finish_drain </dev/null >/dev/null 2>&1 &

@@ -191,16 +191,14 @@ struct kmr_event_promote {
     bool early; /* Pacemaker has yet to send its promote; see promote.c. */
 };
 
-struct kmr_event_demote {
-    uint32_t shutdown_ms;
-    bool hand_over; /* Pacemaker will promote another node. */
-    bool spurious;  /* The scheduler now wants this node to stay promoted. */
-};
-
+/*
+ * A demote or a stop. With neither `hand_over` nor `end`, the guest keeps
+ * running here. With both, it ends only if it cannot be handed over.
+ */
 struct kmr_event_stop {
     uint32_t shutdown_ms;
-    bool hand_over; /* The resource stays started on other nodes. */
-    bool waits;     /* The guest runs on even if no node could take it now. */
+    bool hand_over;   /* The guest should continue on another node. */
+    enum kmr_end end; /* the reason for which it may end, if any */
 };
 
 /* Pacemaker has told whether it is about to stop the resource on this node. */
@@ -368,7 +366,7 @@ struct kmr_event {
         struct kmr_event_fenced fenced;
         struct kmr_event_start start;
         struct kmr_event_promote promote;
-        struct kmr_event_demote demote;
+        struct kmr_event_stop demote;
         struct kmr_event_stop stop;
         struct kmr_event_drain drain;
         struct kmr_event_handover_timeout handover_timeout;

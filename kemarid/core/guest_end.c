@@ -11,3 +11,13 @@ KMR_TEXT_OF(kmr_end_word, kmr_end, KMR_ENDS(X))
 #define X(name, word, text) text,
 KMR_TEXT_OF(kmr_end_text, kmr_end, KMR_ENDS(X))
 #undef X
+
+enum kmr_end kmr_end_parse(const char *word)
+{
+    for (unsigned i = 0; i < KMR_END_COUNT; i++) {
+        if (kmr_text_equal(kmr_end_word((enum kmr_end)i), word)) {
+            return (enum kmr_end)i;
+        }
+    }
+    return KMR_END_NONE;
+}

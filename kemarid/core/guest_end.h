@@ -48,4 +48,7 @@ enum kmr_end {
 const char *kmr_end_word(enum kmr_end end);
 const char *kmr_end_text(enum kmr_end end);
 
+/* Returns the row with that word, or KMR_END_NONE. */
+enum kmr_end kmr_end_parse(const char *word);
+
 #endif

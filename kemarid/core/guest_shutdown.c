@@ -9,7 +9,6 @@
 
 #include "core/owner.h"
 #include "core/step.h"
-#include "core/text.h"
 
 /* Returns true if the guest cannot react to the power button. */
 static bool guest_has_crashed(const struct kmr_pair *pair)
@@ -56,8 +55,7 @@ static uint32_t allowed_ms(const struct kmr_event *event)
     return 0;
 }
 
-void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end,
-                              const char *reason)
+void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end)
 {
     struct kmr_pair *pair = step->pair;
     uint32_t timeout_ms = allowed_ms(step->event);
@@ -72,7 +70,6 @@ void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end,
     pair->shutdown_deadline_ms =
         step->event->now_ms +
         (timeout_ms != 0 && timeout_ms < max_ms ? timeout_ms : max_ms);
-    kmr_text_set(pair->shutdown_reason, sizeof(pair->shutdown_reason), reason);
 }
 
 static void press_power_button(struct kmr_step *step)
@@ -88,12 +85,11 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
 
     /*
      * A stop is waiting for a handover (`demoted`), but no node is left to take
-     * the guest. Shut it down, unless the stop has asked to wait in that case.
+     * the guest. Shut it down, if the stop has a reason for that.
      */
-    if (pair->demoted && pair->want == KMR_WANT_STOPPED && !pair->stop_waits &&
-        !has_handover_target(pair)) {
-        kmr_guest_shutdown_begin(step, KMR_END_BY_HAND,
-                                 "stopped by Pacemaker, on all nodes");
+    if (pair->demoted && pair->want == KMR_WANT_STOPPED &&
+        pair->end != KMR_END_NONE && !has_handover_target(pair)) {
+        kmr_guest_shutdown_begin(step, pair->end);
     }
     if (!pair->shutting_down) {
         return false;
@@ -110,7 +106,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
     switch (pair->phase) {
     case KMR_PHASE_BOOTING:
         /* The guest has not started to run. */
-        kmr_owner_stop_vm(step, pair->end, pair->shutdown_reason);
+        kmr_owner_stop_vm(step, pair->end, kmr_end_text(pair->end));
         return true;
     case KMR_PHASE_HOLDING:
     case KMR_PHASE_PROTECTED:
@@ -119,7 +115,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
              * We have no quorum, and the ownership record lists a synchronized
              * standby, which may resume as soon as our QEMU is dead.
              */
-            kmr_owner_stop_vm(step, pair->end, pair->shutdown_reason);
+            kmr_owner_stop_vm(step, pair->end, kmr_end_text(pair->end));
             return true;
         }
         if (pair->phase == KMR_PHASE_HOLDING) {
@@ -134,7 +130,7 @@ bool kmr_guest_shutdown_reconcile(struct kmr_step *step)
         /* Wait until no QEMU command is pending. */
         if (pair->command == KMR_COMMAND_NONE) {
             kmr_step_transition(step, KMR_PHASE_SHUTTING_DOWN,
-                                pair->shutdown_reason);
+                                kmr_end_text(pair->end));
             press_power_button(step);
         }
         return true;

@@ -5,16 +5,15 @@
 /*
  * The graceful shutdown of a guest, through its ACPI power button.
  *
- * The VM's state machine (pair.h) uses it when Pacemaker stops or demotes the
- * owner, the node that runs the guest, and the guest is not to move or cannot.
+ * The VM's state machine (pair.h) uses it when a stop or a demote of the owner,
+ * the node that runs the guest, has a reason to end the guest (guest_end.h).
  * `step` holds the VM's state and the event that is being handled.
  */
 
 #include "core/step.h"
 
 /* Requests a shutdown, within the timeout that the current event allows. */
-void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end,
-                              const char *reason);
+void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end);
 
 /* Advances a shutdown. Returns true if the owner must do nothing else now. */
 bool kmr_guest_shutdown_reconcile(struct kmr_step *step);

@@ -28,6 +28,13 @@ static bool guest_is_running(const struct kmr_pair *pair)
            pair->phase != KMR_PHASE_TAKING_OVER;
 }
 
+/* Returns true unless the last demote or stop has left the local QEMU alone. */
+static bool is_leaving(const struct kmr_pair *pair)
+{
+    return pair->demoted || pair->shutting_down ||
+           pair->phase == KMR_PHASE_KILLING;
+}
+
 int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
 {
     if (pair->nonpromotable && pair->want != KMR_WANT_STOPPED) {
@@ -41,7 +48,7 @@ int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
      * Pacemaker chooses the node to promote as soon as all starts are done, and
      * our score depends on the inspection of the local disk images.
      */
-    if (pair->disks.replicated &&
+    if (pair->disks.replicated && !kmr_phase_has_qemu(pair->phase) &&
         pair->disks.replica.images == KMR_IMAGES_UNINSPECTED) {
         set_reason(ret_reason,
                    "not started: ", kmr_blocker_text(KMR_BLOCKER_UNINSPECTED));
@@ -52,7 +59,7 @@ int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason)
 
 int kmr_ocf_stop(const struct kmr_pair *pair, char *ret_reason)
 {
-    if (kmr_phase_has_qemu(pair->phase)) {
+    if (kmr_phase_has_qemu(pair->phase) && is_leaving(pair)) {
         set_reason(ret_reason, "QEMU has not exited yet: ", pair->reason);
         return KMR_OCF_PENDING;
     }
@@ -152,6 +159,9 @@ int kmr_ocf_migrate_from(const struct kmr_pair *pair, char *ret_reason)
 
 int kmr_ocf_demote(const struct kmr_pair *pair, char *ret_reason)
 {
+    if (kmr_pair_hosts_guest(pair) && !is_leaving(pair)) {
+        return KMR_OCF_SUCCESS;
+    }
     /*
      * The demote is pending while the local QEMU has the guest, is the recorded
      * owner and has not exited after a kill, or has an unknown role because

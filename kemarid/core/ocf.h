@@ -36,7 +36,7 @@ enum kmr_ocf {
  */
 int kmr_ocf_start(const struct kmr_pair *pair, char *ret_reason);
 
-/* Succeeds when the local QEMU is dead. */
+/* Succeeds when the local QEMU is dead, or if it is to keep running. */
 int kmr_ocf_stop(const struct kmr_pair *pair, char *ret_reason);
 
 /* Succeeds when the guest runs on this node. */
@@ -45,7 +45,7 @@ int kmr_ocf_promote(const struct kmr_pair *pair, char *ret_reason);
 /* Returns the result of a promote that is still pending at its timeout. */
 int kmr_ocf_promote_timed_out(const struct kmr_pair *pair);
 
-/* Succeeds when this node no longer has the owner's QEMU. */
+/* Succeeds when this node no longer has the guest, or if that is to stay. */
 int kmr_ocf_demote(const struct kmr_pair *pair, char *ret_reason);
 
 /*

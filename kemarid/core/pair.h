@@ -135,12 +135,10 @@ struct kmr_pair {
     char handover_reason[KMR_REASON_MAX];
     /* Another node must get the guest: we retry the handover until it works. */
     bool demoted;
-    bool stop_waits;    /* A stop waits even if no node can take the guest. */
-    unsigned percent;   /* the progress of the initial sync */
-    bool shutting_down; /* A graceful shutdown was requested. */
+    unsigned percent;              /* the progress of the initial sync */
+    bool shutting_down;            /* A graceful shutdown was requested. */
     uint64_t shutdown_deadline_ms; /* when QEMU is killed instead */
-    char shutdown_reason[KMR_REASON_MAX];
-    enum kmr_end end; /* why the local primary is shut down or killed */
+    enum kmr_end end; /* why the local primary ends, or may if stuck */
     bool unmanaged;   /* An unmanaged domain with the VM's name runs here. */
     char duplicate_warning[KMR_REASON_MAX]; /* reports such a domain */
     bool takeover_requested; /* This standby was asked to take over. */

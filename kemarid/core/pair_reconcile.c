@@ -250,6 +250,11 @@ void kmr_pair_reconcile(struct kmr_step *step)
         pair->phase != KMR_PHASE_HANDED_OVER) {
         pair->demoted = false;
     }
+    /* A request that was withdrawn must not end the guest later. */
+    if (!pair->demoted && !pair->shutting_down &&
+        pair->phase != KMR_PHASE_KILLING) {
+        pair->end = KMR_END_NONE;
+    }
     if (pair->phase == KMR_PHASE_STOPPED) {
         return;
     }

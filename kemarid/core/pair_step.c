@@ -155,24 +155,83 @@ static void on_reaped(struct kmr_step *step)
                         reason);
 }
 
+/* Returns why a guest that nobody has asked to end is beyond help, if it is. */
+static enum kmr_end hopeless(const struct kmr_step *step)
+{
+    const struct kmr_pair *pair = step->pair;
+
+    if (pair->postcopy.starved) {
+        return KMR_END_MEMORY_LOST;
+    }
+    if (pair->phase == KMR_PHASE_BOOTING &&
+        step->event->type == KMR_EVENT_STOP && !step->event->stop.hand_over) {
+        return KMR_END_NOT_STARTED;
+    }
+    /* A QEMU that has not acknowledged its takeover for so long hangs. */
+    if (pair->phase == KMR_PHASE_TAKING_OVER &&
+        pair->engine != KMR_ENGINE_TAKING_OVER &&
+        step->event->now_ms > pair->since_ms + KMR_COMMAND_TIMEOUT_MS) {
+        return KMR_END_NOT_STARTED;
+    }
+    return KMR_END_NONE;
+}
+
 /*
- * Handles Pacemaker's stop. A guest that runs here is handed over to its
- * standby or shut down. A post-copy source may finish. Any other QEMU is
- * killed.
+ * Applies a demote or a stop to a guest that runs here. It is handed over once
+ * it is protected, with retries, or it is shut down, or it keeps running.
  */
+static void release_guest(struct kmr_step *step,
+                          const struct kmr_event_stop *action)
+{
+    struct kmr_pair *pair = step->pair;
+    enum kmr_end lost = hopeless(step);
+
+    if (pair->shutting_down) {
+        return;
+    }
+    pair->demoted = action->hand_over && !pair->nonpromotable &&
+                    lost == KMR_END_NONE && kmr_pair_hosts_guest(pair);
+    pair->end = action->end != KMR_END_NONE ? action->end : lost;
+    if (pair->demoted) {
+        return;
+    }
+    kmr_owner_cancel_migration(step, "stopped by Pacemaker");
+    if (pair->end != KMR_END_NONE) {
+        kmr_guest_shutdown_begin(step, pair->end);
+    } else {
+        kmr_step_log(step, "the guest keeps running, because nobody has asked "
+                           "to end it");
+    }
+}
+
+/*
+ * Returns true if a stop spares a QEMU that does not run the guest. A standby
+ * goes on protecting a guest that stays, and it may become its last copy.
+ */
+static bool spares_standby(const struct kmr_pair *pair,
+                           const struct kmr_event_stop *stop)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+
+    if (stop->end != KMR_END_NONE) {
+        return false;
+    }
+    if (pair->phase == KMR_PHASE_ADOPTING) {
+        return !stop->hand_over; /* Its role is unknown. */
+    }
+    return !pair->nonpromotable && record->mode == KMR_MODE_PAIRED &&
+           kmr_inst_is(&record->standby, pair->instance) &&
+           (!stop->hand_over || record->owner.dead ||
+            pair->phase == KMR_PHASE_PRIMARY_LOST);
+}
+
+/* Handles Pacemaker's stop. A post-copy source may finish. */
 static void on_stop(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
     pair->want = KMR_WANT_STOPPED;
-    pair->stop_waits = step->event->stop.waits;
     pair->promote = false;
-    /*
-     * Request a handover if the resource stays started elsewhere, and the guest
-     * is here, can have a standby, and is not already shutting down.
-     */
-    pair->demoted = step->event->stop.hand_over && !pair->nonpromotable &&
-                    !pair->shutting_down && kmr_pair_hosts_guest(pair);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
     if (pair->phase == KMR_PHASE_IDLE) {
         pair->instance[0] = '\0';
@@ -180,50 +239,32 @@ static void on_stop(struct kmr_step *step)
             pair->claim = KMR_CLAIM_NONE;
         }
         kmr_step_transition(step, KMR_PHASE_STOPPED, "stopped by Pacemaker");
-    } else if (pair->demoted) {
-        return; /* The guest is handed over, as for a demote. */
     } else if (kmr_pair_hosts_guest(pair) || kmr_postcopy_is_serving(pair) ||
                kmr_postcopy_may_be_serving(pair)) {
-        kmr_owner_cancel_migration(step, "stopped by Pacemaker");
-        kmr_guest_shutdown_begin(step, KMR_END_BY_HAND, "stopped by Pacemaker");
+        release_guest(step, &step->event->stop);
     } else if (kmr_phase_has_qemu(pair->phase) &&
-               pair->phase != KMR_PHASE_KILLING) {
-        kmr_step_kill(step, "stopped by Pacemaker");
+               pair->phase != KMR_PHASE_KILLING &&
+               !spares_standby(pair, &step->event->stop)) {
+        /* The record does not list this QEMU as the live primary. */
+        kmr_step_end(step, KMR_END_SUPERSEDED, "stopped by Pacemaker");
     }
 }
 
-/* Handles Pacemaker's demote. Setting `demoted` requests a handover. */
 static void on_demote(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
     pair->want = KMR_WANT_UNPROMOTED;
     pair->promote = false;
-    /*
-     * Hand over if another node will be promoted, and the guest is or may be
-     * here and is not shutting down. A demote is `spurious` if the scheduler
-     * has acted on an outdated score or role; the guest then stays.
-     */
-    pair->demoted = step->event->demote.hand_over &&
-                    !step->event->demote.spurious && !pair->shutting_down &&
-                    (kmr_pair_owns(pair) || pair->phase == KMR_PHASE_ADOPTING);
     kmr_step_effect(step, KMR_EFFECT_PERSIST);
-    if (!kmr_pair_owns(pair)) {
-        if (pair->phase == KMR_PHASE_IDLE) {
-            pair->instance[0] = '\0';
-        }
-        return;
+    if (kmr_pair_hosts_guest(pair)) {
+        release_guest(step, &step->event->demote);
+    } else if (pair->phase == KMR_PHASE_ADOPTING) {
+        /* The record that names this QEMU may still arrive. */
+        pair->demoted = step->event->demote.hand_over && !pair->shutting_down;
+    } else if (pair->phase == KMR_PHASE_IDLE) {
+        pair->instance[0] = '\0';
     }
-    if (!step->event->demote.hand_over && !step->event->demote.spurious) {
-        kmr_guest_shutdown_begin(
-            step, KMR_END_BY_HAND,
-            "demoted by Pacemaker, and no other node is promoted");
-    }
-    /*
-     * Otherwise the guest is handed over once it is protected, with retries. We
-     * don't shut it down just because the target is lost or has failed. The
-     * daemon sends HANDOVER_TIMEOUT if the agent can't make Pacemaker wait.
-     */
 }
 
 /*
@@ -372,6 +413,8 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_START:
         pair->drain_ms = 0;
+        /* A guest that has outlived its stop need no longer leave. */
+        pair->demoted &= pair->want != KMR_WANT_STOPPED;
         if (event->start.nonpromotable) {
             pair->nonpromotable = true;
             kmr_nonpromotable_start(step);
@@ -401,10 +444,9 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_HANDOVER_TIMEOUT:
         /* If only a network fault blocks the handover, allow it anyway. */
-        if (kmr_pair_handover_pending(pair) &&
+        if (kmr_pair_handover_pending(pair) && pair->end != KMR_END_NONE &&
             !kmr_owner_network_override(step)) {
-            kmr_guest_shutdown_begin(step, KMR_END_BY_HAND,
-                                     "could not be handed over in time");
+            kmr_guest_shutdown_begin(step, pair->end);
         }
         break;
     case KMR_EVENT_MIGRATE_TO:

@@ -64,12 +64,14 @@ static void evacuate(const struct request *req)
     for (unsigned i = 0; i < req->daemon->vm_count; i++) {
         struct kmr_vm *vm = req->daemon->vms[i];
         struct kmr_event event = { .type = KMR_EVENT_STOP,
-                                   .stop.hand_over = true };
+                                   .stop.hand_over = true,
+                                   .stop.end = KMR_END_NODE_SHUTDOWN };
 
         if (!kmr_phase_has_qemu(vm->pair.phase)) {
             continue;
         }
-        if (vm->pair.want != KMR_WANT_STOPPED) {
+        /* A QEMU may have outlived Pacemaker's stop. */
+        if (vm->pair.want != KMR_WANT_STOPPED || vm->pair.end == KMR_END_NONE) {
             kmr_vm_step(vm, &event);
         }
         kmr_text_add(text, sizeof(text),

@@ -3,7 +3,7 @@
 #define KMR_DAEMON_DEMOTE_STOP_INTENT_H
 
 /*
- * These functions infer why Pacemaker demotes or stops an instance. `argv` has
+ * These functions tell why Pacemaker demotes or stops an instance. `argv` has
  * the resource agent's key=value arguments.
  */
 
@@ -11,20 +11,10 @@
 
 #include "daemon/vm.h"
 
-/*
- * For a demote: returns true if the guest should continue on another node,
- * either now or as soon as a standby is in sync.
- */
-bool kmr_action_intent_is_handover(const struct kmr_vm *vm, int argc,
-                                   const char *const *argv);
-
-/*
- * For a stop: returns true if an instance stays or starts on another node. It
- * also returns true if Pacemaker does not say; the state machine then waits to
- * see what the other nodes do.
- */
-bool kmr_action_intent_others_stay(const struct kmr_daemon *daemon, int argc,
-                                   const char *const *argv);
+/* Sets `hand_over` and `end` of `event`, whose type is DEMOTE or STOP. */
+void kmr_action_intent_to_event(const struct kmr_vm *vm, int argc,
+                                const char *const *argv,
+                                struct kmr_event *event);
 
 /* Returns true if the transition stops this instance without a restart. */
 bool kmr_action_intent_is_drain(const struct kmr_daemon *daemon, int argc,

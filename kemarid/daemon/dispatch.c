@@ -56,6 +56,7 @@
 #include "daemon/storage_fence.h"
 #include "daemon/storage_watch.h"
 #include "daemon/vm.h"
+#include "daemon/verdict_watch.h"
 #include "state/recorder.h"
 
 #define SHUTDOWN_TIMEOUT_MS 2000u /* time for giving up the votes */
@@ -353,6 +354,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         kmr_standby_queue_schedule(vm->daemon);
     }
     kmr_pending_request_check(vm);
+    kmr_verdict_watch_check(vm);
     kmr_self_fence_check(vm->daemon);
     if (vm->daemon->shutting_down) {
         stop_if_votes_removed(vm->daemon);

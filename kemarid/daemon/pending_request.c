@@ -159,10 +159,10 @@ void kmr_pending_request_check(struct kmr_vm *vm)
  * Handles a request's timer. For a demote or stop, the first expiry ends the
  * wait for a handover, and `if_stuck` says what follows. The cases are, in this
  * order:
- * 1. With KMR_STUCK_REPORT, a guest that still waits for a handover keeps
- *    running, and the client is told so.
- * 2. Otherwise that mode polls for case 1 during the second half (`left_ms`).
- * 3. The other modes use the second half to shut the guest down.
+ * 1. Unless that is KMR_STUCK_SHUTDOWN, a guest that still waits for a handover
+ *    keeps running, and the client is told so.
+ * 2. Otherwise those modes poll for case 1 during the second half (`left_ms`).
+ * 3. KMR_STUCK_SHUTDOWN uses the second half to shut the guest down.
  * 4. No time is left, so the request ends. Other actions have only this case.
  */
 static void on_timeout(void *data)
@@ -174,7 +174,7 @@ static void on_timeout(void *data)
     bool migrates;
     int code;
 
-    if (request->if_stuck == KMR_STUCK_REPORT &&
+    if (request->if_stuck != KMR_STUCK_SHUTDOWN &&
         kmr_pair_handover_pending(&request->vm->pair)) {
         const struct kmr_pair *pair = &request->vm->pair;
 
@@ -187,7 +187,7 @@ static void on_timeout(void *data)
         finish(request, KMR_OCF_STILL_HERE, reason);
         return;
     }
-    if (request->if_stuck == KMR_STUCK_REPORT && request->left_ms != 0) {
+    if (request->if_stuck != KMR_STUCK_SHUTDOWN && request->left_ms != 0) {
         /* A handover that has begun can still fail. */
         uint64_t poll_ms = MIN(request->left_ms, STUCK_POLL_MS);
 
@@ -244,10 +244,8 @@ bool kmr_pending_request_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
     kmr_text_set(request->target, sizeof(request->target), target);
     if (action == KMR_ACTION_DEMOTE || action == KMR_ACTION_STOP) {
         request->if_stuck = if_stuck;
-        /* Reserve half of the time for a shutdown, or all of it. */
-        request->left_ms = if_stuck == KMR_STUCK_SHUTDOWN_NOW
-                               ? timeout_ms
-                               : timeout_ms - timeout_ms / 2;
+        /* Reserve half of the time for a shutdown. */
+        request->left_ms = timeout_ms - timeout_ms / 2;
         timeout_ms -= request->left_ms;
     }
     request->next = vm->daemon->pending;
@@ -259,6 +257,20 @@ bool kmr_pending_request_add(struct kmr_ipc_client *client, struct kmr_vm *vm,
 uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms)
 {
     return (uint32_t)(timeout_ms - timeout_ms / 4);
+}
+
+uint64_t kmr_pending_request_left_ms(const struct kmr_vm *vm)
+{
+    uint64_t now_ms = kmr_now_ms();
+
+    for (const struct kmr_pending_request *request = vm->daemon->pending;
+         request; request = request->next) {
+        if (request->vm == vm && request->if_stuck == KMR_STUCK_REPORT) {
+            return MAX(request->timer.due_ms, now_ms + 1) - now_ms +
+                   request->left_ms;
+        }
+    }
+    return 0;
 }
 
 bool kmr_pending_request_exists(const struct kmr_vm *vm)

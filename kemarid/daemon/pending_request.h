@@ -38,9 +38,9 @@ enum kmr_action {
 
 /* A demote or stop does this if the guest cannot be handed over. */
 enum kmr_if_stuck {
-    KMR_STUCK_SHUTDOWN,     /* Shut the guest down after half the timeout. */
-    KMR_STUCK_SHUTDOWN_NOW, /* Shut the guest down at once. */
-    KMR_STUCK_REPORT,       /* Keep the guest running, and tell the agent. */
+    KMR_STUCK_SHUTDOWN, /* Shut it down after half the timeout, if allowed. */
+    KMR_STUCK_REPORT,   /* Keep the guest running, and tell the agent. */
+    KMR_STUCK_RETRY, /* Likewise, but a timeout of this action is harmless. */
 };
 
 /*
@@ -59,6 +59,9 @@ void kmr_pending_request_check(struct kmr_vm *vm);
 
 /* Returns the guest's shutdown timeout: 75 % of the action's `timeout_ms`. */
 uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms);
+
+/* Returns the time until a pending demote or stop would fail, or 0 for never. */
+uint64_t kmr_pending_request_left_ms(const struct kmr_vm *vm);
 
 /* Returns true if a request for the VM waits for its reply. */
 bool kmr_pending_request_exists(const struct kmr_vm *vm);

@@ -94,9 +94,14 @@ static void set_resource(struct kmr_vm *vm, const char *resource)
 static void set_parameters(struct kmr_vm *vm, int argc, const char *const *argv)
 {
     struct kmr_disks *disks = &vm->pair.disks;
+    bool runs = vm->xml_path[0] != '\0' && kmr_pair_hosts_guest(&vm->pair);
 
     kmr_text_set(vm->xml_path, sizeof(vm->xml_path),
                  kmr_ipc_value(argc, argv, "config"));
+    /* A guest can outlive a stop, and only a boot changes its disks' mode. */
+    if (runs) {
+        return;
+    }
     disks->replicated = kmr_action_intent_is_replicated(argc, argv);
     disks->reserved =
         strcmp(kmr_ipc_value(argc, argv, "disks"), "reserved") == 0;
@@ -108,9 +113,9 @@ static enum kmr_if_stuck parse_if_stuck(int argc, const char *const *argv)
 {
     const char *value = kmr_ipc_value(argc, argv, "if-stuck");
 
-    return strcmp(value, "report") == 0    ? KMR_STUCK_REPORT
-           : strcmp(value, "end-now") == 0 ? KMR_STUCK_SHUTDOWN_NOW
-                                           : KMR_STUCK_SHUTDOWN;
+    return strcmp(value, "report") == 0  ? KMR_STUCK_REPORT
+           : strcmp(value, "retry") == 0 ? KMR_STUCK_RETRY
+                                         : KMR_STUCK_SHUTDOWN;
 }
 
 /* A typo must not fail the action: Pacemaker would restart the guest. */
@@ -132,16 +137,44 @@ static enum kmr_migration_mode parse_migration(const struct kmr_vm *vm,
 }
 
 /*
+ * Pacemaker sends no start for an instance that a probe has found running. So
+ * a QEMU that has outlived its stop takes the role that the probe reports.
+ */
+static void accept_probed_role(struct kmr_vm *vm, int code, bool nonpromotable)
+{
+    struct kmr_event event = { .type = KMR_EVENT_START,
+                               .start.nonpromotable = nonpromotable };
+
+    if (vm->pair.want != KMR_WANT_STOPPED || vm->pair.shutting_down ||
+        vm->pair.phase == KMR_PHASE_KILLING || code == KMR_OCF_NOT_RUNNING ||
+        code == KMR_OCF_ERR_GENERIC) {
+        return;
+    }
+    kmr_vm_step(vm, &event);
+    if (code == KMR_OCF_RUNNING_PROMOTED || code == KMR_OCF_DEGRADED_PROMOTED) {
+        event = (struct kmr_event){ .type = KMR_EVENT_PROMOTE };
+        kmr_vm_step(vm, &event);
+    }
+}
+
+/*
  * Replies to a monitor action. `vm->first_monitor` is true until the first
  * recurring monitor after an action that changes the role.
  */
-static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm,
-                    bool probe)
+static void monitor(struct kmr_ipc_client *client, struct kmr_vm *vm, int argc,
+                    const char *const *argv)
 {
+    bool probe = strcmp(kmr_ipc_value(argc, argv, "interval-ms"), "0") == 0;
     char reason[KMR_REASON_MAX] = "";
     int code;
 
     code = kmr_ocf_monitor(&vm->pair, probe, reason);
+    /* Only Pacemaker names the node. */
+    if (probe && kmr_ipc_value(argc, argv, "node")[0] != '\0') {
+        accept_probed_role(vm, code,
+                           strcmp(kmr_ipc_value(argc, argv, "promotable"),
+                                  "0") == 0);
+    }
     if (!vm->daemon->config.degraded_monitor || (!probe && vm->first_monitor)) {
         /*
          * Degraded results are optional (`degraded_monitor`), because they
@@ -343,8 +376,7 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
     }
     switch (action) {
     case KMR_ACTION_MONITOR:
-        monitor(client, vm,
-                strcmp(kmr_ipc_value(argc, argv, "interval-ms"), "0") == 0);
+        monitor(client, vm, argc, argv);
         return;
     case KMR_ACTION_NOTIFY:
         event.type = KMR_EVENT_DRAIN;
@@ -376,29 +408,18 @@ static void run_action(struct kmr_daemon *daemon, struct kmr_ipc_client *client,
         event.promote.timeout_ms = (uint32_t)timeout_ms;
     } else if (action == KMR_ACTION_DEMOTE) {
         event.demote.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
-        event.demote.hand_over = kmr_action_intent_is_handover(vm, argc, argv);
-        /* The agent sets "mistaken" if the scheduler had outdated input. */
-        event.demote.spurious =
-            kmr_ipc_value(argc, argv, "mistaken")[0] != '\0' &&
-            kmr_pair_hosts_guest(&vm->pair);
+        kmr_action_intent_to_event(vm, argc, argv, &event);
     } else if (action == KMR_ACTION_STOP) {
         event.stop.shutdown_ms = kmr_pending_request_shutdown_ms(timeout_ms);
-        event.stop.hand_over =
-            kmr_action_intent_others_stay(daemon, argc, argv);
-        /* "waits" is set if this node is being drained, and another is not. */
-        event.stop.waits = kmr_ipc_value(argc, argv, "waits")[0] != '\0';
+        kmr_action_intent_to_event(vm, argc, argv, &event);
     } else if (action == KMR_ACTION_MIGRATE_TO) {
         kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
                      target);
         event.migrate_to.mode = parse_migration(vm, argc, argv);
     }
-    /* A spurious demote leaves the guest running, so it succeeds at once. */
-    if (action == KMR_ACTION_DEMOTE && event.demote.spurious) {
-        kmr_vm_step(vm, &event);
-        reply(client, KMR_OCF_SUCCESS, "");
-    } else if (kmr_pending_request_add(client, vm, action, timeout_ms,
-                                       vm->pair.instance, target,
-                                       parse_if_stuck(argc, argv))) {
+    if (kmr_pending_request_add(client, vm, action, timeout_ms,
+                                vm->pair.instance, target,
+                                parse_if_stuck(argc, argv))) {
         kmr_vm_step(vm, &event);
     }
 }

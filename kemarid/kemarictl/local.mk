@@ -30,6 +30,8 @@ kemarictl_SOURCES = \
 	%D%/disk/tpm_image.c %D%/disk/tpm_image.h \
 	%D%/vm/boot_time.c %D%/vm/boot_time.h \
 	%D%/vm/cib.c %D%/vm/cib.h \
+	%D%/vm/cib_intent.c %D%/vm/cib_intent.h \
+	%D%/vm/cib_rule.c %D%/vm/cib_rule.h \
 	%D%/vm/client.c %D%/vm/client.h \
 	%D%/vm/consequences.c %D%/vm/consequences.h \
 	%D%/vm/constraints.c %D%/vm/constraints.h \
@@ -140,6 +142,7 @@ kemarictl_SOURCES = \
 	%D%/helper/replica_store.c \
 	%D%/helper/request_fencing.c \
 	%D%/helper/requests.c \
+	%D%/helper/verdict.c %D%/helper/verdict.h \
 	%D%/main.c
 kemarictl_CFLAGS = $(AM_CFLAGS) -DKMR_PKGLIBEXECDIR='"$(pkglibexecdir)"'
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \

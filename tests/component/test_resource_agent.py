@@ -3,7 +3,7 @@
 
 import os
 import re
-import time
+import shutil
 from pathlib import Path
 from urllib.parse import quote
 from xml.etree import ElementTree
@@ -11,7 +11,8 @@ from xml.etree import ElementTree
 import pytest
 
 from kmrtest import build
-from kmrtest.component import TIMEOUT, cases, program, run, write_pid_file
+from kmrtest.component import (PID_FILE, TIMEOUT, cases, program, run,
+                               write_pid_file)
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
@@ -82,6 +83,17 @@ def defined(cib, empty_state):
         <meta_attributes id='meta'>
         <nvpair id='promotable' name='promotable' value='true'/>
         </meta_attributes></clone></resources>""")
+
+
+@pytest.fixture
+def on_node1(isolated, cib, workdir):
+    """Lets the agent run as Pacemaker does on node1, with its library."""
+    library = shutil.copytree("/usr/lib/ocf/lib", workdir / "lib")
+    (library / "kemari").mkdir(exist_ok=True)
+    shutil.copy(build.TOP / "resource-agents/drain.sh", library / "kemari")
+    run("mount", "--bind", library, "/usr/lib/ocf/lib")
+    run("cibadmin", "--create", "--scope", "nodes", "--xml-text",
+        "<node id='1' uname='node1'/>")
 
 
 @pytest.fixture
@@ -285,27 +297,14 @@ def test_orphaned_qemu_is_found_and_stopped(agent, spawn):
     agent("monitor", NOT_RUNNING)
 
 
-@cases("quorum, shutdown_ages, gives_up",
-       this_node_shuts_down=(1, {"node1": 0}, "no"),
-       other_node_shuts_down=(1, {"node2": 0}, "no"),
-       all_nodes_shut_down=(1, {"node1": 0, "node2": 0}, "yes"),
-       shutdown_escalates_soon=(1, {"node1": 1000}, "yes"),
-       no_quorum=(0, {}, "yes"))
-def test_whether_drain_gives_up(workdir, quorum, shutdown_ages, gives_up):
-    now = int(time.time())
-    online = "".join(
-        f"<node_state uname='{node}' crmd='online'><nvpair name='shutdown' "
-        f"value='{now - shutdown_ages.get(node, now)}'/></node_state>"
-        for node in ("node1", "node2"))
-    (workdir / "cib.xml").write_text(
-        f"<cib have-quorum='{quorum}'><primitive id='vm0'/>{online}"
-        "<node_state uname='node3' crmd='offline'/></cib>")
-    script = """
-        NODE=node1 RESOURCE=vm0
-        . "$0"
-        is_disabled() { false; }
-        cib_has() { xmllint --xpath "$1" cib.xml >&2; }
-        must_shut_down && echo yes || echo no
-    """
-    assert run("sh", "-c", script, build.TOP / "resource-agents/drain.sh",
-               cwd=workdir, stderr=None).strip() == gives_up
+def test_pacemaker_stops_no_qemu_without_a_request(agent, defined, on_node1,
+                                                   spawn):
+    process = spawn("sleep", "infinity")
+    write_pid_file(pid=process.pid, start=process.start_time(), want="promoted")
+    agent("stop", SUCCESS, CRM_meta_on_node="node1", CRM_meta_timeout=None)
+    assert process.poll() is None
+    assert "want=stopped" in PID_FILE.read_text()
+    run("crm_resource", "-r", "vm0", "--meta", "-p", "target-role", "-v",
+        "Stopped")
+    agent("stop", SUCCESS, CRM_meta_on_node="node1", CRM_meta_timeout=None)
+    assert process.poll() is not None

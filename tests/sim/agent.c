@@ -40,16 +40,41 @@ bool sim_agent_any_busy(const struct sim *sim)
     return false;
 }
 
-/* Returns true if the resource stays started on a node other than `n`. */
-static bool others_stay(const struct sim *sim, unsigned n)
+struct kmr_event_stop sim_agent_verdict(const struct sim *sim, unsigned n)
 {
-    for (unsigned m = 0; m < sim->nodes && !sim->pcmk.disabled; m++) {
-        if (m != n && sim->pcmk.role[m] != SIM_STOPPED &&
-            sim->pcmk.run[m].action != SIM_STOP) {
-            return true;
-        }
+    const struct sim_pacemaker *pcmk = &sim->pcmk;
+    bool nowhere = true;
+
+    for (unsigned m = 0; m < sim->nodes; m++) {
+        nowhere &= pcmk->standby[m];
     }
-    return false;
+    if (pcmk->disabled || nowhere) {
+        return (struct kmr_event_stop){ .end = pcmk->disabled
+                                                   ? KMR_END_DISABLED
+                                                   : KMR_END_NOWHERE };
+    }
+    return (struct kmr_event_stop){
+        .hand_over = sim->kind != SIM_NONPROMOTABLE &&
+                     sim->node[n].pair.quorate &&
+                     (pcmk->standby[n] || sim->now_ms < pcmk->ban_ms[n])
+    };
+}
+
+/* An action's verdict also considers Pacemaker's plan. */
+static struct kmr_event_stop verdict_of_action(const struct sim *sim,
+                                               unsigned n)
+{
+    struct kmr_event_stop verdict = sim_agent_verdict(sim, n);
+
+    if (verdict.end != KMR_END_NONE) {
+        return verdict;
+    }
+    verdict.hand_over |= sim->pcmk.run[n].hand_over;
+    if (sim->kind == SIM_NONPROMOTABLE && sim->pcmk.standby[n] &&
+        !sim->pcmk.migration_failed) {
+        verdict.end = KMR_END_RELOCATED;
+    }
+    return verdict;
 }
 
 /* Sends the action to kemarid. Returns false if that replies at once. */
@@ -76,11 +101,11 @@ static bool send_request(struct sim *sim, unsigned n, int *ret_code)
     } else if (run->action == SIM_PROMOTE) {
         event.promote.timeout_ms = (uint32_t)timeout_ms;
     } else if (run->action == SIM_DEMOTE) {
+        event.demote = run->verdict;
         event.demote.shutdown_ms = shutdown_ms;
-        event.demote.hand_over = run->hand_over;
     } else if (run->action == SIM_STOP) {
+        event.stop = run->verdict;
         event.stop.shutdown_ms = shutdown_ms;
-        event.stop.hand_over = others_stay(sim, n);
     } else if (run->action == SIM_MIGRATE_TO) {
         kmr_text_set(event.migrate_to.node, sizeof(event.migrate_to.node),
                      sim->node[sim->pcmk.target].name);
@@ -110,6 +135,7 @@ void sim_agent_begin(struct sim *sim, enum sim_action action, unsigned n,
     memset(run, 0, sizeof(*run));
     run->action = action;
     run->hand_over = hand_over;
+    run->verdict = verdict_of_action(sim, n);
     run->code = KMR_OCF_PENDING;
     run->since_ms = sim->now_ms;
     run->end_ms = sim->now_ms + (short_timeout ? sim_rng_delay(sim, 200, 10000)
@@ -157,23 +183,17 @@ void sim_agent_latch_promote(struct sim *sim, unsigned n)
     }
 }
 
-/* kemarid gives a handover up after half of the action's timeout. */
-static void check_handover_timeout(struct sim *sim, unsigned n)
+/*
+ * Returns true if a handover has not begun after half of the action's timeout.
+ * This agent cannot set on-fail=block, so it then succeeds.
+ */
+static bool is_stuck(const struct sim *sim, unsigned n)
 {
-    struct sim_agent_run *run = &sim->pcmk.run[n];
-    struct kmr_event event = { .type = KMR_EVENT_HANDOVER_TIMEOUT };
-    uint64_t left_ms = run->end_ms - run->half_ms;
+    const struct sim_agent_run *run = &sim->pcmk.run[n];
 
-    if ((run->action != SIM_DEMOTE && run->action != SIM_STOP) ||
-        run->half_ms == 0 || sim->now_ms < run->half_ms) {
-        return;
-    }
-    run->half_ms = 0;
-    event.handover_timeout.shutdown_ms = (uint32_t)(left_ms - left_ms / 4);
-    if (kmr_pair_handover_pending(&sim->node[n].pair)) {
-        sim_trace_log(sim, "%s the handover has timed out", sim->node[n].name);
-        sim_daemon_step(sim, n, &event);
-    }
+    return (run->action == SIM_DEMOTE || run->action == SIM_STOP) &&
+           sim->now_ms >= run->half_ms &&
+           kmr_pair_handover_pending(&sim->node[n].pair);
 }
 
 /* Returns the action's OCF exit code, or KMR_OCF_PENDING. */
@@ -188,13 +208,16 @@ static int poll_result(struct sim *sim, unsigned n)
             sim->kind != SIM_PROMOTABLE && !send_request(sim, n, &code)) {
             return code;
         }
-        check_handover_timeout(sim, n);
-        return ocf_result(sim, n);
+        return is_stuck(sim, n) ? KMR_OCF_SUCCESS : ocf_result(sim, n);
     }
     if (sim->kind != SIM_PROMOTABLE && run->action == SIM_STOP &&
         sim->now_ms > run->since_ms + RESTART_MS) {
-        /* Without kemarid, kemarictl kills the process. */
-        if (node->qemu >= 0) {
+        /* Without kemarid, kemarictl kills the process, or spares it. */
+        if (node->qemu >= 0 &&
+            (run->verdict.end != KMR_END_NONE ||
+             (run->verdict.hand_over &&
+              (sim->insts[node->qemu].state == KMR_ENGINE_PROTECTED ||
+               sim->insts[node->qemu].state == KMR_ENGINE_SYNCHRONIZED)))) {
             sim_qemu_exit(sim, node->qemu, true);
         }
         return KMR_OCF_SUCCESS;

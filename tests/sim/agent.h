@@ -12,6 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/event.h"
 #include "core/ownership_record.h"
 
 struct sim;
@@ -32,7 +33,8 @@ enum sim_action {
 /* The action that is in progress on a node. */
 struct sim_agent_run {
     enum sim_action action;
-    bool hand_over;       /* After this demote, another node is promoted. */
+    bool hand_over; /* After this demote, another node is promoted. */
+    struct kmr_event_stop verdict; /* of a demote or a stop */
     int code;             /* the result of a promote, until Pacemaker polls */
     uint64_t since_ms;    /* when the action began */
     uint64_t asked_ms;    /* when kemarid received the request */
@@ -41,6 +43,9 @@ struct sim_agent_run {
     unsigned incarnation; /* the kemarid that has the request, or 0 */
     char owner[KMR_UUID_MAX]; /* the instance that migrate_to found */
 };
+
+/* Models kemarictl/helper/verdict.c, when kemarid asks on its own. */
+struct kmr_event_stop sim_agent_verdict(const struct sim *sim, unsigned n);
 
 /* Begins an action on node `n`, if the node can take one now. */
 void sim_agent_begin(struct sim *sim, enum sim_action action, unsigned n,

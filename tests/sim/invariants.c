@@ -150,18 +150,31 @@ static void check_dead(struct sim *sim, unsigned n, const struct kmr_inst *inst)
 }
 
 /*
- * Invariant 9: kemarid terminates a guest only for a stop, for a demote without
- * a successor, after a handover has timed out, or if the policy for panics
- * says so. Only scripted tests set that policy.
+ * Invariant 9: kemarid terminates a guest only for a row of core/guest_end.h,
+ * and only if that row is true. A demote or a stop alone is no reason.
  */
-static bool may_terminate(const struct kmr_pair *pair,
+static bool may_terminate(const struct sim *sim, unsigned n,
                           const struct kmr_event *event)
 {
-    return pair->want == KMR_WANT_STOPPED ||
-           (pair->fault.run == KMR_RUN_PANICKED &&
-            pair->policy.panic == KMR_RECOVERY_STOP) ||
-           event->type == KMR_EVENT_HANDOVER_TIMEOUT ||
-           (event->type == KMR_EVENT_DEMOTE && !event->demote.hand_over);
+    const struct kmr_pair *pair = &sim->node[n].pair;
+
+    switch (pair->end) {
+    case KMR_END_NONE:
+    case KMR_END_SUPERSEDED: /* The callers have ruled these two out. */
+    case KMR_END_FENCED:
+        return false;
+    case KMR_END_POWEROFF:
+        return event->type == KMR_EVENT_POWEROFF;
+    case KMR_END_FAULT:
+        return pair->fault.run == KMR_RUN_PANICKED &&
+               pair->policy.panic == KMR_RECOVERY_STOP;
+    case KMR_END_MEMORY_LOST:
+        return pair->postcopy.starved;
+    case KMR_END_NOT_STARTED:
+        return sim->pcmk.starting[n];
+    default:
+        return pair->end == sim->pcmk.requested[n];
+    }
 }
 
 static void check_termination(struct sim *sim, unsigned n,
@@ -179,9 +192,15 @@ static void check_termination(struct sim *sim, unsigned n,
             return;
         }
         if (sim_postcopy_is_needed(sim, index) && !sim->node[n].shutting_down &&
-            !may_terminate(pair, event)) {
+            !may_terminate(sim, n, event)) {
             sim_world_fail(sim, "invariant 9: %s kills a post-copy source (%s)",
                            sim->node[n].name, moved->reason);
+        }
+        if (event->type == KMR_EVENT_STOP && event->stop.end == KMR_END_NONE &&
+            moved->from == KMR_PHASE_PRIMARY_LOST && !pair->nonpromotable &&
+            kmr_inst_is(&record->standby, pair->instance)) {
+            sim_world_fail(sim, "invariant 9: %s kills the guest's last copy",
+                           sim->node[n].name);
         }
         if (!kmr_phase_is_owner(moved->from) ||
             moved->from == KMR_PHASE_BOOTING ||
@@ -195,8 +214,7 @@ static void check_termination(struct sim *sim, unsigned n,
     } else if (moved->to != KMR_PHASE_SHUTTING_DOWN) {
         return;
     }
-    if (!sim->node[n].shutting_down && event->type != KMR_EVENT_POWEROFF &&
-        !may_terminate(pair, event)) {
+    if (!sim->node[n].shutting_down && !may_terminate(sim, n, event)) {
         sim_world_fail(sim, "invariant 9: %s terminates its guest (%s, %s)",
                        sim->node[n].name, kmr_event_text(event->type),
                        moved->reason);
@@ -224,8 +242,8 @@ void sim_invariants_check_result(struct sim *sim, enum sim_action action,
     const struct sim_node *node = &sim->node[n];
     int owner = sim_qemu_find(sim, node->pair.consensus.record.owner.id);
 
-    if (action == SIM_STOP && node->qemu >= 0 &&
-        !is_blank(&sim->insts[node->qemu])) {
+    if (action == SIM_STOP && pcmk->run[n].verdict.end != KMR_END_NONE &&
+        node->qemu >= 0 && !is_blank(&sim->insts[node->qemu])) {
         sim_world_fail(sim, "invariant 10: stopped, and i%u runs on %s",
                        sim->insts[node->qemu].id, node->name);
     } else if (pcmk->leg != 0 && pcmk->moved >= 0 &&
@@ -270,6 +288,11 @@ void sim_invariants_check_step(struct sim *sim, unsigned n,
     struct sim_node *node = &sim->node[n];
     const struct kmr_record *record = &node->pair.consensus.record;
 
+    if (event->type == KMR_EVENT_STOP) {
+        sim->pcmk.requested[n] = event->stop.end;
+    } else if (event->type == KMR_EVENT_DEMOTE) {
+        sim->pcmk.requested[n] = event->demote.end;
+    }
     if (effects->count > KMR_EFFECTS_MAX) {
         sim_world_fail(sim, "invariant 6: %s: %u effects", node->name,
                        effects->count);
@@ -291,11 +314,13 @@ void sim_invariants_check_step(struct sim *sim, unsigned n,
         check_decided(sim, n);
     }
     if (node->pair.shutting_down && !node->shutting_down &&
-        !may_terminate(&node->pair, event)) {
+        !may_terminate(sim, n, event)) {
         sim_world_fail(sim, "invariant 9: %s shuts its guest down (%s)",
                        node->name, kmr_event_text(event->type));
     }
     node->shutting_down = node->pair.shutting_down;
+    sim->pcmk.starting[n] = node->pair.phase == KMR_PHASE_BOOTING ||
+                            node->pair.phase == KMR_PHASE_TAKING_OVER;
     check_dead(sim, n, &record->owner);
     check_dead(sim, n, &record->standby);
     for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {

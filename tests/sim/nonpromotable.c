@@ -7,6 +7,7 @@
 
 #include "agent.h"
 #include "core/ocf.h"
+#include "daemon.h"
 #include "qemu.h"
 #include "rng.h"
 #include "trace.h"
@@ -25,6 +26,7 @@ static void stop_both(struct sim_pacemaker *pcmk)
     pcmk->failed[pcmk->source] = pcmk->failed[pcmk->target] = true;
     pcmk->role[pcmk->target] = SIM_STARTED;
     pcmk->leg = 0;
+    pcmk->migration_failed = true;
 }
 
 void sim_nonpromotable_action_done(struct sim *sim, enum sim_action action,
@@ -94,6 +96,15 @@ void sim_nonpromotable_probe(struct sim *sim, uint16_t partition)
                                 ? SIM_STOPPED
                                 : SIM_STARTED;
             pcmk->failed[n] = false;
+            /* See accept_probed_role() in daemon/resource_action.c. */
+            if (pcmk->role[n] == SIM_STARTED &&
+                sim->node[n].pair.want == KMR_WANT_STOPPED &&
+                !sim->node[n].pair.shutting_down) {
+                struct kmr_event start = { .type = KMR_EVENT_START,
+                                           .start.nonpromotable = true };
+
+                sim_daemon_step(sim, n, &start);
+            }
         }
     }
 }
@@ -152,6 +163,7 @@ static void begin_migration(struct sim *sim, uint16_t partition, unsigned n)
     pcmk->source = n;
     pcmk->target = (unsigned)to;
     pcmk->leg = 1;
+    pcmk->migration_failed = false;
     pcmk->moved = sim_qemu_find(sim, sim->node[n].pair.instance);
     sim_trace_log(sim, "Pacemaker: from %s to %s", sim->node[n].name,
                   sim->node[to].name);

@@ -9,6 +9,7 @@
 
 #include "agent.h"
 #include "core/ocf.h"
+#include "core/verdict.h"
 #include "daemon.h"
 #include "node.h"
 #include "nonpromotable.h"
@@ -178,6 +179,7 @@ void sim_pacemaker_action_done(struct sim *sim, enum sim_action action,
         break;
     case SIM_STOP:
         pcmk->role[n] = SIM_STOPPED;
+        pcmk->failed[n] = false;
         break;
     case SIM_PROMOTE:
         pcmk->role[n] = SIM_PROMOTED;
@@ -310,7 +312,7 @@ static void random_admin_command(struct sim *sim, uint16_t partition)
         sim_nonpromotable_probe(sim, partition);
         return;
     }
-    switch (sim_rng_below(sim, 12)) {
+    switch (sim_rng_below(sim, 13)) {
     case 0:
         pcmk->disabled = true;
         break;
@@ -330,6 +332,12 @@ static void random_admin_command(struct sim *sim, uint16_t partition)
     case 6:
         pcmk->ban_ms[n] = sim->now_ms + 30000;
         break;
+    case 7:
+        sim_trace_log(sim, "Pacemaker: all monitors time out");
+        for (unsigned m = 0; m < sim->nodes; m++) {
+            pcmk->failed[m] |= pcmk->role[m] != SIM_STOPPED;
+        }
+        break;
     default:
         pcmk->disabled = false;
         memset(pcmk->standby, 0, sizeof(pcmk->standby));
@@ -347,7 +355,7 @@ static void schedule(struct sim *sim, uint16_t partition)
     for (unsigned n = 0; n < sim->nodes; n++) {
         if (contains(partition, n) && pcmk->role[n] != SIM_STOPPED &&
             pcmk->run[n].action == SIM_IDLE &&
-            (pcmk->disabled || pcmk->standby[n]) &&
+            (pcmk->disabled || pcmk->standby[n] || pcmk->failed[n]) &&
             ((int)n == current || current < 0 || !pcmk->disabled)) {
             sim_agent_begin(sim, SIM_STOP, n, false);
             return;
@@ -392,6 +400,19 @@ static void schedule(struct sim *sim, uint16_t partition)
     }
 }
 
+/* Models daemon/verdict_watch.c. */
+static void watch_verdict(struct sim *sim, unsigned n)
+{
+    const struct kmr_pair *pair = &sim->node[n].pair;
+    struct kmr_event_stop verdict = sim_agent_verdict(sim, n);
+    struct kmr_event event;
+
+    if (kmr_verdict_is_needed(pair) &&
+        kmr_verdict_to_event(pair, &verdict, &event)) {
+        sim_daemon_step(sim, n, &event);
+    }
+}
+
 void sim_pacemaker_run(struct sim *sim)
 {
     struct sim_pacemaker *pcmk = &sim->pcmk;
@@ -403,7 +424,15 @@ void sim_pacemaker_run(struct sim *sim)
             sim->node[n].pair.want != KMR_WANT_STOPPED) {
             sim_trace_log(sim, "Pacemaker stops %s, which has no quorum",
                           sim->node[n].name);
-            sim_daemon_event(sim, n, KMR_EVENT_STOP);
+            sim_daemon_step(sim, n,
+                            &(struct kmr_event){ .type = KMR_EVENT_STOP });
+            /* The other partition still has to fence this node. */
+            pcmk->failed[n] = pcmk->role[n] != SIM_STOPPED;
+        }
+    }
+    for (unsigned n = 0; n < sim->nodes; n++) {
+        if (contains(partition, n) && sim->node[n].kemarid) {
+            watch_verdict(sim, n);
         }
     }
     if (run_fencing(sim, partition) || partition == 0) {

@@ -26,10 +26,15 @@ struct sim_pacemaker {
     enum sim_role role[SIM_NODES];
     struct sim_agent_run run[SIM_NODES];
     uint8_t monitor_failures[SIM_NODES];
+    bool failed[SIM_NODES];     /* The resource must be stopped there. */
     bool disabled;              /* target-role=Stopped */
     bool freezes;               /* no-quorum-policy=freeze */
     bool standby[SIM_NODES];    /* The node is in Pacemaker's standby mode. */
     uint64_t ban_ms[SIM_NODES]; /* when a ban expires */
+
+    /* For invariant 9 */
+    enum kmr_end requested[SIM_NODES]; /* by the last demote or stop */
+    bool starting[SIM_NODES]; /* The guest was yet to run before this step. */
 
     /* Fencing */
     bool unclean[SIM_NODES];
@@ -41,7 +46,7 @@ struct sim_pacemaker {
     unsigned source, target;
     unsigned leg; /* 1 during migrate_to, 2 during migrate_from, else 0 */
     int moved;    /* the instance that migrates */
-    bool failed[SIM_NODES]; /* The resource must be stopped there. */
+    bool migration_failed;
 
     /* SIM_ELECTIONS */
     uint64_t election_ms; /* when the new DC has the current scores */

@@ -79,21 +79,32 @@ void scenario_step(unsigned n, struct kmr_event *event)
 
 void scenario_event(unsigned n, enum kmr_event_type type)
 {
-    sim_daemon_event(&sim, n, type);
+    struct kmr_event event = { .type = type };
+
+    if (type == KMR_EVENT_STOP) {
+        event.stop.end = KMR_END_DISABLED;
+    } else if (type == KMR_EVENT_DEMOTE) {
+        event.demote.end = KMR_END_DISABLED;
+    }
+    kmr_text_set(event.reason, sizeof(event.reason), "requested");
+    sim_daemon_step(&sim, n, &event);
     check_invariants();
 }
 
 void scenario_demote_for_move(unsigned n)
 {
     struct kmr_event event = { .type = KMR_EVENT_DEMOTE,
-                               .demote.hand_over = true };
+                               .demote.hand_over = true,
+                               .demote.end = KMR_END_BY_HAND };
 
     scenario_step(n, &event);
 }
 
 void scenario_stop_for_move(unsigned n)
 {
-    struct kmr_event event = { .type = KMR_EVENT_STOP, .stop.hand_over = true };
+    struct kmr_event event = { .type = KMR_EVENT_STOP,
+                               .stop.hand_over = true,
+                               .stop.end = KMR_END_BY_HAND };
 
     scenario_step(n, &event);
 }

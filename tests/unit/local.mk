@@ -16,6 +16,7 @@ if HAVE_CMOCKA
 scenario_tests = \
 	tests/unit/test_actions \
 	tests/unit/test_disks \
+	tests/unit/test_guest_end \
 	tests/unit/test_guest_fault \
 	tests/unit/test_handover \
 	tests/unit/test_heartbeat_loss \
@@ -83,6 +84,7 @@ tests_sim_libscenario_a_SOURCES = tests/sim/scenario.c tests/sim/scenario.h
 scenario_libs = tests/sim/libscenario.a $(sim_libs) $(CMOCKA_LIBS)
 tests_unit_test_actions_LDADD = $(scenario_libs)
 tests_unit_test_disks_LDADD = $(scenario_libs)
+tests_unit_test_guest_end_LDADD = $(scenario_libs)
 tests_unit_test_guest_fault_LDADD = $(scenario_libs)
 tests_unit_test_handover_LDADD = $(scenario_libs)
 tests_unit_test_heartbeat_loss_LDADD = $(scenario_libs)

@@ -67,7 +67,8 @@ static void test_cluster_stops(void **state)
 static void test_power_button_is_repeated(void **state)
 {
     struct kmr_event stop = { .type = KMR_EVENT_STOP,
-                              .stop.shutdown_ms = 90000 };
+                              .stop.shutdown_ms = 90000,
+                              .stop.end = KMR_END_DISABLED };
 
     (void)state;
     scenario_init(3);

@@ -55,9 +55,10 @@ static void test_stop(void **state)
     boot_on_node1();
     scenario_event(0, KMR_EVENT_STOP);
     scenario_run(1000);
-    scenario_expect("node1 DEGRADED -> SHUTTING_DOWN (stopped by Pacemaker)\n"
-                    "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
-                    "node1 KILLING -> STOPPED (QEMU is dead)\n");
+    scenario_expect(
+        "node1 DEGRADED -> SHUTTING_DOWN (the resource is disabled)\n"
+        "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
+        "node1 KILLING -> STOPPED (QEMU is dead)\n");
     assert_int_equal(scenario_pair(1)->consensus.record.mode, KMR_MODE_DOWN);
     start(1);
     scenario_run(1000);

@@ -290,7 +290,7 @@ static void test_disable(void **state)
     scenario_event(0, KMR_EVENT_DEMOTE);
     scenario_run(5000);
     scenario_expect("node1 PROTECTED -> SHUTTING_DOWN "
-                    "(demoted by Pacemaker, and no other node is promoted)\n"
+                    "(the resource is disabled)\n"
                     "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
                     "node1 KILLING -> IDLE (QEMU is dead)\n"
                     "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
@@ -313,12 +313,13 @@ static void test_stop_of_the_owner(void **state)
     delay_messages_to_standby();
     scenario_event(0, KMR_EVENT_STOP);
     scenario_run(5000);
-    scenario_expect("node1 PROTECTED -> SHUTTING_DOWN (stopped by Pacemaker)\n"
-                    "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
-                    "node1 KILLING -> STOPPED (QEMU is dead)\n"
-                    "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-                    "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
-                    "node2 KILLING -> IDLE (QEMU is dead)\n");
+    scenario_expect(
+        "node1 PROTECTED -> SHUTTING_DOWN (the resource is disabled)\n"
+        "node1 SHUTTING_DOWN -> KILLING (the guest powered off)\n"
+        "node1 KILLING -> STOPPED (QEMU is dead)\n"
+        "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
+        "node2 PRIMARY_LOST -> KILLING (the guest powered off)\n"
+        "node2 KILLING -> IDLE (QEMU is dead)\n");
     assert_int_equal(sim.max_running, 1);
 }
 

@@ -110,7 +110,8 @@ static void test_stop_of_source_keeps_its_timeout(void **state)
     (void)state;
     sim.repl[SOURCE]++;
     scenario_step(SOURCE, &(struct kmr_event){ .type = KMR_EVENT_STOP,
-                                               .stop.shutdown_ms = 10000 });
+                                               .stop.shutdown_ms = 10000,
+                                               .stop.end = KMR_END_DISABLED });
     scenario_run(11000);
     assert_int_equal(kmr_ocf_stop(scenario_pair(SOURCE), reason),
                      KMR_OCF_SUCCESS);

@@ -19,6 +19,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <glib.h>
+
+#include "common/ipc.h"
 #include "common/loop.h"
 #include "common/proc.h"
 #include "core/ocf.h"
@@ -26,6 +29,7 @@
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "kemarictl/disk/swtpm.h"
+#include "kemarictl/helper/verdict.h"
 #include "kemarictl/vm/client.h"
 #include "state/statefile.h"
 #include "kemarictl/util/command.h"
@@ -106,7 +110,8 @@ struct shutdown {
     struct kmr_qmp_client *qmp;
     const struct kmr_proc *proc;
     struct kmr_timer query_timer, powerdown_timer, kill_timer, timeout_timer;
-    bool powerdown_sent, killed, dead;
+    bool may_end; /* The stop has a reason to end the guest. */
+    bool powerdown_sent, killed, dead, spared;
 };
 
 static void kill_qemu(void *data)
@@ -115,6 +120,14 @@ static void kill_qemu(void *data)
 
     shutdown->killed = true;
     kmr_proc_kill(shutdown->proc);
+}
+
+static void spare_qemu(void *data)
+{
+    struct shutdown *shutdown = data;
+
+    shutdown->spared = true;
+    kmr_loop_stop();
 }
 
 static void on_dead(const struct kmr_proc *proc, void *user)
@@ -149,7 +162,8 @@ static void send_query(void *data);
  * Handles QEMU's replication state, KMR_ENGINE_*. Only a guest without a
  * synchronized standby is shut down. Any other QEMU is killed, because the
  * guest then continues on the peer without loss, whereas a shutdown would be
- * replicated.
+ * replicated. Without a reason to end the guest, the peer must be known to have
+ * it.
  */
 static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
 {
@@ -163,6 +177,10 @@ static void on_status(const struct kmr_qmp_client_reply *reply, void *user)
         /* The guest runs elsewhere, and still needs this QEMU's pages. */
         kmr_timer_start(&shutdown->query_timer, RECONNECT_INTERVAL_MS,
                         send_query, shutdown);
+    } else if (!shutdown->may_end &&
+               !(known && (status.state == KMR_ENGINE_PROTECTED ||
+                           status.state == KMR_ENGINE_SYNCHRONIZED))) {
+        spare_qemu(shutdown);
     } else if (known && status.role != KMR_ENGINE_ROLE_STANDBY &&
                (status.state == KMR_ENGINE_NONE ||
                 status.state == KMR_ENGINE_PREPARING ||
@@ -198,7 +216,7 @@ static void stop_qemu(struct shutdown *shutdown, const char *instance,
         kmr_qmp_client_new(instance, shutdown->proc->pid, NULL, NULL);
     send_query(shutdown);
     kmr_timer_start(&shutdown->kill_timer, (uint64_t)timeout_ms / 4 * 3,
-                    kill_qemu, shutdown);
+                    shutdown->may_end ? kill_qemu : spare_qemu, shutdown);
     kmr_timer_start(&shutdown->timeout_timer, (uint64_t)timeout_ms, on_timeout,
                     NULL);
     kmr_loop_run();
@@ -214,9 +232,27 @@ static void remove_pid_file(const char *vm)
     unlink(path);
 }
 
-static int fallback_stop(const char *vm, int timeout_ms, const char *ipc_error)
+/* Tells the next kemarid that Pacemaker takes the instance for stopped. */
+static void record_stop(const char *vm)
 {
-    struct shutdown shutdown = { 0 };
+    g_autofree char *path = g_strdup_printf(KMR_CTL_RUN_DIR "/%s.pid", vm);
+    g_autofree char *text = NULL;
+    g_autoptr(GString) changed = NULL;
+
+    if (g_file_get_contents(path, &text, NULL, NULL)) {
+        changed = g_string_new(text);
+        g_string_replace(changed, "want=promoted", "want=stopped", 1);
+        g_string_replace(changed, "want=unpromoted", "want=stopped", 1);
+        g_file_set_contents(path, changed->str, -1, NULL);
+    }
+}
+
+static int fallback_stop(const char *vm, const char *verdict, int timeout_ms,
+                         const char *ipc_error)
+{
+    struct shutdown shutdown = {
+        .may_end = verdict[0] == '\0' || kmr_end_parse(verdict) != KMR_END_NONE,
+    };
     struct qemu_info info;
     int running = find_qemu(vm, &info);
 
@@ -230,7 +266,16 @@ static int fallback_stop(const char *vm, int timeout_ms, const char *ipc_error)
         return KMR_OCF_ERR_GENERIC;
     }
     shutdown.proc = &info.proc;
-    stop_qemu(&shutdown, info.instance, timeout_ms);
+    shutdown.spared = !shutdown.may_end && strcmp(verdict, "leave") != 0;
+    if (!shutdown.spared) {
+        stop_qemu(&shutdown, info.instance, timeout_ms);
+    }
+    if (shutdown.spared) {
+        fprintf(stderr, "%s: %s (pid %d) keeps running\n", ipc_error, vm,
+                (int)info.proc.pid);
+        record_stop(vm);
+        return KMR_OCF_SUCCESS;
+    }
     if (!shutdown.dead) {
         fprintf(stderr, "%s; cannot kill the QEMU of %s (pid %d)\n", ipc_error,
                 vm, (int)info.proc.pid);
@@ -327,7 +372,10 @@ static int run_action(const struct kmr_ctl_args *args)
     ipc_error = kmr_ctl_client_strerror(result);
     /* A slow kemarid knows more than the pid file, so it is not bypassed. */
     if (result == -ENOTCONN && strcmp(action, "stop") == 0) {
-        return fallback_stop(vm, timeout_ms, ipc_error);
+        return fallback_stop(vm,
+                             kmr_ipc_value(args->request_count, args->request,
+                                           "verdict"),
+                             timeout_ms, ipc_error);
     }
     if (result == -ENOTCONN && strcmp(action, "monitor") == 0) {
         return fallback_monitor(vm, ipc_error);
@@ -336,12 +384,34 @@ static int run_action(const struct kmr_ctl_args *args)
     return KMR_OCF_ERR_GENERIC;
 }
 
+static int print_verdict(const struct kmr_ctl_args *args)
+{
+    g_autofree char *error = NULL;
+    const char *verdict =
+        kmr_ctl_verdict(args->request_count, args->request, &error);
+
+    if (!verdict) {
+        fprintf(stderr, "%s\n", error);
+        return KMR_OCF_ERR_GENERIC;
+    }
+    printf("%s\n", verdict);
+    return KMR_OCF_SUCCESS;
+}
+
 static int resource_main(const struct kmr_ctl_args *args)
 {
-    int result = run_action(args);
+    const char *action = args->operands[0], *vm = args->operands[1];
+    struct qemu_info info;
+    int result;
 
-    if (result == KMR_OCF_SUCCESS && strcmp(args->operands[0], "stop") == 0) {
-        kmr_ctl_swtpm_end_cache(args->operands[1]);
+    if (strcmp(action, "verdict") == 0) {
+        return print_verdict(args);
+    }
+    result = run_action(args);
+    /* A QEMU that has outlived the stop still needs its swtpm. */
+    if (result == KMR_OCF_SUCCESS && strcmp(action, "stop") == 0 &&
+        find_qemu(vm, &info) <= 0) {
+        kmr_ctl_swtpm_end_cache(vm);
     }
     return result;
 }

@@ -1,0 +1,358 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Decides what a demote or a stop means for the guest. See verdict.h.
+ *
+ * A guest ends only on evidence of a request. Without any, it leaves if
+ * Pacemaker wants it elsewhere, and otherwise it stays.
+ */
+#include "kemarictl/helper/verdict.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/ipc.h"
+#include "core/guest_end.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/cib_intent.h"
+#include "kemarictl/vm/cib_rule.h"
+
+#define TOOL_TIMEOUT_MS 20000u
+/*
+ * Pacemaker gives up its shutdown after 20 minutes (shutdown-escalation), and
+ * then the node is fenced. A clean shutdown of the guest is better than that.
+ */
+#define SHUTDOWN_WAIT_S 900
+
+#define prop kmr_ctl_cib_prop
+
+struct question {
+    int argc;
+    const char *const *argv;
+    const char *text; /* the CIB */
+    const xmlNode *cib, *node, *primitive;
+    GArray *requirements;
+    bool promotable, quorate;
+    bool is_action; /* Pacemaker asks, and not kemarid on its own. */
+};
+
+static const char *arg(const struct question *q, const char *name)
+{
+    return kmr_ipc_value(q->argc, q->argv, name);
+}
+
+/* ---- Pacemaker's plan, from the node lists of its notifications ---- */
+
+static bool is_listed(const struct question *q, const char *list,
+                      const xmlNode *node)
+{
+    g_auto(GStrv) names = g_strsplit(arg(q, list), " ", -1);
+
+    return g_strv_contains((const char *const *)names, prop(node, "uname"));
+}
+
+static bool promotes_another(const struct question *q)
+{
+    return arg(q, "promote-nodes")[0] != '\0' &&
+           !is_listed(q, "promote-nodes", q->node);
+}
+
+/* Returns true if another node has an instance after this transition. */
+static bool others_stay(const struct question *q)
+{
+    KMR_CTL_EACH_CHILD(node, q->node->parent) {
+        if (node != q->node && (is_listed(q, "start-nodes", node) ||
+                                (!is_listed(q, "stop-nodes", node) &&
+                                 (is_listed(q, "unpromoted-nodes", node) ||
+                                  is_listed(q, "promoted-nodes", node))))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns false only if it is known that no node can take the guest. */
+static bool may_leave(const struct question *q)
+{
+    return q->promotable && q->quorate &&
+           (arg(q, "stop-nodes")[0] == '\0' || others_stay(q));
+}
+
+/* ---- Requests ---- */
+
+static const struct kmr_ctl_requirement *requirement(const struct question *q,
+                                                     unsigned i)
+{
+    return &g_array_index(q->requirements, struct kmr_ctl_requirement, i);
+}
+
+static bool is_online(const xmlNode *node)
+{
+    const char *crmd = prop(kmr_ctl_intent_node_state(node), "crmd");
+
+    /* Since Pacemaker 2.1.7, the value is a time. */
+    return strcmp(crmd, "online") == 0 || g_ascii_strtoll(crmd, NULL, 10) > 0;
+}
+
+static enum kmr_end shutdown_request(const struct question *q)
+{
+    gint64 since = kmr_ctl_intent_shutdown_time(q->node);
+    bool all = true;
+
+    if (since <= 0) {
+        return KMR_END_NONE;
+    }
+    KMR_CTL_EACH_CHILD(node, q->node->parent) {
+        all &= !is_online(node) || kmr_ctl_intent_shutdown_time(node) > 0;
+    }
+    if (all) {
+        return KMR_END_CLUSTER_SHUTDOWN;
+    }
+    return (q->is_action && !may_leave(q)) ||
+                   g_get_real_time() / G_USEC_PER_SEC > since + SHUTDOWN_WAIT_S
+               ? KMR_END_NODE_SHUTDOWN
+               : KMR_END_NONE;
+}
+
+/*
+ * If Pacemaker stops resources for lack of quorum, it also stops booth. Then
+ * nothing revokes the ticket here when another site acquires it.
+ */
+static bool ticket_lapses(const struct question *q)
+{
+    gint64 expiry = kmr_ctl_intent_ticket_expiry(q->primitive);
+
+    return !q->quorate && expiry != 0 &&
+           (q->is_action || expiry <= g_get_real_time() / G_USEC_PER_SEC);
+}
+
+static enum kmr_end end_request(const struct question *q)
+{
+    enum kmr_end end = kmr_ctl_intent_end(q->primitive, q->promotable);
+
+    if (end != KMR_END_NONE) {
+        return end;
+    }
+    if (ticket_lapses(q)) {
+        return KMR_END_TICKET;
+    }
+    for (unsigned i = 0; i < q->requirements->len; i++) {
+        const struct kmr_ctl_requirement *each = requirement(q, i);
+
+        if (!kmr_ctl_intent_is_unmanaged(each->primitive, q->node) &&
+            kmr_ctl_intent_end(each->primitive, each->promoted) !=
+                KMR_END_NONE) {
+            return KMR_END_DEPENDENCY;
+        }
+    }
+    return shutdown_request(q);
+}
+
+/* Returns true if an administrator wants the guest off this node. */
+static bool is_sent_away(const struct question *q)
+{
+    for (unsigned i = 0; i < q->requirements->len; i++) {
+        const struct kmr_ctl_requirement *each = requirement(q, i);
+
+        if (each->colocated && !each->is_vms &&
+            (kmr_ctl_intent_excludes(each->primitive, each->promoted,
+                                     q->node) ||
+             (!q->promotable &&
+              kmr_ctl_intent_moves_from(each->primitive, q->node)))) {
+            return true;
+        }
+    }
+    return kmr_ctl_intent_shutdown_time(q->node) > 0 ||
+           kmr_ctl_intent_excludes(q->primitive, q->promotable, q->node) ||
+           (!q->promotable && kmr_ctl_intent_moves_from(q->primitive, q->node));
+}
+
+/* Whoever asks for a live migration has not asked for a reboot. */
+static bool migration_has_failed(const struct question *q)
+{
+    return kmr_xml_findf(q->cib,
+                         "status//lrm_resource[@id='%s']/lrm_rsc_op"
+                         "[starts-with(@operation, 'migrate_')][@rc-code!=0]",
+                         prop(q->primitive, "id")) != NULL;
+}
+
+static const char *disk_mode(const char *value)
+{
+    return strcmp(value, "own") == 0 ? "replicated"
+           : value[0] == '\0'        ? "shared"
+                                     : value;
+}
+
+/* A stop gets the parameters with which the resource was started. */
+static bool is_reconfigured(const struct question *q)
+{
+    const char *set = "instance_attributes";
+    const char *config = kmr_ctl_cib_value(q->primitive, set, "config", NULL);
+    const char *disks = kmr_ctl_cib_value(q->primitive, set, "disks", NULL);
+
+    /* Rules can give each node another value. */
+    return config[0] != '\0' && arg(q, "config")[0] != '\0' &&
+           !kmr_xml_find(q->primitive,
+                         "@template | instance_attributes/rule") &&
+           (strcmp(config, arg(q, "config")) != 0 ||
+            strcmp(disk_mode(disks), disk_mode(arg(q, "disks"))) != 0);
+}
+
+/* ---- Storage ---- */
+
+static bool is_storage(const xmlNode *primitive)
+{
+    static const char *const agents[] = {
+        "Filesystem", "LVM", "LVM-activate", "ZFS",   "crypt", "drbd",
+        "iscsi",      "rbd", "mdraid",       "Raid1", NULL,
+    };
+
+    return g_strv_contains(agents, prop(primitive, "type"));
+}
+
+/* Returns the scheduler's transition graph, or NULL. */
+static xmlDoc *plan(const struct question *q)
+{
+    g_autofree char *path = NULL;
+    int fd = g_file_open_tmp("kemari-graph-XXXXXX", &path, NULL);
+    xmlDoc *graph = NULL;
+
+    if (fd < 0) {
+        return NULL;
+    }
+    if (kmr_ctl_program_run(KMR_ARGV("crm_simulate", "--xml-pipe", "--quiet",
+                                     "--save-graph", path),
+                            q->text, TOOL_TIMEOUT_MS, NULL, NULL) == 0) {
+        graph = kmr_xml_read_file(path);
+    }
+    unlink(path);
+    close(fd);
+    return graph;
+}
+
+/*
+ * Returns true if Pacemaker goes on to stop storage that the VM requires. That
+ * agent would kill QEMU, or fail and have the node fenced.
+ */
+static bool loses_storage(const struct question *q)
+{
+    g_autoptr(xmlDoc) graph = NULL;
+
+    for (unsigned i = 0; q->is_action && i < q->requirements->len; i++) {
+        const struct kmr_ctl_requirement *each = requirement(q, i);
+
+        if (each->is_vms || !is_storage(each->primitive)) {
+            continue;
+        }
+        if (!graph && !(graph = plan(q))) {
+            return false;
+        }
+        if (kmr_xml_findf(xmlDocGetRootElement(graph),
+                          "synapse/action_set/rsc_op[@on_node_uuid='%s']"
+                          "[primitive/@id='%s'][@operation='stop' or "
+                          "(@operation='demote' and %d)]",
+                          prop(q->node, "id"), prop(each->primitive, "id"),
+                          each->promoted)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- The verdict ---- */
+
+static const char *decide_nonpromotable(const struct question *q)
+{
+    if (q->is_action && is_reconfigured(q)) {
+        return kmr_end_word(KMR_END_RECONFIGURED);
+    }
+    if (q->is_action && is_sent_away(q) && !migration_has_failed(q)) {
+        return kmr_end_word(KMR_END_RELOCATED);
+    }
+    return loses_storage(q) ? kmr_end_word(KMR_END_STORAGE) : "stay";
+}
+
+static const char *decide_promotable(const struct question *q)
+{
+    bool demotes = strcmp(arg(q, "action"), "demote") == 0;
+    bool restarts = is_listed(q, "start-nodes", q->node);
+
+    if (q->quorate && demotes && promotes_another(q)) {
+        return "leave";
+    }
+    if (q->is_action && is_reconfigured(q)) {
+        return kmr_end_word(KMR_END_RECONFIGURED);
+    }
+    if (loses_storage(q)) {
+        return may_leave(q) ? "leave" : kmr_end_word(KMR_END_STORAGE);
+    }
+    /* Without quorum no guest can move, and a standby may be its last copy. */
+    if (!q->quorate || (restarts && !demotes)) {
+        return "stay";
+    }
+    return is_sent_away(q) || (is_listed(q, "stop-nodes", q->node) &&
+                               !restarts && others_stay(q))
+               ? "leave"
+               : "stay";
+}
+
+static const char *decide(struct question *q)
+{
+    g_autoptr(GArray) requirements = NULL;
+    enum kmr_end end;
+
+    /* The CIB of a node that has yet to join may be outdated. */
+    if (!q->is_action && (kmr_ctl_intent_is_unmanaged(q->primitive, q->node) ||
+                          prop(q->cib, "dc-uuid")[0] == '\0' ||
+                          !kmr_xml_prop_is(kmr_ctl_intent_node_state(q->node),
+                                           "join", "member"))) {
+        return "stay";
+    }
+    if (!q->primitive) {
+        return kmr_end_word(KMR_END_DELETED);
+    }
+    q->requirements = requirements = kmr_ctl_intent_requirements(q->primitive);
+    end = end_request(q);
+    if (end != KMR_END_NONE) {
+        return kmr_end_word(end);
+    }
+    return q->promotable ? decide_promotable(q) : decide_nonpromotable(q);
+}
+
+const char *kmr_ctl_verdict(int argc, const char *const *argv, char **ret_error)
+{
+    struct question q = { .argc = argc, .argv = argv };
+    const char *node = arg(&q, "node"), *instance = arg(&q, "resource");
+    g_autofree char *resource = g_strndup(instance, strcspn(instance, ":"));
+    g_autofree char *text = NULL;
+    g_autoptr(xmlDoc) doc = NULL;
+
+    if (resource[0] == '\0' || strchr(resource, '\'') || strchr(node, '\'')) {
+        kmr_ctl_error_set(ret_error, -EINVAL, "invalid resource or node");
+        return NULL;
+    }
+    if (kmr_ctl_program_run(KMR_ARGV("cibadmin", "--query"), NULL,
+                            TOOL_TIMEOUT_MS, &text, ret_error) != 0) {
+        return NULL;
+    }
+    doc = kmr_xml_parse(text, strlen(text));
+    q.text = text;
+    q.cib = xmlDocGetRootElement(doc);
+    q.node =
+        kmr_xml_findf(q.cib, "configuration/nodes/node[@uname='%s']", node);
+    if (!q.node) {
+        kmr_ctl_error_set(ret_error, -ENOENT, "the CIB has no node %s", node);
+        return NULL;
+    }
+    q.primitive =
+        kmr_xml_findf(q.cib, "configuration/resources//primitive[@id='%s']",
+                      resource);
+    q.promotable = strcmp(arg(&q, "promotable"), "0") != 0;
+    q.quorate = !kmr_ctl_cib_is_false(prop(q.cib, "have-quorum"));
+    q.is_action = arg(&q, "action")[0] != '\0';
+    return decide(&q);
+}

@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Evaluates Pacemaker's rules and attribute sets. See cib_rule.h. */
+#include "kemarictl/vm/cib_rule.h"
+
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "hypervisor/xmltree.h"
+
+#define RULE_DEPTH_MAX 16 /* References can make a rule contain itself. */
+
+const char *kmr_ctl_cib_prop(const xmlNode *element, const char *name)
+{
+    const xmlAttr *attr = element ? xmlHasProp(element, BAD_CAST name) : NULL;
+
+    return attr && attr->children && attr->children->content
+               ? (const char *)attr->children->content
+               : "";
+}
+
+const xmlNode *kmr_ctl_cib_resolve(const xmlNode *element)
+{
+    const char *id = kmr_ctl_cib_prop(element, "id-ref");
+
+    return id[0] == '\0' || strchr(id, '\'')
+               ? element
+               : kmr_xml_findf(element, "//%s[@id='%s']", element->name, id);
+}
+
+static bool is_one_of(const char *value, const char *const *words)
+{
+    while (*words && g_ascii_strcasecmp(value, *words) != 0) {
+        words++;
+    }
+    return *words != NULL;
+}
+
+bool kmr_ctl_cib_is_true(const char *value)
+{
+    return is_one_of(value,
+                     (const char *[]){ "true", "yes", "y", "on", "1", NULL });
+}
+
+bool kmr_ctl_cib_is_false(const char *value)
+{
+    return is_one_of(value,
+                     (const char *[]){ "false", "no", "n", "off", "0", NULL });
+}
+
+int kmr_ctl_cib_score(const char *value)
+{
+    gint64 score = g_ascii_strtoll(value, NULL, 10);
+
+    if (g_str_has_suffix(value, "INFINITY")) {
+        return value[0] == '-' ? -KMR_CTL_INFINITY : KMR_CTL_INFINITY;
+    }
+    return (int)CLAMP(score, -KMR_CTL_INFINITY, KMR_CTL_INFINITY);
+}
+
+/* ---- Node attributes ---- */
+
+/* Rules are left out here, so that an attribute cannot depend on itself. */
+static const char *permanent_attribute(const xmlNode *node, const char *name)
+{
+    KMR_CTL_EACH_CHILD(set, node) {
+        KMR_CTL_EACH_CHILD(pair, set) {
+            if (kmr_xml_prop_is(pair, "name", name)) {
+                return kmr_ctl_cib_prop(pair, "value");
+            }
+        }
+    }
+    return NULL;
+}
+
+/* Returns false if the administrator has given no node the attribute. */
+static bool get_attribute(const xmlNode *node, const char *name,
+                          const char **ret_value)
+{
+    bool known = false;
+
+    if (strcmp(name, "#uname") == 0 || strcmp(name, "#id") == 0) {
+        *ret_value = kmr_ctl_cib_prop(node, name + 1);
+        return true;
+    }
+    if (strcmp(name, "#kind") == 0) {
+        *ret_value = "cluster";
+        return true;
+    }
+    KMR_CTL_EACH_CHILD(other, node->parent) {
+        known |= name[0] != '#' && permanent_attribute(other, name);
+    }
+    *ret_value = permanent_attribute(node, name);
+    return known;
+}
+
+static bool compares(const char *operation, int order)
+{
+    return (order < 0 && strncmp(operation, "lt", 2) == 0) ||
+           (order > 0 && strncmp(operation, "gt", 2) == 0) ||
+           (order != 0 && strcmp(operation, "ne") == 0) ||
+           (order == 0 &&
+            is_one_of(operation, (const char *[]){ "eq", "lte", "gte", NULL }));
+}
+
+static bool attribute_holds(const xmlNode *expression,
+                            const struct kmr_ctl_rule_scope *scope)
+{
+    const char *operation = kmr_ctl_cib_prop(expression, "operation");
+    const char *type = kmr_ctl_cib_prop(expression, "type");
+    const char *source = kmr_ctl_cib_prop(expression, "value-source");
+    const char *wanted = kmr_ctl_cib_prop(expression, "value"), *value;
+    bool orders = operation[0] == 'l' || operation[0] == 'g';
+
+    if (!scope->node || strcmp(type, "version") == 0 ||
+        (source[0] != '\0' && strcmp(source, "literal") != 0) ||
+        !get_attribute(scope->node, kmr_ctl_cib_prop(expression, "attribute"),
+                       &value)) {
+        return scope->undecided;
+    }
+    if (g_str_has_suffix(operation, "defined")) {
+        return (value != NULL) == (strcmp(operation, "defined") == 0);
+    }
+    if (!value) {
+        return strcmp(operation, "ne") == 0;
+    }
+    if (type[0] != '\0' ? strcmp(type, "string") != 0 : orders) {
+        double a = g_ascii_strtod(value, NULL);
+        double b = g_ascii_strtod(wanted, NULL);
+
+        return compares(operation, (a > b) - (a < b));
+    }
+    return compares(operation, g_ascii_strcasecmp(value, wanted));
+}
+
+/* ---- Dates ---- */
+
+/* Pacemaker also takes "2027-01-05" and "2027-01-05 12:00:00 +01:00". */
+static GDateTime *parse_date(const char *text)
+{
+    g_autoptr(GTimeZone) local = g_time_zone_new_local();
+    g_auto(GStrv) parts = g_strsplit_set(text, " T", 3);
+    g_autofree char *iso =
+        parts[0] ? g_strconcat(parts[0], "T", parts[1] ? parts[1] : "00:00:00",
+                               parts[1] ? parts[2] : NULL, NULL)
+                 : NULL;
+
+    return iso ? g_date_time_new_from_iso8601(iso, local) : NULL;
+}
+
+static bool date_spec_holds(const xmlNode *spec, GDateTime *now)
+{
+    const struct {
+        const char *name;
+        int value;
+    } fields[] = {
+        { "years", g_date_time_get_year(now) },
+        { "months", g_date_time_get_month(now) },
+        { "monthdays", g_date_time_get_day_of_month(now) },
+        { "yeardays", g_date_time_get_day_of_year(now) },
+        { "weekyears", g_date_time_get_week_numbering_year(now) },
+        { "weeks", g_date_time_get_week_of_year(now) },
+        { "weekdays", g_date_time_get_day_of_week(now) },
+        { "hours", g_date_time_get_hour(now) },
+        { "minutes", g_date_time_get_minute(now) },
+        { "seconds", g_date_time_get_second(now) },
+    };
+
+    for (size_t i = 0; i < G_N_ELEMENTS(fields); i++) {
+        const char *range = kmr_ctl_cib_prop(spec, fields[i].name);
+        char *rest;
+        long low = strtol(range, &rest, 10), high = low;
+
+        if (rest[0] == '-') {
+            high = rest[1] != '\0' ? strtol(rest + 1, NULL, 10) : LONG_MAX;
+        }
+        if (range[0] != '\0' &&
+            (fields[i].value < low || fields[i].value > high)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int duration_part(const xmlNode *duration, const char *name)
+{
+    return kmr_ctl_cib_score(kmr_ctl_cib_prop(duration, name));
+}
+
+static bool date_holds(const xmlNode *expression, bool undecided)
+{
+    const xmlNode *duration = kmr_xml_child(expression, "duration");
+    const char *from = kmr_ctl_cib_prop(expression, "start");
+    const char *to = kmr_ctl_cib_prop(expression, "end");
+    g_autoptr(GDateTime) now = g_date_time_new_now_local();
+    g_autoptr(GDateTime) start = parse_date(from);
+    g_autoptr(GDateTime) end = parse_date(to);
+
+    if (kmr_xml_prop_is(expression, "operation", "date_spec")) {
+        return date_spec_holds(kmr_xml_child(expression, "date_spec"), now);
+    }
+    if ((from[0] != '\0' && !start) || (to[0] != '\0' && !end)) {
+        return undecided;
+    }
+    if (start && !end && duration) {
+        end = g_date_time_add_full(start, duration_part(duration, "years"),
+                                   duration_part(duration, "months"),
+                                   duration_part(duration, "weeks") * 7 +
+                                       duration_part(duration, "days"),
+                                   duration_part(duration, "hours"),
+                                   duration_part(duration, "minutes"),
+                                   duration_part(duration, "seconds"));
+    }
+    return (!start || g_date_time_compare(now, start) >= 0) &&
+           (!end || g_date_time_compare(now, end) <= 0);
+}
+
+/* ---- Rules ---- */
+
+static bool agent_holds(const xmlNode *expression, const xmlNode *primitive)
+{
+    static const char *const names[] = { "class", "provider", "type" };
+
+    for (size_t i = 0; i < G_N_ELEMENTS(names); i++) {
+        const char *wanted = kmr_ctl_cib_prop(expression, names[i]);
+
+        if (wanted[0] != '\0' &&
+            !kmr_xml_prop_is(primitive, names[i], wanted)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool holds(const xmlNode *element,
+                  const struct kmr_ctl_rule_scope *scope, unsigned depth)
+{
+    bool any;
+
+    element = kmr_ctl_cib_resolve(element);
+    if (kmr_xml_is(element, "expression")) {
+        return attribute_holds(element, scope);
+    }
+    if (kmr_xml_is(element, "date_expression")) {
+        return date_holds(element, scope->undecided);
+    }
+    if (kmr_xml_is(element, "rsc_expression")) {
+        return agent_holds(element, scope->primitive);
+    }
+    if (!kmr_xml_is(element, "rule") || depth == RULE_DEPTH_MAX) {
+        return scope->undecided;
+    }
+    any = kmr_xml_prop_is(element, "boolean-op", "or");
+    KMR_CTL_EACH_CHILD(child, element) {
+        if (holds(child, scope, depth + 1) == any) {
+            return any;
+        }
+    }
+    return !any;
+}
+
+bool kmr_ctl_cib_rule_holds(const xmlNode *rule,
+                            const struct kmr_ctl_rule_scope *scope)
+{
+    return holds(rule, scope, 0);
+}
+
+const char *kmr_ctl_cib_value(const xmlNode *parent, const char *set,
+                              const char *name, const xmlNode *primitive)
+{
+    const struct kmr_ctl_rule_scope scope = { .primitive = primitive };
+    const char *value = "";
+    int best = INT_MIN;
+
+    KMR_CTL_EACH_CHILD(child, parent) {
+        const xmlNode *each =
+            kmr_xml_is(child, set) ? kmr_ctl_cib_resolve(child) : NULL;
+        const xmlNode *rule = kmr_xml_child(each, "rule");
+        /* Pacemaker reads this set of properties before all others. */
+        int score = kmr_xml_prop_is(each, "id", "cib-bootstrap-options")
+                        ? INT_MAX
+                        : kmr_ctl_cib_score(kmr_ctl_cib_prop(each, "score"));
+
+        if (rule && !kmr_ctl_cib_rule_holds(rule, &scope)) {
+            continue;
+        }
+        KMR_CTL_EACH_CHILD(entry, each) {
+            const xmlNode *pair = kmr_ctl_cib_resolve(entry);
+
+            if (score > best && kmr_xml_prop_is(pair, "name", name)) {
+                best = score;
+                value = kmr_ctl_cib_prop(pair, "value");
+            }
+        }
+    }
+    return value;
+}

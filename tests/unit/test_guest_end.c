@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Tests that a guest outlives a demote and a stop for which nobody has asked,
+ * and that Pacemaker gets results with which it can go on.
+ */
+#include <string.h>
+
+#include "tests/sim/scenario.h"
+#include "core/ocf.h"
+#include "core/verdict.h"
+
+static char reason[KMR_REASON_MAX];
+
+/* Sends an action that has no reason to end the guest, or to move it. */
+static void recover(unsigned n, enum kmr_event_type type)
+{
+    scenario_step(n, &(struct kmr_event){ .type = type });
+    assert_int_equal(type == KMR_EVENT_STOP
+                         ? kmr_ocf_stop(scenario_pair(n), reason)
+                         : kmr_ocf_demote(scenario_pair(n), reason),
+                     KMR_OCF_SUCCESS);
+}
+
+static void stop_all(void)
+{
+    scenario_init(3);
+    scenario_protect();
+    recover(0, KMR_EVENT_DEMOTE);
+    for (unsigned n = 0; n < 3; n++) {
+        recover(n, KMR_EVENT_STOP);
+    }
+    scenario_run(600000);
+}
+
+static void test_pair_outlives_recovery(void **state)
+{
+    (void)state;
+    stop_all();
+    for (unsigned n = 0; n < 3; n++) {
+        scenario_event(n, KMR_EVENT_START);
+        assert_int_equal(kmr_ocf_start(scenario_pair(n), reason),
+                         KMR_OCF_SUCCESS);
+    }
+    assert_int_equal(kmr_ocf_promotion_score(scenario_pair(0)),
+                     KMR_SCORE_OWNER);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    assert_int_equal(kmr_ocf_monitor(scenario_pair(0), false, reason),
+                     KMR_OCF_RUNNING_PROMOTED);
+    assert_false(kmr_verdict_is_needed(scenario_pair(0)));
+    assert_null(strstr(scenario_log(), "PROTECTED ->"));
+}
+
+static void test_stopped_pair_takes_over(void **state)
+{
+    (void)state;
+    stop_all();
+    scenario_kill_qemu(0);
+    scenario_run(5000);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+}
+
+/* Pacemaker takes the VM for stopped, and promotes the third node. */
+static void test_no_second_boot(void **state)
+{
+    (void)state;
+    stop_all();
+    scenario_event(2, KMR_EVENT_START);
+    scenario_event(2, KMR_EVENT_PROMOTE);
+    scenario_run(KMR_ELSEWHERE_MS + 100);
+    assert_int_equal(kmr_ocf_promote(scenario_pair(2), reason),
+                     KMR_OCF_ERR_GENERIC);
+    assert_int_equal(sim.max_running, 1);
+}
+
+static void test_later_request_ends_guest(void **state)
+{
+    struct kmr_event event;
+
+    (void)state;
+    stop_all();
+    assert_true(kmr_verdict_is_needed(scenario_pair(0)));
+    assert_false(kmr_verdict_to_event(scenario_pair(0),
+                                      &(struct kmr_event_stop){ 0 }, &event));
+    assert_true(
+        kmr_verdict_to_event(scenario_pair(0),
+                             &(struct kmr_event_stop){ .end = KMR_END_TICKET },
+                             &event));
+    scenario_step(0, &event);
+    scenario_run(5000);
+    assert_non_null(strstr(scenario_log(), kmr_end_text(KMR_END_TICKET)));
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_STOPPED);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_STOPPED);
+}
+
+/* The primary's host fails while the third node is off. */
+static void test_last_copy_outlives_lost_quorum(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_power_off(2);
+    scenario_power_off(0);
+    scenario_run(5000);
+    recover(1, KMR_EVENT_STOP);
+    scenario_run(60000);
+    scenario_power_on(2);
+    scenario_confirm_fencing(0);
+    scenario_run(10000);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+    assert_null(strstr(scenario_log(), "BOOTING"));
+}
+
+/* A guest that should leave waits for a target, however long that takes. */
+static void test_guest_waits_to_leave(void **state)
+{
+    (void)state;
+    scenario_init(2);
+    scenario_protect();
+    scenario_event(1, KMR_EVENT_STOP);
+    scenario_run(5000);
+    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_STOP,
+                                          .stop.hand_over = true });
+    scenario_event(0, KMR_EVENT_HANDOVER_TIMEOUT);
+    scenario_run(600000);
+    assert_true(kmr_pair_owns(scenario_pair(0)));
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(60000);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_STOPPED);
+}
+
+int main(void)
+{
+    static const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_pair_outlives_recovery),
+        cmocka_unit_test(test_stopped_pair_takes_over),
+        cmocka_unit_test(test_no_second_boot),
+        cmocka_unit_test(test_later_request_ends_guest),
+        cmocka_unit_test(test_last_copy_outlives_lost_quorum),
+        cmocka_unit_test(test_guest_waits_to_leave),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
