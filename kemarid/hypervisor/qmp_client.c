@@ -3,6 +3,7 @@
 #include "hypervisor/qmp_client.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -334,6 +335,26 @@ static bool is_our_qemu(const struct kmr_qmp_client *client, int fd)
             peer.pid == client->pid);
 }
 
+/*
+ * While kemarid is away, another QEMU could use the monitor. So root takes the
+ * socket over, and the sticky directory then keeps it in place.
+ */
+static void take_socket(const struct kmr_qmp_client *client)
+{
+    int fd = open(client->address.sun_path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    g_autofree char *path = g_strdup_printf("/proc/self/fd/%d", fd);
+    struct stat status;
+
+    if (fd < 0) {
+        return;
+    }
+    if (fstat(fd, &status) == 0 && S_ISSOCK(status.st_mode) &&
+        status.st_nlink == 1 && fchownat(fd, "", 0, 0, AT_EMPTY_PATH) == 0) {
+        chmod(path, 0600);
+    }
+    close(fd);
+}
+
 static void try_connect(void *data)
 {
     struct kmr_qmp_client *client = data;
@@ -346,6 +367,7 @@ static void try_connect(void *data)
         connect(fd, (const struct sockaddr *)&client->address,
                 sizeof(client->address)) == 0 &&
         is_our_qemu(client, fd)) {
+        take_socket(client);
         kmr_watch_start(&client->socket, fd, on_input, client);
         return;
     }

@@ -41,6 +41,14 @@ def test_standby_with_forged_header_is_not_started(guest):
     guest.write()
 
 
+def test_monitor_belongs_to_root(guest):
+    """Another QEMU could otherwise use it while kemarid is away."""
+    guest.deploy()
+    for node in guest.wait_protected():
+        assert pair.shell(node, "stat -c '%U %a' /run/kemari/monitor/*") == \
+            "root 600\n"
+
+
 def test_haclient_cannot_replay_or_forge_a_task(lab):
     def run_task(node):
         request = json.dumps(["task", json.dumps({"task": "streams"})])
