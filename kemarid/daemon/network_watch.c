@@ -39,6 +39,7 @@
 #include "hypervisor/live_domain.h"
 #include "hypervisor/macvtap.h"
 #include "hypervisor/ovs.h"
+#include "hypervisor/port_data.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/taps.h"
 
@@ -388,13 +389,13 @@ static void replace_outdated_standby(struct kmr_vm *vm)
     static const char text[] = "libvirt's settings of the guest have changed, "
                                "so it needs a new standby";
     struct kmr_network_watch *watch = vm->network;
+    uint64_t settings = kmr_port_data_hash(&watch->live);
 
     if (vm->invited_settings == 0) {
-        vm->invited_settings = watch->live.settings;
+        vm->invited_settings = settings;
     }
     if (vm->pair.phase != KMR_PHASE_PROTECTED || vm->pair.nonpromotable ||
-        vm->pair.suspended_until_ms != 0 ||
-        vm->invited_settings == watch->live.settings ||
+        vm->pair.suspended_until_ms != 0 || vm->invited_settings == settings ||
         kmr_now_ms() < watch->replace_ms) {
         return;
     }
@@ -468,6 +469,9 @@ static void on_timer(void *data)
             announce(vm);
             update_macvtaps(vm);
             replace_outdated_standby(vm);
+            if (!kmr_pair_owns(&vm->pair)) {
+                kmr_port_data_apply(&vm->network->live, vm->primary_xml);
+            }
         }
     }
     kmr_bridge_scan_free(scan);
@@ -498,7 +502,7 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
         kmr_bridge_scan_free(scan);
         /* A spare has the settings of an earlier time. */
         if (vm->pair.spare.choice.stage == KMR_SPARE_NONE) {
-            vm->invited_settings = vm->network->live.settings;
+            vm->invited_settings = kmr_port_data_hash(&vm->network->live);
         }
         vm->network->replace_ms = 0;
         update(vm, false);
@@ -508,6 +512,11 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
         vm->invited_settings = 0;
         publish(vm);
     }
+}
+
+void kmr_network_watch_annotate(const struct kmr_vm *vm, xmlNode *domain)
+{
+    kmr_port_data_annotate(&vm->network->live, domain);
 }
 
 void kmr_network_watch_on_peer_status(struct kmr_vm *vm)

@@ -7,6 +7,8 @@
  * See docs/design/network.md.
  */
 
+#include <libxml/tree.h>
+
 #include "daemon/vm.h"
 
 /* These create and destroy `vm->network`; see struct kmr_vm. */
@@ -24,6 +26,9 @@ void kmr_network_watch_start(struct kmr_daemon *daemon);
  * and clears the state when QEMU is gone.
  */
 void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase);
+
+/* Adds to the live XML what a standby needs for its ports beyond that. */
+void kmr_network_watch_annotate(const struct kmr_vm *vm, xmlNode *domain);
 
 /* Evaluates the network again after another node has reported on the VM. */
 void kmr_network_watch_on_peer_status(struct kmr_vm *vm);

@@ -21,6 +21,7 @@
 #include "core/wire.h"
 #include "daemon/broadcast.h"
 #include "daemon/local_replica.h"
+#include "daemon/network_watch.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/qemu_process.h"
@@ -82,6 +83,7 @@ static char *describe_domain(const struct kmr_vm *vm)
     char *text = NULL;
 
     kmr_domxml_roms_set_sizes(xmlDocGetRootElement(doc), vm->invite->rom_sizes);
+    kmr_network_watch_annotate(vm, xmlDocGetRootElement(doc));
     xml = kmr_xml_dump(doc, "UTF-8");
     if (xml) {
         kmr_domxml_annotate_disks(xml, kmr_shareddisk_find,

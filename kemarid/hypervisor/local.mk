@@ -18,6 +18,7 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/live_domain.c kemarid/hypervisor/live_domain.h \
 	kemarid/hypervisor/macvtap.c kemarid/hypervisor/macvtap.h \
 	kemarid/hypervisor/ovs.c kemarid/hypervisor/ovs.h \
+	kemarid/hypervisor/port_data.c kemarid/hypervisor/port_data.h \
 	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \
 	kemarid/hypervisor/qmp_client.c kemarid/hypervisor/qmp_client.h \
 	kemarid/hypervisor/qmp_event.c kemarid/hypervisor/qmp_event.h \

@@ -14,4 +14,13 @@
  */
 char *const *kmr_ovs_interfaces(const char *bridge);
 
+/*
+ * Returns the PortData that a controller has stored with `interface`, or NULL.
+ * It is read and stays valid as the names are.
+ */
+const char *kmr_ovs_port_data(const char *interface);
+
+/* Stores `data` as the PortData of `interface`, unless that has some. */
+void kmr_ovs_offer_port_data(const char *interface, const char *data);
+
 #endif

@@ -122,7 +122,10 @@ def test_open_vswitch_trunk_lacks_the_vlan(guest, lab):
     guest.kemarictl("node1", "drill")
     guest.write()
     wait_network(guest, "ok")
-    assert "PortData" not in pair.output("node2", "kemarictl doctor")
-    pair.shell("node2", "ovs-vsctl set interface $(ovs-vsctl list-ports ovs0 | "
-               "grep vnet) external_ids:PortData=x")
-    assert "PortData of vnet" in pair.output("node2", "kemarictl doctor")
+    port = "interface $(ovs-vsctl list-ports ovs0 | grep vnet)"
+    data = r'''"a=1, \"b\" <&>"'''
+    primary, standby = guest.wait_protected()
+    pair.shell(primary, f"ovs-vsctl set {port} 'external_ids:PortData={data}'")
+    pair.wait_for_output(
+        standby, f"ovs-vsctl get {port} external_ids:PortData", data)
+    guest.write()

@@ -300,25 +300,6 @@ static void check_guests(json_t *findings, const json_t *status)
     }
 }
 
-/* libvirt copies this key only in its own migrations. */
-static void check_port_data(json_t *findings)
-{
-    g_autofree char *ports = NULL;
-
-    if (kmr_ctl_program_run(KMR_ARGV("ovs-vsctl", "--format=csv",
-                                     "--no-headings", "--columns=name", "find",
-                                     "Interface",
-                                     "external_ids:PortData!=\"\""),
-                            NULL, STATUS_TIMEOUT_MS, &ports, NULL) == 0 &&
-        *g_strchomp(ports)) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_WARNING, "network",
-            "a takeover does not carry over the PortData of %s; let Open "
-            "vSwitch's controller set it on the standby's port, too",
-            g_strdelimit(ports, "\n", ' '));
-    }
-}
-
 static bool has_bridges(const json_t *status)
 {
     const json_t *pair;
@@ -354,7 +335,6 @@ void kmr_ctl_doctor_network_check(json_t *findings, const json_t *health,
     }
     if (!json_is_true(json_object_get(status, "vote_only"))) {
         check_guests(findings, status);
-        check_port_data(findings);
     }
     json_decref(status);
 }
