@@ -26,7 +26,7 @@ PROPERTIES = {
     "enable-startup-probes": ("false",),
     "batch-limit": ("1",),
 }
-TROUBLES_MAX = 2
+PROBLEMS_MAX = 2
 # The status has so long to show a hung disk or a full file system.
 NOTICE_S = 15
 # A guest has so long to answer, and a VM to become protected again.
@@ -40,7 +40,7 @@ class Session:
         self.random = random.Random(seed)
         self.counts = collections.Counter()
         # This maps what is wrong with the cluster to the function that ends it.
-        self.troubles = {}
+        self.problems = {}
         self.noticed_at = 0
         ledger.assemble()
         for node in NODES:
@@ -50,7 +50,7 @@ class Session:
         self.check()
 
     def take_step(self):
-        may_add = len(self.troubles) < TROUBLES_MAX
+        may_add = len(self.problems) < PROBLEMS_MAX
         weights = {
             self.step_command: 8,
             self.step_set_property: 4 * may_add,
@@ -58,7 +58,7 @@ class Session:
             self.step_drain: 1 * may_add,
             self.step_hang_disk: 1.5 * may_add,
             self.step_fill: 1.5 * may_add,
-            self.step_repair: 5 * len(self.troubles),
+            self.step_repair: 5 * len(self.problems),
             self.step_kill: 1.5,
             self.step_cut_power: 1.5,
         }
@@ -77,15 +77,15 @@ class Session:
     def run(self, command):
         self.say(command)
         began = time.monotonic()
-        # A command may wait for the end of a trouble. A person gives up on it.
+        # A command may wait for the end of a problem. A person gives up on it.
         return terminal.run(Step(self.node(), command), lambda: (
-            self.troubles and time.monotonic() - began > NOTICE_S))
+            self.problems and time.monotonic() - began > NOTICE_S))
 
-    def add_trouble(self, name, begin, end):
-        if name not in self.troubles:
+    def add_problem(self, name, begin, end):
+        if name not in self.problems:
             self.say(name)
             begin()
-            self.troubles[name] = end
+            self.problems[name] = end
 
     # The steps
 
@@ -100,7 +100,7 @@ class Session:
         value = self.random.choice(PROPERTIES[name])
         old = pair.on(self.node(), "crm_attribute", "-qn", name, "-d", "unset")
         undo = "-D" if "unset" in old else f"-v {old.strip()}"
-        self.add_trouble(
+        self.add_problem(
             f"property {name}",
             lambda: self.run(f"crm_attribute -n {name} -v {value}"),
             lambda: self.run(f"crm_attribute -n {name} {undo}"))
@@ -112,31 +112,31 @@ class Session:
             for node in nodes:
                 self.run(f"crm_attribute -N {node} -n '#health-fan' {option}")
 
-        self.add_trouble("red nodes", lambda: mark("-v red"),
+        self.add_problem("red nodes", lambda: mark("-v red"),
                          lambda: mark("-D"))
 
     def step_drain(self):
         command = f"kemarictl drain {self.node()}"
-        self.add_trouble("drain", lambda: self.run(command),
+        self.add_problem("drain", lambda: self.run(command),
                          lambda: self.run(f"{command} --cancel"))
 
     def step_hang_disk(self):
         guest, node = self.random.choice(self.guests), self.node()
         disk = guest.disks[node]
-        self.add_trouble(f"hung disk of {guest.name} on {node}", disk.hang,
+        self.add_problem(f"hung disk of {guest.name} on {node}", disk.hang,
                          disk.resume)
         self.noticed_at = time.monotonic() + NOTICE_S
 
     def step_fill(self):
         node = self.node()
-        self.add_trouble(f"full file system on {node}",
+        self.add_problem(f"full file system on {node}",
                          lambda: storage.fill(node), lambda: storage.free(node))
         self.noticed_at = time.monotonic() + NOTICE_S
 
     def step_repair(self):
-        name = self.random.choice(sorted(self.troubles))
+        name = self.random.choice(sorted(self.problems))
         self.say(f"end of {name}")
-        self.troubles.pop(name)()
+        self.problems.pop(name)()
 
     def step_kill(self):
         guest = self.random.choice(self.guests)
@@ -164,7 +164,7 @@ class Session:
         # A process of this kernel cannot exit while it waits for a disk.
         pair.on(node, "sh", "-c", "kill -STOP -1")
         for guest in self.guests:
-            self.troubles.pop(f"hung disk of {guest.name} on {node}",
+            self.problems.pop(f"hung disk of {guest.name} on {node}",
                               lambda: None)()
         faults.vanish(node)
         for guest in promised:
@@ -209,7 +209,7 @@ class Session:
                 self.counts["answers while OK"] += 1
                 guest.may_boot = False
                 return
-            if not ok and self.troubles:
+            if not ok and self.problems:
                 self.counts["warnings"] += 1
                 return
             assert now - ok_since < ANSWER_S, (
