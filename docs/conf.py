@@ -19,8 +19,7 @@ extensions = ["myst_parser", "sphinx_rtd_theme"]
 root_doc = "docs/index"
 source_suffix = {".md": "markdown", ".in": "markdown"}
 include_patterns = ["**.md", "**.[578].in"]
-exclude_patterns = [".*", "_*", "html", "kemari-*", "overhead",
-                    "docs/STATUS.md"]
+exclude_patterns = [".*", "_*", "html", "kemari-*", "overhead"]
 nitpicky = True
 myst_heading_anchors = 3
 highlight_language = "none"

@@ -81,7 +81,7 @@ def test_result_is_valid_until_an_input_changes(run, pytester):
     ("qemu-patches/series", "engine cluster system"),
     ("tests/model/test_a.py", "model system"),
     ("tests/kmrtest/hosts/ssh.py", "system"),
-    ("docs/index.md", "system"), ("docs/test-report.md", "")])
+    ("docs/index.md", "system"), ("docs/performance/overhead.md", "")])
 def test_inputs_of_each_area(path, areas):
     assert areas.split() == [
         area for area in ("model", "sim", "engine", "cluster", "system")
@@ -103,7 +103,8 @@ def test_another_machine_continues_from_the_report(run, pytester, monkeypatch):
         return len((pytester.path / results / "results.jsonl").read_text()
                    .splitlines())
 
-    run(TIERED, "--tier=quick")
+    assert_ends(run(TIERED, "--tier=quick", "--resume", "--reported=report.md"),
+                passed=1)
     run(TIERED, "--report=report.md")
     assert continue_in("same") == 3
     (pytester.path / "manifest").write_text("2  kemarid/main.c")
@@ -219,7 +220,7 @@ def test_partial_run_keeps_the_other_results(run, pytester, monkeypatch):
 
 def test_partial_run_keeps_the_coverage_of_a_larger_one(run, pytester):
     source = "def test_first(): pass\ndef test_second(): pass"
-    old = "\n## Line coverage\n\nThe coverage is from a run of 3 tests.\n"
+    old = "\n## Line coverage\n\nIt is from a run of 3 tests on revision a.\n"
     report = pytester.path / "report.md"
     report.write_text(old)
     for name, kept in ("first", True), ("second", False):
@@ -236,11 +237,12 @@ def test_only_passed_tests_update_the_manual(run, pytester, monkeypatch):
                      for name in ("good", "bad"))
     block = "<!-- generated table: {} -->\n\n{}\n\n<!-- end of table -->".format
     assert_ends(run(source), passed=1, failed=1)
-    run(source, "--report=report.md").stderr.fnmatch_lines("*no page*good")
+    options = "--report=report.md", "--manual=."
+    run(source, *options).stderr.fnmatch_lines("*no page*good")
 
     page = pytester.mkdir("performance") / "page.md"
     page.write_text(block("good", "old") + block("bad", "old"))
-    run(source, "--report=report.md")
+    run(source, *options)
     assert page.read_text() == (block("good", "new Measured on revision abc.")
                                 + block("bad", "old"))
 

@@ -37,9 +37,8 @@ RETIRED = {
 
 # Each exemption is a pattern for the path, and a pattern for the allowed text.
 EXEMPT = [
-    # The list above, the license, the release notes and the generated report
-    # of a past test run are not checked.
-    (r"check_terms\.py|^COPYING|^CHANGELOG|^docs/test-report", ".+"),
+    # The list above, the license and the release notes are not checked.
+    (r"check_terms\.py|^COPYING|^CHANGELOG", ".+"),
     # The context lines and removed lines of a patch are QEMU's text.
     (r"\.patch$", "^[- @].*"),
     # These cards are not NICs.

@@ -11,6 +11,7 @@ import pytest
 
 from kmrtest import build, debian
 from kmrtest.component import run
+from kmrtest.plugin import report
 
 pytestmark = pytest.mark.parallel
 
@@ -31,6 +32,17 @@ def checkout(tmp_path):
     run("sh", "-ec", "git init; git add .; "
         "git -c user.name=test -c user.email=test commit -m test", cwd=top)
     return top
+
+
+def write_report(checkout, *results, suffix=""):
+    """Writes the report of a gate on the commit, and returns its path."""
+    revision = run("git", "rev-parse", "--short", "HEAD", cwd=checkout).strip()
+    path = checkout.with_name("report.md")
+    path.write_text(report.render([
+        {**report.NOT_RUN, "tier": "gate", "file": "a", "name": result,
+         "result": result, "revision": revision + suffix}
+        for result in results], 0, "\n## Line coverage of a run of 1 tests\n"))
+    return path
 
 
 def publish_emulator(directory, source_version, program="/bin/true", status=0):
@@ -86,12 +98,18 @@ def test_update_reads_the_security_archive(tmp_path):
 def test_refusals(checkout, tmp_path):
     def refusal(key=KEY):
         return run(checkout / "packaging/release", "--key", key,
-                   "--output", tmp_path, status=1)
+                   "--output", tmp_path, "--report", tmp_path / "report.md",
+                   status=1)
 
     assert "no secret key" in refusal("unknown")
+    assert "has no gate of commit" in refusal()
+    write_report(checkout, "passed", suffix="-dirty")
+    assert "has no gate of commit" in refusal()
+    write_report(checkout, "passed", "failed")
+    assert "have not passed" in refusal()
     version = re.search(r"AC_INIT.*\[(.*)\]",
                         (checkout / "configure.ac").read_text())[1]
-    (tmp_path / "apt/source").mkdir(parents=True)
+    (tmp_path / "apt/source").mkdir(parents=True, exist_ok=True)
     (tmp_path / f"apt/source/kemari-{version}.commit").write_text("1234\n")
     assert "from commit 1234" in refusal()
     (checkout / "README.md").unlink()
@@ -100,7 +118,9 @@ def test_refusals(checkout, tmp_path):
 
 @pytest.mark.timeout(7200)
 def test_release_installs_as_the_manual_says(checkout, tmp_path):
-    run(checkout / "quickstart", "release", "--key", KEY, "--output", tmp_path)
+    run(checkout / "quickstart", "release", "--key", KEY, "--output", tmp_path,
+        "--report", write_report(checkout, "passed"))
+    assert "-test-report.md" in (tmp_path / "apt/source/SHA256SUMS").read_text()
     run("sh", "-ec", "gpg --verify SHA256SUMS.asc; sha256sum -c SHA256SUMS",
         cwd=tmp_path / "apt/source")
     commands = re.search(r"## Using an apt repository.*?```sh(.*?)```",

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Summarizes a campaign as Markdown, for docs/develop/campaign.md."""
+"""Summarizes a campaign as Markdown."""
 
 import collections
 import dataclasses

@@ -3,6 +3,7 @@
 
 import collections
 import itertools
+import os
 import re
 from pathlib import Path
 
@@ -17,7 +18,7 @@ NOT_RUN = {"result": "not run", "seconds": 0, "revision": "", "inputs": "",
            "figures": ""}
 GENERATED_TABLE = re.compile(r"(<!-- generated table: (\S+) -->\n).*?"
                              r"(<!-- end of table -->)", re.S)
-COVERAGE = re.compile(r"\n## Line coverage.*?a run of (\d+) tests\.\n", re.S)
+COVERAGE = re.compile(r"\n## Line coverage.*?a run of (\d+) tests.*?\n", re.S)
 INTRODUCTION = """\
 # Test report
 
@@ -38,6 +39,8 @@ def pytest_addoption(parser):
                     help="only print the tier and the name of each test")
     group.addoption("--report", type=Path, metavar="FILE",
                     help="only write a report of --results, in Markdown")
+    group.addoption("--manual", type=Path, metavar="DIR",
+                    help="with --report, update this manual's generated tables")
 
 
 def pytest_configure(config):
@@ -99,7 +102,8 @@ def write_report(config, items):
                         "result": results.present_result(last, file)})
     tests_in_run = sum(item.nodeid in recorded for item in items)
     path.write_text(render(records, tests_in_run, previous))
-    update_tables(path.parent, recorded.values())
+    if config.option.manual:
+        update_tables(config.option.manual, recorded.values())
     # This file tells ./quickstart that there is nothing left to resume.
     complete = config.option.results / "complete"
     complete.unlink(missing_ok=True)
@@ -132,7 +136,8 @@ def coverage_section(previous, tests_in_run, all_tests):
         return ""
     return (table("## Line coverage of the C, without QEMU",
                   ["directory", "executed", "lines", "coverage"], rows)
-            + f"\nThe coverage is from a run of {tests_in_run} tests.\n")
+            + f"\nThe coverage is from a run of {tests_in_run} tests on "
+            f"revision {os.environ.get('KEMARI_REVISION', 'unknown')}.\n")
 
 
 def render(records, tests_in_run, previous):

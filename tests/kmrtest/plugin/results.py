@@ -106,7 +106,8 @@ def passed_before(config):
     if not config.option.resume:
         return set()
     report = config.option.reported
-    records = read_report(report.read_text()) if report else {}
+    records = read_report(report.read_text()
+                          if report and report.exists() else "")
     records.update((report_key(test), record)
                    for test, record in load(config).items())
     commits = commits_since(config.option.since) if config.option.since else []
