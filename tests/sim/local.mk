@@ -35,6 +35,12 @@ tests_sim_random_LDADD = $(sim_libs)
 tests_sim_explore_LDADD = $(sim_libs)
 tests_sim_replay_LDADD = $(kemari_libs)
 
+# The hosts for tests/component/test_scheduler.py
+noinst_PROGRAMS += tests/sim/hosts
+tests_sim_hosts_SOURCES = tests/sim/hosts.c kemarid/daemon/demote_stop_intent.c
+tests_sim_hosts_CFLAGS = $(AM_CFLAGS) $(ALL_LIB_CFLAGS)
+tests_sim_hosts_LDADD = tests/sim/libsim.a $(kemari_libs)
+
 # This program needs other bounds, so it compiles the models again.
 noinst_PROGRAMS += tests/sim/site
 tests_sim_site_SOURCES = tests/sim/site.c $(tests_sim_libsim_a_SOURCES)
