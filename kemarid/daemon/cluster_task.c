@@ -21,6 +21,7 @@
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
+#include "daemon/host_survey.h"
 #include "daemon/new_uuid.h"
 
 #define DOCTOR_TIMEOUT_MS 20000u /* libvirt's first reply can be slow. */
@@ -33,7 +34,8 @@ struct execution {
     char id[KMR_UUID_MAX]; /* This comes first, for find(). */
     struct kmr_daemon *daemon;
     struct kmr_child *child;
-    bool encrypted; /* The task was told that its result is encrypted. */
+    bool encrypted;  /* The task was told that its result is encrypted. */
+    bool provisions; /* It may create what the survey has missed. */
 };
 
 /* A call is a local client's request that waits for the nodes' results. */
@@ -70,6 +72,9 @@ static void on_executed(const struct kmr_child_result *result, void *user)
                                                     : KMR_MSG_DOCTOR_REPLY };
 
     g_queue_remove(&execution->daemon->task_executions, execution);
+    if (execution->provisions) {
+        kmr_host_survey_repeat(execution->daemon);
+    }
     if (result->end == KMR_CHILD_TIMEOUT || result->truncated ||
         result->out_len == 0) {
         qb_log(LOG_WARNING, "kemarictl %s failed: %s",
@@ -106,6 +111,7 @@ static void execute(struct kmr_daemon *daemon, const char *id,
     }
     execution->daemon = daemon;
     execution->encrypted = encrypted;
+    execution->provisions = request && strstr(request, "\"provision\"");
     kmr_text_set(execution->id, sizeof(execution->id), id);
     if (daemon->task_executions.length < TASKS_MAX) {
         err = kmr_child_start(&spec, on_executed, execution, &execution->child);
@@ -257,7 +263,8 @@ void kmr_cluster_task_on_message(struct kmr_daemon *daemon,
 
         execute(daemon, msg->id, request,
                 kmr_broadcast_can_encrypt(daemon, msg));
-    } else {
+    } else if (msg->type != KMR_MSG_TASK_REPLY ||
+               !kmr_host_survey_on_message(daemon, node, msg)) {
         const char *id = msg->type == KMR_MSG_TASK_REPLY ? msg->id : "";
 
         collect(find(&daemon->task_calls, id), node, msg);

@@ -109,6 +109,7 @@ struct kmr_daemon {
     struct kmr_timer shutdown_timer;            /* dispatch.c */
     unsigned last_port_offset;                  /* engine_driver.c */
     struct kmr_host_health *health;             /* host_health.c */
+    struct kmr_host_survey *survey;             /* host_survey.c */
     unsigned store_children;                    /* local_replica.c */
     struct kmr_base_digests *base_digests;      /* base_digest.c */
     struct kmr_timer watchdog_timer;            /* main.c */

@@ -40,6 +40,7 @@
 #include "daemon/frame_relay.h"
 #include "daemon/hardware_report.h"
 #include "daemon/host_health.h"
+#include "daemon/host_survey.h"
 #include "daemon/membership.h"
 #include "daemon/network_watch.h"
 #include "daemon/overdue_fencing.h"
@@ -219,6 +220,7 @@ static int start(struct kmr_daemon *daemon)
     kmr_peer_fence_start(daemon);
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
+    kmr_host_survey_start(daemon);
     kmr_network_watch_start(daemon);
     kmr_overdue_fencing_start(daemon);
     kmr_dbus_policy_start(daemon);
@@ -266,6 +268,7 @@ static void stop(struct kmr_daemon *daemon)
     }
     kmr_storage_watch_stop(daemon);
     kmr_host_health_stop(daemon);
+    kmr_host_survey_stop(daemon);
     kmr_cluster_task_stop(daemon);
     kmr_base_digest_stop(daemon);
     kmr_peer_fence_stop(daemon);

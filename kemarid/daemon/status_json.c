@@ -23,6 +23,7 @@
 #include "core/vm_state.h"
 #include "core/wire.h"
 #include "daemon/disk_report.h"
+#include "daemon/host_survey.h"
 #include "daemon/json_text.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
@@ -360,7 +361,8 @@ static json_t *members_json(const struct kmr_daemon *daemon)
         if (member->nodeid && member->name[0]) {
             json_array_append_new(
                 members,
-                json_pack("{s:o, s:I, s:b, s:b, s:i, s:b}", "name",
+                json_pack("{s:o, s:o, s:I, s:b, s:b, s:i, s:b}", "survey",
+                          kmr_host_survey_get(daemon, member), "name",
                           kmr_json_text(member->name), "id",
                           (json_int_t)member->nodeid, "corosync", member->up,
                           "responsive", is_responsive(daemon, member),

@@ -93,6 +93,14 @@ kemarictl_SOURCES = \
 	%D%/doctor/doctor_quorum.c %D%/doctor/doctor_quorum.h \
 	%D%/doctor/doctor_resources.c %D%/doctor/doctor_resources.h \
 	%D%/doctor/doctor_storage.c %D%/doctor/doctor_storage.h \
+	%D%/doctor/facts.c %D%/doctor/facts.h \
+	%D%/doctor/needs_cluster.c %D%/doctor/needs_cluster.h \
+	%D%/doctor/needs_fencing.c %D%/doctor/needs_fencing.h \
+	%D%/doctor/needs_hosts.c %D%/doctor/needs_hosts.h \
+	%D%/doctor/needs_standby.c %D%/doctor/needs_standby.h \
+	%D%/doctor/precondition.c %D%/doctor/precondition.h \
+	%D%/doctor/precondition_table.c %D%/doctor/precondition_table.h \
+	%D%/doctor/survey.c %D%/doctor/survey.h \
 	%D%/operate/cancel.c \
 	%D%/operate/cd.c \
 	%D%/operate/device_change.c %D%/operate/device_change.h \

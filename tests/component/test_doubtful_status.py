@@ -125,6 +125,8 @@ def test_one_of_four_nodes_is_off(pacemaker, fake_command, policy, reserved,
 def test_unsafe_sbd_timeout_is_a_warning(cib):
     set_status()
     cib()
+    run("crm_attribute", "-n", "stonith-enabled", "-v", "true")
+    run("crm_attribute", "-n", "no-quorum-policy", "-v", "freeze")
     mount_tmpfs("/etc/default")
     Path("/etc/default/sbd").write_text("SBD_WATCHDOG_TIMEOUT=15\n")
     for seconds, status in (30, 0), (16, 1):

@@ -67,13 +67,6 @@ def test_status_of_one_vm():
     assert "p50 1  p95 2  p99 3  max 4 us" in text
 
 
-def test_status_warns_of_shared_disks_without_fencing(set_output):
-    kemarictl("status", "vm1")
-    set_output("crm_mon", "<pacemaker-result><summary><cluster_options "
-               "stonith-enabled='false'/></summary></pacemaker-result>")
-    assert "needs fencing" in kemarictl("status", "vm1", status=1)
-
-
 def test_status_warns_of_unreadable_sectors():
     assert "worn: protected" in kemarictl("status", "worn", status=1)
 
@@ -145,8 +138,6 @@ def test_doctor_finds_missing_daemons(pacemaker):
 
 
 def test_doctor_wants_tested_fencing(pacemaker, set_output):
-    pacemaker(promotable("vm0"))
-    assert "ERROR    fencing      no fence device is active" in doctor_here()
     pacemaker(FENCE_DEVICE, "node1", "node3")
     assert "WARNING  fencing      fencing has not been tested" in doctor_here()
     set_output("stonith_admin", "reboot of node2 successful: delegate=node1")

@@ -21,6 +21,7 @@
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/define/provision.h"
+#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
@@ -381,7 +382,8 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     if (!adoption->plan.definition) {
         return admit_others(op, ret_error);
     }
-    if ((err = kmr_ctl_transfer_store(&adoption->transfer, ret_error))) {
+    if ((err = kmr_ctl_precondition_establish(ret_error)) ||
+        (err = kmr_ctl_transfer_store(&adoption->transfer, ret_error))) {
         return err;
     }
     adoption->began_ms = kmr_now_ms();

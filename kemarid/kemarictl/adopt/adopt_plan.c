@@ -26,6 +26,7 @@
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/disk/reservation.h"
+#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/virtual_domain.h"
@@ -323,6 +324,12 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
         return err;
     }
     puts("Checking the nodes");
+    if ((err = kmr_ctl_precondition_require(KMR_CTL_OCCASION_ADOPT, vm,
+                                            plan->definition->storage ==
+                                                KMR_CTL_STORAGE_SHARED,
+                                            ret_error))) {
+        return err;
+    }
     plan->provision = (struct kmr_ctl_provision){
         .xml = plan->definition->xml,
         .source = node,

@@ -119,21 +119,6 @@ static void check_nfs_owner(struct kmr_check *check, const struct layer *layer,
         "libvirtd, and make QEMU's user the owner of all images");
 }
 
-/* libvirt takes its locks only when it resumes a guest itself. */
-static void check_lock_manager(struct kmr_check *check,
-                               const struct layer *layer, const char *path)
-{
-    if (layer->writable && kmr_image_has_lock_manager()) {
-        kmr_edit_manual(
-            kmr_check_warning(
-                check, layer->source, layer->label,
-                "after a takeover, libvirt's lock manager does not lock %s",
-                path),
-            "let no host outside the cluster use it; in the cluster, "
-            "Kemari refuses a second domain");
-    }
-}
-
 static void check_file(struct kmr_check *check, const struct layer *layer,
                        const char *path)
 {
@@ -142,7 +127,6 @@ static void check_file(struct kmr_check *check, const struct layer *layer,
     /* If the lookup fails, `fs` describes an unknown file system. */
     kmr_sharedfs_find(path, NULL, &fs);
     check_sharing(check, layer, path, fs.shared, fs.type);
-    check_lock_manager(check, layer, path);
     if (!layer->writable || check->replicated_disks) {
         return;
     }
@@ -208,7 +192,6 @@ static void check_block_device(struct kmr_check *check,
     if (layer->writable && check->replicated_disks) {
         check_discard(check, layer, path);
     }
-    check_lock_manager(check, layer, path);
 }
 
 void kmr_check_disk_source_encrypted(struct kmr_check *check,

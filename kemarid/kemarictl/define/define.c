@@ -19,6 +19,7 @@
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
 #include "kemarictl/define/storage_mode.h"
+#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/operation.h"
@@ -330,6 +331,18 @@ static int parse_define(struct kmr_ctl_operation *op, char **ret_error)
     return read_file(op, ret_error);
 }
 
+/* A change of the XML must stay possible, whatever the cluster lacks. */
+static int check_cluster(const struct kmr_ctl_definition *new,
+                         const struct kmr_ctl_definition *old, char **ret_error)
+{
+    return old && old->storage == new->storage
+               ? 0
+               : kmr_ctl_precondition_require(KMR_CTL_OCCASION_DEFINE, new->vm,
+                                              new->storage ==
+                                                  KMR_CTL_STORAGE_SHARED,
+                                              ret_error);
+}
+
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct request *request = op->state;
@@ -343,6 +356,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         (err = pin(new, vm->definition, ret_error)) ||
         (vm->definition && (err = check_change(vm, new, ret_error))) ||
         (err = kmr_ctl_definition_conflict_check(new, ret_error)) ||
+        (err = check_cluster(new, vm->definition, ret_error)) ||
         (err = check_file(request->path, new, ret_error)) ||
         (err = kmr_ctl_checksum_compare(new, request->edited, ret_error))) {
         return err;

@@ -27,7 +27,6 @@
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
-#include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/local_domain.h"
@@ -193,17 +192,6 @@ static void check_domain(struct task *task, const struct kmr_domxml *dom)
         libvirt_lists(task, KMR_ARGV("list", "--all", "--name"), vm)) {
         add(task->errors,
             "libvirt also has a domain %s here; undefine or rename it", vm);
-    }
-}
-
-/* kemarid would refuse the boot only after the guest has left libvirt. */
-static void check_fencing(struct task *task)
-{
-    g_autofree char *fault =
-        has_flag(task, "new") ? kmr_ctl_doctor_quorum_watchdog_fault() : NULL;
-
-    if (fault) {
-        add(task->errors, "%s", fault);
     }
 }
 
@@ -463,7 +451,6 @@ static json_t *provide(const char *node, const json_t *request)
     }
     if (!has_flag(&task, "apply")) {
         check_domain(&task, dom);
-        check_fencing(&task);
     }
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk;
          disk = kmr_domxml_next_writable(dom, disk)) {

@@ -4,6 +4,8 @@
 
 #include <stdarg.h>
 
+#include "kemarictl/util/json.h"
+
 void kmr_ctl_diagnosis_add(json_t *findings, enum kmr_ctl_severity severity,
                            const char *topic, const char *format, ...)
 {
@@ -21,4 +23,18 @@ void kmr_ctl_diagnosis_add(json_t *findings, enum kmr_ctl_severity severity,
     json_array_append_new(findings, json_pack("{s:s,s:s,s:s}", "severity",
                                               names[severity], "what", topic,
                                               "text", text));
+}
+
+bool kmr_ctl_diagnosis_has_error(const json_t *findings, const char *topic)
+{
+    const json_t *finding;
+    size_t i;
+
+    json_array_foreach(findings, i, finding) {
+        if (kmr_ctl_json_is(finding, "what", topic) &&
+            kmr_ctl_json_is(finding, "severity", "error")) {
+            return true;
+        }
+    }
+    return false;
 }

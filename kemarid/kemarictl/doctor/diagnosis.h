@@ -8,6 +8,8 @@
  * short topic such as "fencing", and "text" is the message.
  */
 
+#include <stdbool.h>
+
 #include <glib.h>
 #include <jansson.h>
 
@@ -20,5 +22,8 @@ enum kmr_ctl_severity { KMR_DIAG_OK, KMR_DIAG_WARNING, KMR_DIAG_ERROR };
 void kmr_ctl_diagnosis_add(json_t *findings, enum kmr_ctl_severity severity,
                            const char *topic, const char *format, ...)
     G_GNUC_PRINTF(4, 5);
+
+/* Returns true if `findings` has an error of this topic. */
+bool kmr_ctl_diagnosis_has_error(const json_t *findings, const char *topic);
 
 #endif

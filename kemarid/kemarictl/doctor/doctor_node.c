@@ -31,6 +31,7 @@
 #include "kemarictl/doctor/doctor_quorum.h"
 #include "kemarictl/doctor/doctor_resources.h"
 #include "kemarictl/doctor/doctor_storage.h"
+#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
@@ -86,45 +87,16 @@ static void check_kemarid(json_t *findings, const json_t *health,
     }
 }
 
-static bool runs_kemarid(const json_t *nodes, const char *name)
-{
-    const json_t *node;
-    size_t i;
-
-    json_array_foreach(nodes, i, node) {
-        if (kmr_ctl_json_is(node, "node", name)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /*
- * Checks that every online node runs kemarid and kemari-mced.
- *
- * `nodes` is from kemarid's reply to `health`, so it lacks the nodes without a
- * kemarid. "watched" tells whether kemari-mced monitors a node.
+ * Checks that kemari-mced monitors every node. `nodes` is from kemarid's reply
+ * to `health`.
  */
 static void check_nodes(json_t *findings, const json_t *nodes)
 {
-    const xmlNode *known = kmr_ctl_pacemaker_section("nodes");
+    bool ok = !kmr_ctl_diagnosis_has_error(findings, "nodes");
     const json_t *node;
-    bool ok = true;
     size_t i;
 
-    for (const xmlNode *n = known ? known->children : NULL; n; n = n->next) {
-        char name[256];
-
-        if (kmr_xml_is(n, "node") && kmr_xml_prop_is(n, "online", "true") &&
-            kmr_xml_prop(n, "name", name, sizeof(name)) &&
-            !runs_kemarid(nodes, name)) {
-            ok = false;
-            kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "nodes",
-                                  "%s has no kemarid; on that node, run: "
-                                  "systemctl enable --now kemarid",
-                                  name);
-        }
-    }
     json_array_foreach(nodes, i, node) {
         const char *watched = kmr_ctl_json_str(node, "watched");
 
@@ -144,12 +116,13 @@ static void check_nodes(json_t *findings, const json_t *nodes)
     }
 }
 
-/* Checks that fencing is enabled, has an active device, and has worked once. */
+/* Checks that fencing, if it meets the preconditions, has worked once. */
 static void check_fencing(json_t *findings)
 {
     const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
     const xmlNode *options =
         kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
+    long watchdog_s = kmr_ctl_precondition_watchdog_s();
     unsigned active;
 
     /* A new cluster with watchdog fencing has no resources at all. */
@@ -159,19 +132,17 @@ static void check_fencing(json_t *findings)
             "Pacemaker does not respond; run: pcs cluster start");
         return;
     }
+    if (kmr_ctl_diagnosis_has_error(findings, "fencing")) {
+        return;
+    }
     active = resources ? kmr_ctl_pacemaker_fence_devices(resources) : 0;
-    active += kmr_ctl_doctor_quorum_watchdog(findings);
-    if (kmr_xml_prop_is(options, "stonith-enabled", "false")) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "fencing",
-                              "fencing is disabled, so a VM on shared storage "
-                              "cannot fail over from an unresponsive node; "
-                              "run: pcs property set stonith-enabled=true");
-    } else if (active == 0) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_ERROR, "fencing",
-            "no fence device is active; check `pcs stonith status`, or create "
-            "one as in cluster-configs/pcs-setup");
-    } else if (!has_fenced()) {
+    if (watchdog_s != 0) {
+        active++;
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "fencing",
+                              "SBD's watchdog fences a node in %ld s",
+                              watchdog_s);
+    }
+    if (!has_fenced()) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "fencing",
             "fencing has not been tested since the cluster started; for a node "
@@ -348,6 +319,11 @@ static void check_link(json_t *findings, const char *address)
     char name[IF_NAMESIZE];
     long mbit_s;
 
+    /* Another lookup could take long, and would find no NIC. */
+    if (!g_hostname_is_ip_address(address) &&
+        kmr_ctl_json_find(findings, "id", "name-unresolved")) {
+        return;
+    }
     if (!find_interface(address, name)) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_ERROR, "replication",
@@ -422,22 +398,17 @@ json_t *kmr_ctl_doctor_node_report(void)
     read_config(&config);
     is_host = !config.vote_only;
     check_kemarid(findings, health, problems ? problems : "");
+    kmr_ctl_precondition_diagnose(findings);
     if (health) {
-        check_nodes(findings, json_object_get(health, "nodes"));
-        if (!is_host) {
-            kmr_ctl_doctor_quorum_vote_only(findings,
-                                            kmr_ctl_json_str(health, "node"));
-        } else {
-            g_auto(GStrv) links = kmr_links_split(
-                kmr_ctl_json_str(health, "replication_address"));
+        g_auto(GStrv) links =
+            kmr_links_split(kmr_ctl_json_str(health, "replication_address"));
 
-            for (char **link = links; *link; link++) {
-                check_link(findings, *link);
-            }
+        check_nodes(findings, json_object_get(health, "nodes"));
+        for (char **link = links; is_host && *link; link++) {
+            check_link(findings, *link);
         }
     }
-    kmr_ctl_doctor_quorum_two_nodes(findings);
-    kmr_ctl_doctor_quorum_maintenance(findings);
+    kmr_ctl_doctor_quorum_describe(findings, !is_host);
     check_fencing(findings);
     kmr_ctl_doctor_resources_check(findings);
     check_corosync(findings);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Checks that this host has the files of each VM, and room for their growth. */
+/* Checks that the disks of each VM have room to grow on this host. */
 #include "kemarictl/doctor/doctor_storage.h"
 
 #include <errno.h>
@@ -12,7 +12,6 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/lvm.h"
-#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/definition.h"
@@ -21,9 +20,7 @@
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define FULL_PERCENT 90u
-#define FILES                                                   \
-    "devices/disk//source/@file | devices/disk//source/@dev | " \
-    "os/loader[text()]"
+#define FILES "devices/disk//source/@file | devices/disk//source/@dev"
 #define DIGEST_LENGTH 8
 /* These parts of a `config` file may differ between the nodes. */
 #define LOCAL_PARTS                                                           \
@@ -94,29 +91,19 @@ static void check_space(json_t *findings, GHashTable *seen, const char *path)
     }
 }
 
-static void check_file(json_t *findings, GHashTable *seen,
-                       const struct kmr_ctl_definition *definition,
-                       const xmlNode *name)
+static void check_file(json_t *findings, GHashTable *seen, const xmlNode *name)
 {
     g_autofree char *path = kmr_xml_text(name);
     const xmlNode *disk = kmr_xml_find(name, "../parent::disk");
-    bool writable = disk && kmr_domxml_is_writable(disk);
-    bool creatable =
-        !definition->file && !kmr_xml_is(name, "loader") &&
-        (writable ? definition->storage == KMR_CTL_STORAGE_REPLICATED
-                  : !xmlStrEqual(name->name, BAD_CAST "dev"));
     struct stat file;
 
-    if (path && stat(path, &file) != 0 && errno == ENOENT) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "storage",
-                              "%s cannot run here without %s; %s%s",
-                              definition->vm, path,
-                              creatable ? "run: kemarictl provision "
-                                        : "provide it on this node",
-                              creatable ? definition->vm : "");
-    } else if (path && writable && kmr_ctl_lvm_is_volume(path)) {
+    if (!path || !disk || !kmr_domxml_is_writable(disk) ||
+        stat(path, &file) != 0) {
+        return;
+    }
+    if (kmr_ctl_lvm_is_volume(path)) {
         check_pool(findings, seen, path);
-    } else if (path && writable) {
+    } else {
         check_space(findings, seen, path);
     }
 }
@@ -161,18 +148,11 @@ static void check_vm(json_t *findings, json_t *digests, GHashTable *seen,
     struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
     xmlNode *root = xmlDocGetRootElement(doc), *name;
 
-    for (int i = 1; (name = kmr_xml_findf(root, "(%s | %s)[%d]", FILES,
-                                          KMR_CTL_READ_ONLY_FILES, i));
-         i++) {
-        check_file(findings, seen, definition, name);
+    for (int i = 1; (name = kmr_xml_findf(root, "(" FILES ")[%d]", i)); i++) {
+        check_file(findings, seen, name);
     }
     if (resource.config[0] && root) {
         check_config(findings, digests, definition, root);
-    } else if (resource.config[0]) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_WARNING, "resources",
-            "%s cannot boot here; provide a valid %s that only root can write",
-            resource.id, resource.config);
     }
 }
 

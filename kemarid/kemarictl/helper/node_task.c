@@ -10,6 +10,7 @@
 
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
+#include "kemarictl/doctor/survey.h"
 #include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/helper/qualify.h"
 #include "kemarictl/monitor/streams.h"
@@ -116,6 +117,7 @@ static const struct {
     { "resync", resync },
     { "select-emulator", select_emulator },
     { "streams", kmr_ctl_streams_node },
+    { "survey", kmr_ctl_survey_node },
     { "virsh", virsh },
 };
 

@@ -9,7 +9,7 @@
 
 #include "hypervisor/saved_state.h"
 #include "kemarictl/adopt/transfer_save.h"
-#include "kemarictl/doctor/doctor_quorum.h"
+#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
@@ -18,11 +18,10 @@
 static int prepare_boot_main(const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0], *node = args->operands[1];
-    /* The guest could still be running on a node that counts as fenced. */
-    g_autofree char *error = kmr_ctl_doctor_quorum_watchdog_fault();
+    g_autofree char *error = NULL;
 
-    if (!error) {
-        kmr_ctl_site_record_check_boot(vm, &error);
+    if (kmr_ctl_site_record_check_boot(vm, &error) == 0) {
+        kmr_ctl_precondition_prepare_boot(node, &error);
     }
     if (!error && kmr_saved_state_exists(vm)) {
         g_autofree char *path = kmr_saved_state_path(vm);

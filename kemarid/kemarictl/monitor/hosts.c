@@ -10,6 +10,7 @@
 #include "core/ownership_record.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/doctor_quorum.h"
+#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/monitor/host_loss.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/json.h"
@@ -68,8 +69,8 @@ static enum kmr_ctl_quorum quorum_without(const char *votes,
     if (strstr(votes, "AutoTieBreaker") || strstr(votes, "LastManStanding")) {
         return KMR_CTL_QUORUM_UNKNOWN;
     }
-    return kmr_ctl_doctor_quorum_loss_fault() ? KMR_CTL_QUORUM_FATAL
-                                              : KMR_CTL_QUORUM_LOST;
+    return kmr_ctl_doctor_quorum_loss_is_fatal() ? KMR_CTL_QUORUM_FATAL
+                                                 : KMR_CTL_QUORUM_LOST;
 }
 
 /* Either argument may be NULL. kemarid's view counts, because it is newer. */
@@ -187,27 +188,9 @@ static void mark_critical(json_t *status, const char *votes, const json_t *off)
     }
 }
 
-/* A boot checks SBD's timeouts, but they can be changed at any time. */
-static void mark_unsafe_fencing(json_t *status)
-{
-    g_autofree char *fault = kmr_ctl_pacemaker_section("summary")
-                                 ? kmr_ctl_doctor_quorum_watchdog_fault()
-                                 : NULL;
-    json_t *pair;
-    size_t i;
-
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        if (fault && *kmr_ctl_pair_status_node(pair, "primary")) {
-            json_object_set_new(
-                pair, "unsafe_fencing",
-                json_sprintf("the guest could run twice, because %s", fault));
-        }
-    }
-}
-
 void kmr_ctl_hosts_mark_critical(json_t *status, const char *votes)
 {
-    mark_unsafe_fencing(status);
+    kmr_ctl_precondition_mark(status);
     mark_critical(status, votes, NULL);
 }
 

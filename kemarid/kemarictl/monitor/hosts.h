@@ -19,7 +19,7 @@ json_t *kmr_ctl_hosts_list(const json_t *status, const json_t *health,
 /*
  * Gives each pair of `status` its "critical_nodes": those whose failure would
  * stop the guest although it is protected. `votes` may be NULL. Also adds
- * "unsafe_fencing" where that applies.
+ * the unmet preconditions.
  */
 void kmr_ctl_hosts_mark_critical(json_t *status, const char *votes);
 

@@ -242,6 +242,17 @@ static void print_transport(const json_t *pair)
     }
 }
 
+static void print_unmet(const json_t *pair)
+{
+    const json_t *unmet;
+    size_t i;
+
+    json_array_foreach(json_object_get(pair, "unmet"), i, unmet) {
+        printf("  %-9s %s [%s]\n", "WARNING", kmr_ctl_json_str(unmet, "text"),
+               kmr_ctl_json_str(unmet, "id"));
+    }
+}
+
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
 static void print_details(const json_t *pair)
 {
@@ -283,10 +294,7 @@ static void print_details(const json_t *pair)
         printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
                "emulator", kmr_ctl_json_str(pair, "name"));
     }
-    if (*kmr_ctl_pair_status_fencing_fault(pair)) {
-        printf("  %-9s %s\n", "WARNING",
-               kmr_ctl_pair_status_fencing_fault(pair));
-    }
+    print_unmet(pair);
     if (risk) {
         printf("  %-9s %s\n", "WARNING", risk);
     }

@@ -38,6 +38,11 @@ size_t kmr_ctl_summary_critical_nodes(const json_t *pair)
     return json_array_size(json_object_get(pair, "critical_nodes"));
 }
 
+static const json_t *first_unmet(const json_t *pair)
+{
+    return json_array_get(json_object_get(pair, "unmet"), 0);
+}
+
 static void append_nodes(GString *text, const char *before, const json_t *nodes)
 {
     for (size_t i = 0; i < json_array_size(nodes); i++) {
@@ -85,8 +90,9 @@ enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair)
     enum kmr_ctl_verdict operation = judge_operation(operation_of(pair), pair);
 
     verdict = MAX(verdict, operation);
-    return verdict == KMR_CTL_OK && (replicas_differ(pair) ||
-                                     kmr_ctl_summary_critical_nodes(pair) > 0)
+    return verdict == KMR_CTL_OK &&
+                   (replicas_differ(pair) || first_unmet(pair) ||
+                    kmr_ctl_summary_critical_nodes(pair) > 0)
                ? KMR_CTL_WARNING
                : verdict;
 }
@@ -148,7 +154,7 @@ static char *first_remark(const json_t *pair)
         !kmr_ctl_json_is(pair, "reason_code", "blocked")) {
         return g_strdup_printf("%s; %s", reason, risk);
     }
-    if (protected && throttle > 0 && !*fault) {
+    if (protected && throttle > 0 && !*fault && !first_unmet(pair)) {
         return g_strdup_printf("throttled %lld %% of the time", throttle);
     }
     if (*reason) {
@@ -157,6 +163,9 @@ static char *first_remark(const json_t *pair)
     if (has_kept_replica(pair)) {
         return g_strdup_printf(
             "a diverged replica is kept; see kemarictl status %s", vm);
+    }
+    if (first_unmet(pair)) {
+        return g_strdup(kmr_ctl_json_str(first_unmet(pair), "text"));
     }
     if (kmr_ctl_pair_status_is_outdated(pair)) {
         return g_strdup_printf("old emulator; run: kemarictl upgrade %s", vm);
@@ -211,6 +220,7 @@ static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
     totals->unprotected += verdict == KMR_CTL_WARNING;
     totals->mismatched += replicas_differ(pair);
     totals->at_risk += kmr_ctl_summary_critical_nodes(pair) > 0;
+    totals->unmet += first_unmet(pair) != NULL;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
     if (verdict == KMR_CTL_UNKNOWN) {
@@ -288,7 +298,8 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
     }
     totals.verdict = !quorate || totals.down ? KMR_CTL_CRITICAL
                      : totals.unknown        ? KMR_CTL_UNKNOWN
-                     : totals.unprotected || totals.mismatched || totals.at_risk
+                     : totals.unprotected || totals.mismatched ||
+                             totals.at_risk || totals.unmet
                          ? KMR_CTL_WARNING
                          : KMR_CTL_OK;
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
@@ -296,6 +307,7 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
     append_count(text, totals.down, "down");
     append_count(text, totals.unknown, "stopped");
     append_count(text, totals.at_risk, "that one more failure would stop");
+    append_count(text, totals.unmet, "with an unmet precondition");
     append_count(text, count_unfinished(pairs, &totals.verdict),
                  "with an unfinished operation");
     append_count(text, not_started, "not started");

@@ -15,6 +15,7 @@ struct kmr_ctl_summary {
     unsigned expected; /* VMs that should be protected */
     unsigned protected, unprotected, down, nonpromotable, mismatched, outdated;
     unsigned at_risk; /* protected VMs that have a critical node */
+    unsigned unmet;   /* running VMs with an unmet precondition */
     unsigned unknown; /* stopped VMs, if Pacemaker does not answer */
 };
 

@@ -3,8 +3,17 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "kemarictl/doctor/precondition.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/operation.h"
+
+static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return kmr_ctl_precondition_require(
+        vm->has_resource ? KMR_CTL_OCCASION_START
+                         : KMR_CTL_OCCASION_FIRST_START,
+        vm->name, vm->definition->storage == KMR_CTL_STORAGE_SHARED, ret_error);
+}
 
 static int check_start(struct kmr_ctl_operation *op, char **ret_error)
 {
@@ -21,7 +30,8 @@ static int check_start(struct kmr_ctl_operation *op, char **ret_error)
             vm->name, vm->name);
     }
     if (err || (!vm->resource.running &&
-                (err = kmr_ctl_site_record_check_boot(vm->name, ret_error)))) {
+                ((err = kmr_ctl_site_record_check_boot(vm->name, ret_error)) ||
+                 (err = check_cluster(vm, ret_error))))) {
         return err;
     }
     printf("Plan: %s %s.\n", vm->name,
@@ -34,8 +44,9 @@ static int check_start(struct kmr_ctl_operation *op, char **ret_error)
 static int start(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_resource_create(vm->name, ret_error);
+    int err = kmr_ctl_precondition_establish(ret_error);
 
+    err = err ? err : kmr_ctl_vm_resource_create(vm->name, ret_error);
     err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
     if (!err && !(err = kmr_ctl_vm_start(vm, ret_error))) {
         printf("%s runs on %s\n", vm->name, vm->primary);

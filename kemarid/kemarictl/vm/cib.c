@@ -111,11 +111,17 @@ static int change(const char *const *argv, const char *input, char **ret_error)
     return MIN(err, 0);
 }
 
-int kmr_ctl_cib_merge(const char *xml, char **ret_error)
+int kmr_ctl_cib_merge_into(const char *section, const char *xml,
+                           char **ret_error)
 {
     return change(KMR_ARGV("cibadmin", "--modify", "--allow-create", "--scope",
-                           "resources", "--xml-pipe"),
+                           section, "--xml-pipe"),
                   xml, ret_error);
+}
+
+int kmr_ctl_cib_merge(const char *xml, char **ret_error)
+{
+    return kmr_ctl_cib_merge_into("resources", xml, ret_error);
 }
 
 int kmr_ctl_cib_delete(const char *xpath, char **ret_error)

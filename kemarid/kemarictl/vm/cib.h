@@ -37,6 +37,10 @@ int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error);
  */
 int kmr_ctl_cib_merge(const char *xml, char **ret_error);
 
+/* Does the same for another section, such as "crm_config". */
+int kmr_ctl_cib_merge_into(const char *section, const char *xml,
+                           char **ret_error);
+
 /* Deletes the elements that match `xpath`, if any. This needs quorum, too. */
 int kmr_ctl_cib_delete(const char *xpath, char **ret_error);
 

@@ -130,14 +130,7 @@ bool kmr_ctl_pair_status_network_is_pending(const json_t *pair)
 
 const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair)
 {
-    /* Only fencing keeps the old primary from writing to shared disks (R6). */
-    bool needs = kmr_ctl_pair_status_is(pair, "protected") &&
-                 !kmr_ctl_pair_status_disks(pair) &&
-                 !kmr_ctl_json_bool(pair, "reserved");
-
-    return needs && kmr_ctl_pacemaker_fencing_is_disabled()
-               ? "a takeover of shared disks needs fencing, which is disabled"
-               : kmr_ctl_json_str(pair, "unsafe_fencing");
+    return kmr_ctl_json_str(pair, "unsafe_fencing");
 }
 
 enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)

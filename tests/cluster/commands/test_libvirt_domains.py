@@ -78,9 +78,9 @@ def test_takeover_with_virtlockd(vm1_on_image_file):
         echo 'lock_manager = "lockd"' >>/etc/libvirt/qemu.conf
         setsid virtlockd -d
         systemctl restart libvirtd""")
-    pair.assert_kemarictl("node1", "check /etc/kemari/vm1.xml", None,
-                          "lock manager does not lock")
-    # `kemarictl define` would take the lab's shared directory for a local one.
+    pair.assert_kemarictl("node1", "define /etc/kemari/vm2.xml", 1,
+                          "[lock-manager]")
+    # A VM that exists keeps its protection.
     ProtectedVM("shared", name="vm1", config_file=True)
     primary, standby = pair.sides("vm1")
     began = now_us()

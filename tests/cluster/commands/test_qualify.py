@@ -34,7 +34,7 @@ virsh list --all --name
 ip -oneline link | cut -d: -f2 | cut -d@ -f1; hostname -I; ip route
 cat /sys/class/net/br-guest/{address,mtu}
 kemarictl status --all --output-as=json | jq '.pairs[].name'
-cibadmin --query --scope configuration
+cibadmin --query --scope configuration | grep -v no-quorum-policy
 cibadmin --query | grep qualify
 ps -eo comm | grep -E 'qemu|workload|qualify'
 """

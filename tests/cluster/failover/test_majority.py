@@ -62,7 +62,7 @@ class TestFourNodes:
         wait_voters(vm.primary, 3)
         pair.wait_for_output(survivor, "kemarictl overview",
                              "quorum would be lost; 1 VM would continue on")
-        assert_kemarictl(survivor, "status", 0)
+        assert_kemarictl(survivor, "status", 1, "no new standby could follow")
 
         faults.vanish(peer)
         pair.wait_for_output(survivor, "kemarictl status", "NO QUORUM")

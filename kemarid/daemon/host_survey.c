@@ -1,0 +1,230 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* This file makes this node's survey, and keeps those of all nodes. */
+#include "daemon/host_survey.h"
+
+#include <string.h>
+
+#include <glib.h>
+
+#include "cluster/cpg.h"
+#include "common/child.h"
+#include "common/clock.h"
+#include "core/text.h"
+#include "daemon/broadcast.h"
+#include "daemon/node_load.h"
+#include "daemon/stream_setup.h"
+#include "daemon/vm.h"
+#include "hypervisor/virt.h"
+
+#define SURVEY_ID "6b656d61-7269-4000-8000-737572766579"
+#define SURVEY_MAX (24u * 1024) /* bytes */
+#define TICK_MS 1000u
+#define INTERVAL_MS 20000u
+#define REPAIR_INTERVAL_MS 5000u /* while someone may be at work */
+#define HUNG_MS 45000u
+#define TIMEOUT_MS 120000u
+#define VALID_MS (3 * INTERVAL_MS)
+/* A child that hangs on storage may be unkillable, and the VMs need theirs. */
+#define CHILDREN_MAX (KMR_CHILD_MAX / 4)
+
+struct received {
+    json_t *survey;
+    uint32_t nodeid;
+    uint64_t time_ms;
+};
+
+struct kmr_host_survey {
+    struct kmr_timer timer;
+    struct kmr_child *child;
+    json_t *inspected; /* the last result of the child */
+    uint64_t due_ms;
+    uint64_t awaited_ms; /* since when a result is missing, or 0 */
+    unsigned vm_count;   /* at the last start of the child */
+    json_t *sent;
+    uint64_t resend_ms;
+    struct received nodes[KMR_GROUP_MAX]; /* as in group.members */
+};
+
+static bool needs_repair(const json_t *found)
+{
+    return json_array_size(json_object_get(found, "lacks")) > 0 ||
+           json_is_true(json_object_get(found, "state_full")) ||
+           json_is_true(json_object_get(found, "lock_manager"));
+}
+
+static void on_inspected(const struct kmr_child_result *result, void *user)
+{
+    struct kmr_host_survey *state = user;
+    json_auto_t *found = json_loads(result->out, 0, NULL);
+
+    state->child = NULL;
+    if (!json_is_object(found)) {
+        return;
+    }
+    json_decref(state->inspected);
+    state->inspected = json_incref(found);
+    state->awaited_ms = 0;
+    if (needs_repair(found)) {
+        state->due_ms = MIN(state->due_ms, kmr_now_ms() + REPAIR_INTERVAL_MS);
+    }
+}
+
+/* A child looks at the files, because their storage may hang. */
+static void inspect(struct kmr_daemon *daemon, uint64_t now_ms)
+{
+    struct kmr_host_survey *state = daemon->survey;
+    const char *const argv[] = { "kemarictl", "node-task",
+                                 daemon->config.node_name, NULL };
+    const struct kmr_child_spec spec = { .argv = argv,
+                                         .input = "{\"task\": \"survey\"}",
+                                         .timeout_ms = TIMEOUT_MS,
+                                         .out_max = SURVEY_MAX };
+
+    if (!state->child && kmr_child_count() < CHILDREN_MAX &&
+        (now_ms >= state->due_ms || state->vm_count != daemon->vm_count) &&
+        kmr_child_start(&spec, on_inspected, state, &state->child) == 0) {
+        state->due_ms = now_ms + INTERVAL_MS;
+        state->awaited_ms = state->awaited_ms ? state->awaited_ms : now_ms;
+        state->vm_count = daemon->vm_count;
+    }
+}
+
+static json_t *demands_json(const struct kmr_daemon *daemon)
+{
+    json_t *demands = json_array();
+
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        const struct kmr_pair *pair = &daemon->vms[i]->pair;
+
+        if (kmr_pair_owns(pair)) {
+            json_array_append_new(
+                demands, json_pack("{s:s, s:I}", "vm", pair->vm, "mib",
+                                   (json_int_t)pair->demand.memory_mib));
+        }
+    }
+    return demands;
+}
+
+static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
+{
+    const struct kmr_host_survey *state = daemon->survey;
+    struct kmr_load load = kmr_node_load_get(daemon);
+    json_t *survey =
+        json_pack("{s:s, s:b, s:b, s:b, s:b, s:I, s:o}", "tls",
+                  kmr_tls_text(daemon->config.tls), "lacks_key",
+                  kmr_stream_setup_lacks_key(daemon), "awaits_key",
+                  kmr_cpg_awaits_key(daemon->cpg), "libvirt",
+                  kmr_virt_is_connected(), "hung",
+                  state->awaited_ms && now_ms > state->awaited_ms + HUNG_MS,
+                  "free_mib",
+                  (json_int_t)load.memory_mib - (json_int_t)load.used_mib,
+                  "demands", demands_json(daemon));
+
+    json_object_update(survey, state->inspected);
+    return survey;
+}
+
+static void send_survey(struct kmr_daemon *daemon, uint64_t now_ms)
+{
+    struct kmr_host_survey *state = daemon->survey;
+    json_auto_t *survey = make_survey(daemon, now_ms);
+    struct kmr_msg msg = { .type = KMR_MSG_TASK_REPLY };
+    json_auto_t *message = NULL;
+    g_autofree char *text = NULL;
+
+    if (now_ms < state->resend_ms && json_equal(survey, state->sent)) {
+        return;
+    }
+    /* A kemarid that has just joined asks for the others' surveys. */
+    message = json_pack("{s:O, s:b}", "survey", survey, "first", !state->sent);
+    text = json_dumps(message, JSON_COMPACT);
+    if (text) {
+        kmr_text_set(msg.id, sizeof(msg.id), SURVEY_ID);
+        msg.blob = text;
+        msg.blob_len = (uint32_t)strlen(text);
+        kmr_broadcast_message(daemon, &msg);
+    }
+    json_decref(state->sent);
+    state->sent = json_incref(survey);
+    state->resend_ms = now_ms + INTERVAL_MS;
+}
+
+static void on_tick(void *data)
+{
+    struct kmr_daemon *daemon = data;
+    struct kmr_host_survey *state = daemon->survey;
+
+    kmr_timer_start(&state->timer, TICK_MS, on_tick, daemon);
+    if (daemon->cpg && daemon->group.joined) {
+        inspect(daemon, kmr_now_ms());
+        send_survey(daemon, kmr_now_ms());
+    } else {
+        g_clear_pointer(&state->sent, json_decref);
+    }
+}
+
+void kmr_host_survey_start(struct kmr_daemon *daemon)
+{
+    daemon->survey = g_new0(struct kmr_host_survey, 1);
+    kmr_timer_start(&daemon->survey->timer, TICK_MS, on_tick, daemon);
+}
+
+void kmr_host_survey_stop(struct kmr_daemon *daemon)
+{
+    g_autofree struct kmr_host_survey *state = g_steal_pointer(&daemon->survey);
+
+    if (!state) {
+        return;
+    }
+    kmr_timer_stop(&state->timer);
+    kmr_child_cancel(state->child);
+    json_decref(state->inspected);
+    json_decref(state->sent);
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        json_decref(state->nodes[i].survey);
+    }
+}
+
+void kmr_host_survey_repeat(struct kmr_daemon *daemon)
+{
+    daemon->survey->due_ms = 0;
+}
+
+bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
+                                const struct kmr_member *node,
+                                const struct kmr_msg *msg)
+{
+    struct received *last =
+        &daemon->survey->nodes[node - daemon->group.members];
+    json_auto_t *message = NULL;
+
+    if (strcmp(msg->id, SURVEY_ID) != 0) {
+        return false;
+    }
+    if (msg->blob_len <= 2 * SURVEY_MAX) {
+        message = json_loadb(msg->blob, msg->blob_len, 0, NULL);
+    }
+    if (json_is_true(json_object_get(message, "first"))) {
+        daemon->survey->resend_ms = 0;
+    }
+    json_decref(last->survey);
+    *last = (struct received){
+        .survey = json_incref(json_object_get(message, "survey")),
+        .nodeid = node->nodeid,
+        .time_ms = kmr_now_ms(),
+    };
+    return true;
+}
+
+json_t *kmr_host_survey_get(const struct kmr_daemon *daemon,
+                            const struct kmr_member *node)
+{
+    const struct received *last =
+        &daemon->survey->nodes[node - daemon->group.members];
+
+    return node->present && last->nodeid == node->nodeid &&
+                   json_is_object(last->survey) &&
+                   kmr_now_ms() < last->time_ms + VALID_MS
+               ? json_incref(last->survey)
+               : json_null();
+}

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks what protection needs from Pacemaker's properties and the quorum. */
+#include "kemarictl/doctor/needs_cluster.h"
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/pacemaker.h"
+
+#define TOOL_TIMEOUT_MS 2000u
+#define POLICY "no-quorum-policy"
+#define BOOTSTRAP "cib-bootstrap-options"
+#define UNCONDITIONAL "crm_config/cluster_property_set[@id][not(rule)]"
+
+/* ---- The properties ---- */
+
+/* The default applies whenever no rule matches. */
+void kmr_ctl_needs_cluster_policy_set(struct kmr_ctl_facts *facts)
+{
+    if (facts->config &&
+        !kmr_xml_find(facts->config, UNCONDITIONAL "/nvpair[@name='" POLICY
+                                                   "'][@value!='#default']")) {
+        KMR_CTL_UNMET(facts, .name = POLICY);
+    }
+}
+
+void kmr_ctl_needs_cluster_policy(struct kmr_ctl_facts *facts)
+{
+    struct kmr_ctl_property policy = { 0 };
+
+    while (kmr_ctl_facts_next_property(facts, POLICY, &policy)) {
+        if (g_ascii_strcasecmp(policy.value, "freeze") != 0) {
+            kmr_ctl_facts_report_property(facts, &policy, "freeze");
+        }
+    }
+}
+
+/* All nodes may do this at once, so the result must not depend on the order. */
+int kmr_ctl_needs_cluster_set_policy(char **ret_error)
+{
+    int ruled =
+        kmr_ctl_cib_test("configuration/crm_config/*[@id='" BOOTSTRAP "']/rule",
+                         ret_error);
+    const char *set = ruled ? "kemari-options" : BOOTSTRAP;
+    g_autofree char *xml = g_strdup_printf(
+        "<crm_config><cluster_property_set id='%s'><nvpair id='%s-" POLICY
+        "' name='" POLICY "' value='freeze'/></cluster_property_set>"
+        "</crm_config>",
+        set, set);
+
+    return ruled < 0 ? ruled
+                     : kmr_ctl_cib_merge_into("crm_config", xml, ret_error);
+}
+
+/* A rule may set these for a planned time, so the present value counts. */
+static void require_false(struct kmr_ctl_facts *facts, const char *name)
+{
+    if (kmr_xml_findf(kmr_ctl_pacemaker_section("summary"),
+                      "cluster_options[@%s='true']", name)) {
+        KMR_CTL_UNMET(facts, .name = name);
+    }
+}
+
+void kmr_ctl_needs_cluster_managed(struct kmr_ctl_facts *facts)
+{
+    require_false(facts, "maintenance-mode");
+}
+
+void kmr_ctl_needs_cluster_running(struct kmr_ctl_facts *facts)
+{
+    require_false(facts, "stop-all-resources");
+}
+
+/* ---- The quorum ---- */
+
+/* Only root can read corosync's configuration. */
+static bool has_two_nodes(const struct kmr_ctl_facts *facts)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+
+    return g_strv_length(nodes) == 2 &&
+           kmr_ctl_facts_corosync("nodelist.node.1.nodeid", -1) >= 0 &&
+           kmr_ctl_facts_corosync("nodelist.node.2.nodeid", -1) < 0;
+}
+
+void kmr_ctl_needs_cluster_third_vote(struct kmr_ctl_facts *facts)
+{
+    if (has_two_nodes(facts) && !kmr_ctl_facts_has_qdevice() &&
+        kmr_ctl_facts_corosync("quorum.two_node", 0) != 1) {
+        KMR_CTL_UNMET(facts, .name = "two_node");
+    }
+}
+
+void kmr_ctl_needs_cluster_qdevice(struct kmr_ctl_facts *facts)
+{
+    g_autofree char *out = NULL;
+
+    if (!has_two_nodes(facts) || !kmr_ctl_facts_has_qdevice()) {
+        return;
+    }
+    kmr_ctl_program_run(KMR_ARGV("corosync-quorumtool", "-l"), NULL,
+                        TOOL_TIMEOUT_MS, &out, NULL);
+    /* The flags A and V mean that the device is alive, and casts its vote. */
+    if (!out || !g_regex_match_simple(" A,V,.*\\(local\\)", out, 0, 0)) {
+        KMR_CTL_UNMET(facts, .name = "device");
+    }
+}
+
+void kmr_ctl_needs_cluster_voter_ban(struct kmr_ctl_facts *facts)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+
+    for (char **node = nodes; *node; node++) {
+        if (kmr_ctl_json_bool(json_object_get(facts->surveys, *node),
+                              "vote_only") &&
+            !kmr_xml_findf(facts->config,
+                           "constraints/rsc_location[@rsc-pattern='.*']"
+                           "[@node='%s'][@score='-INFINITY']"
+                           "[@resource-discovery='never']",
+                           *node)) {
+            KMR_CTL_UNMET(facts, .node = *node);
+        }
+    }
+}

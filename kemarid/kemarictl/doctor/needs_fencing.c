@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks that each node can be fenced, and is dead once it counts as fenced. */
+#include "kemarictl/doctor/needs_fencing.h"
+
+#include <stdlib.h>
+
+#include "cluster/fence_devices.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/settings.h"
+#include "kemarictl/vm/pacemaker.h"
+
+/* Pacemaker 3.0.2 has added the first name of each pair. */
+#define ENABLED "fencing-enabled stonith-enabled"
+#define WATCHDOG_TIMEOUT "fencing-watchdog-timeout stonith-watchdog-timeout"
+#define FENCER_TIMEOUT "fencing-timeout stonith-timeout"
+
+#define SBD_DEFAULT_TIMEOUT_S 5
+/* After the loss of quorum, sbd feeds the watchdog for this long. */
+#define SBD_REACTION_S 4
+#define FENCER_DEFAULT_TIMEOUT_S 60
+#define QDEVICE_DEFAULT_SYNC_MS 30000
+
+/* Returns a duration in seconds, which are rounded up, or -1 if negative. */
+static long parse_s(const char *text)
+{
+    char *unit;
+    long value = strtol(text, &unit, 10);
+
+    if (value < 0) {
+        return -1;
+    }
+    value = MIN(value, G_MAXINT);
+    unit += strspn(unit, " ");
+    if (g_ascii_strncasecmp(unit, "ms", 2) == 0) {
+        return (value + 999) / 1000;
+    }
+    return value * (g_ascii_tolower(*unit) == 'h'   ? 3600
+                    : g_ascii_tolower(*unit) == 'm' ? 60
+                                                    : 1);
+}
+
+static bool uses_watchdog(const struct kmr_ctl_facts *facts, const char *node)
+{
+    struct kmr_ctl_property timeout = { 0 };
+
+    while (kmr_ctl_facts_next_property(facts, WATCHDOG_TIMEOUT, &timeout)) {
+        if (parse_s(timeout.value) != 0) {
+            return !node ||
+                   kmr_fence_devices_allow_watchdog(facts->config, node);
+        }
+    }
+    return false;
+}
+
+/* ---- The devices ---- */
+
+void kmr_ctl_needs_fencing_enabled(struct kmr_ctl_facts *facts)
+{
+    struct kmr_ctl_property enabled = { 0 };
+
+    while (kmr_ctl_facts_next_property(facts, ENABLED, &enabled)) {
+        g_autofree char *value = g_ascii_strdown(enabled.value, -1);
+
+        if (g_strv_contains(KMR_ARGV("false", "off", "no", "n", "0"), value)) {
+            kmr_ctl_facts_report_property(facts, &enabled, "true");
+        }
+    }
+}
+
+static bool is_started(const char *device)
+{
+    const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
+
+    return !resources || kmr_xml_findf(resources,
+                                       ".//resource[@id='%s'][@active='true']"
+                                       "[@failed='false']",
+                                       device);
+}
+
+static bool has_not_failed(const char *device)
+{
+    return is_started(device) ||
+           !kmr_xml_findf(kmr_ctl_pacemaker_section("failures"),
+                          "failure[@op_key='%s_start_0']", device);
+}
+
+/* Reports the nodes that lose their last device by `filter`, and only by it. */
+static void require_device(struct kmr_ctl_facts *facts,
+                           kmr_fence_devices_filter *weaker,
+                           kmr_fence_devices_filter *filter)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+
+    for (char **node = nodes; *node; node++) {
+        if (!uses_watchdog(facts, *node) &&
+            !kmr_fence_devices_cover(facts->config, *node, filter) &&
+            (!filter ||
+             kmr_fence_devices_cover(facts->config, *node, weaker))) {
+            KMR_CTL_UNMET(facts, .name = *node);
+        }
+    }
+}
+
+void kmr_ctl_needs_fencing_device(struct kmr_ctl_facts *facts)
+{
+    require_device(facts, NULL, NULL);
+}
+
+void kmr_ctl_needs_fencing_working_device(struct kmr_ctl_facts *facts)
+{
+    require_device(facts, NULL, has_not_failed);
+}
+
+void kmr_ctl_needs_fencing_started_device(struct kmr_ctl_facts *facts)
+{
+    require_device(facts, has_not_failed, is_started);
+}
+
+void kmr_ctl_needs_fencing_power(struct kmr_ctl_facts *facts)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+
+    for (char **node = nodes; *node; node++) {
+        g_autofree char *device =
+            kmr_fence_devices_find_fabric(facts->config, *node,
+                                          kmr_ctl_settings()->fabric);
+
+        if (device && !kmr_ctl_json_bool(kmr_ctl_facts_member(facts, *node),
+                                         "vote_only")) {
+            KMR_CTL_UNMET(facts, .name = *node, .value = device);
+        }
+    }
+}
+
+/* ---- SBD's watchdog ---- */
+
+static long sbd_s_of(const struct kmr_ctl_facts *facts, const char *node)
+{
+    return (long)kmr_ctl_json_int(json_object_get(facts->surveys, node),
+                                  "sbd_s");
+}
+
+/* Returns the longest SBD_WATCHDOG_TIMEOUT that Pacemaker relies on, or 0. */
+static long longest_sbd_s(const struct kmr_ctl_facts *facts)
+{
+    const json_t *survey;
+    const char *node;
+    long longest_s = 0;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        if (uses_watchdog(facts, node)) {
+            longest_s = MAX(longest_s, sbd_s_of(facts, node));
+        }
+    }
+    return longest_s;
+}
+
+/* A negative value means twice SBD's own timeout. */
+static long assumed_s(const struct kmr_ctl_property *timeout, long sbd_s)
+{
+    long value = parse_s(timeout->value);
+
+    return value < 0 ? 2 * (sbd_s ? sbd_s : SBD_DEFAULT_TIMEOUT_S) : value;
+}
+
+long kmr_ctl_needs_fencing_watchdog_s(const struct kmr_ctl_facts *facts)
+{
+    struct kmr_ctl_property timeout = { 0 };
+    long longest_s = 0;
+
+    while (kmr_ctl_facts_next_property(facts, WATCHDOG_TIMEOUT, &timeout)) {
+        long each_s = assumed_s(&timeout, sbd_s_of(facts, facts->local));
+
+        longest_s = MAX(longest_s, each_s);
+    }
+    return longest_s;
+}
+
+/* An isolated node learns of its lost quorum only after this time. */
+static long qdevice_sync_s(void)
+{
+    return kmr_ctl_facts_has_qdevice()
+               ? kmr_ctl_facts_corosync("quorum.device.sync_timeout",
+                                        QDEVICE_DEFAULT_SYNC_MS) /
+                     1000
+               : 0;
+}
+
+void kmr_ctl_needs_fencing_sbd_config(struct kmr_ctl_facts *facts)
+{
+    const json_t *survey;
+    const char *node;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        if (json_object_get(survey, "sbd_s") && sbd_s_of(facts, node) == 0 &&
+            uses_watchdog(facts, node)) {
+            KMR_CTL_UNMET(facts, .node = node);
+        }
+    }
+}
+
+void kmr_ctl_needs_fencing_sbd_majority(struct kmr_ctl_facts *facts)
+{
+    if (longest_sbd_s(facts) &&
+        kmr_ctl_facts_corosync("quorum.two_node", 0) == 1) {
+        KMR_CTL_UNMET(facts, .name = "two_node");
+    }
+}
+
+void kmr_ctl_needs_fencing_sbd_qdevice(struct kmr_ctl_facts *facts)
+{
+    long sync_s = longest_sbd_s(facts) ? qdevice_sync_s() : 0;
+    g_autofree char *wanted = g_strdup_printf("%ld", sync_s);
+    const json_t *survey;
+    const char *node;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        long sbd_s = sbd_s_of(facts, node);
+        g_autofree char *value = g_strdup_printf("%ld", sbd_s);
+
+        if (sbd_s && sbd_s < sync_s && uses_watchdog(facts, node)) {
+            KMR_CTL_UNMET(facts, .node = node, .value = value,
+                          .wanted = wanted);
+        }
+    }
+}
+
+void kmr_ctl_needs_fencing_sbd_timeout(struct kmr_ctl_facts *facts)
+{
+    long sbd_s = longest_sbd_s(facts);
+    long reset_s = sbd_s ? qdevice_sync_s() + SBD_REACTION_S + sbd_s : 0;
+    g_autofree char *wanted =
+        g_strdup_printf("%ld", MAX(reset_s + 1, 2 * sbd_s));
+    struct kmr_ctl_property timeout = { 0 };
+
+    while (kmr_ctl_facts_next_property(facts, WATCHDOG_TIMEOUT, &timeout)) {
+        long fenced_s = assumed_s(&timeout, sbd_s);
+
+        if (fenced_s != 0 && fenced_s <= reset_s) {
+            g_snprintf(timeout.value, sizeof(timeout.value),
+                       "%ld s, but counts as fenced after %ld s", reset_s,
+                       fenced_s);
+            kmr_ctl_facts_report_property(facts, &timeout, wanted);
+        }
+    }
+}
+
+/* The fencer gives up after 1.2 times its timeout, even for a watchdog. */
+void kmr_ctl_needs_fencing_sbd_patience(struct kmr_ctl_facts *facts)
+{
+    long watchdog_s = kmr_ctl_needs_fencing_watchdog_s(facts);
+    g_autofree char *wanted = g_strdup_printf("%ld", 2 * watchdog_s);
+    struct kmr_ctl_property limit = { 0 };
+    bool more = kmr_ctl_facts_next_property(facts, FENCER_TIMEOUT, &limit);
+
+    if (!more) {
+        limit = (struct kmr_ctl_property){ .name = "stonith-timeout",
+                                           .is_plain = true };
+    }
+    do {
+        long limit_s = parse_s(limit.value);
+
+        if (watchdog_s >=
+            (limit_s > 0 ? limit_s : FENCER_DEFAULT_TIMEOUT_S) * 6 / 5) {
+            g_snprintf(limit.value, sizeof(limit.value), "%ld", watchdog_s);
+            kmr_ctl_facts_report_property(facts, &limit, wanted);
+        }
+    } while (more &&
+             kmr_ctl_facts_next_property(facts, FENCER_TIMEOUT, &limit));
+}
+
+void kmr_ctl_needs_fencing_sbd_fifth_node(struct kmr_ctl_facts *facts)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+
+    if (g_strv_length(nodes) == 4 && uses_watchdog(facts, NULL) &&
+        !kmr_ctl_facts_has_qdevice()) {
+        KMR_CTL_UNMET(facts, .name = "nodes");
+    }
+}

@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Checks each node's daemons, keys, names and files, as its survey has them. */
+#include "kemarictl/doctor/needs_hosts.h"
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/pacemaker.h"
+
+enum scope { ALL_NODES, HOSTS };
+
+static bool is_host(const struct kmr_ctl_facts *facts, const char *node)
+{
+    return !kmr_ctl_json_bool(kmr_ctl_facts_member(facts, node), "vote_only");
+}
+
+/* Reports the nodes whose survey has the boolean `key` with the value `bad`. */
+static void forbid(struct kmr_ctl_facts *facts, enum scope scope,
+                   const char *key, bool bad)
+{
+    const json_t *survey;
+    const char *node;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        if (json_object_get(survey, key) == json_boolean(bad) &&
+            (scope == ALL_NODES || is_host(facts, node))) {
+            KMR_CTL_UNMET(facts, .node = node);
+        }
+    }
+}
+
+/* A kemarid with another key is a member, but none of its messages counts. */
+void kmr_ctl_needs_hosts_kemarid(struct kmr_ctl_facts *facts)
+{
+    const json_t *online = json_object_get(facts->status, "nodes");
+    const xmlNode *name;
+
+    for (int i = 1;
+         online && (name = kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
+                                         "node[@online='true']"
+                                         "[not(@type='remote')][%d]/@name",
+                                         i));
+         i++) {
+        g_autofree char *node = kmr_xml_text(name);
+        json_auto_t *wanted = json_string(node);
+
+        if (!kmr_ctl_json_contains(online, wanted)) {
+            KMR_CTL_UNMET(facts, .name = node);
+        }
+    }
+}
+
+void kmr_ctl_needs_hosts_key(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, HOSTS, "lacks_key", true);
+}
+
+void kmr_ctl_needs_hosts_same_key(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, ALL_NODES, "awaits_key", true);
+}
+
+void kmr_ctl_needs_hosts_same_tls(struct kmr_ctl_facts *facts)
+{
+    g_autoptr(GString) list = g_string_new(NULL);
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+    const char *first = NULL;
+    bool same = true;
+
+    for (char **node = nodes; *node; node++) {
+        const char *tls =
+            kmr_ctl_json_str(json_object_get(facts->surveys, *node), "tls");
+
+        if (*tls && is_host(facts, *node)) {
+            g_string_append_printf(list, "%s%s: %s", first ? ", " : "", *node,
+                                   tls);
+            first = first ? first : tls;
+            same &= strcmp(first, tls) == 0;
+        }
+    }
+    if (!same) {
+        KMR_CTL_UNMET(facts, .value = list->str);
+    }
+}
+
+void kmr_ctl_needs_hosts_state_space(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, ALL_NODES, "state_full", true);
+}
+
+void kmr_ctl_needs_hosts_no_lock_manager(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, HOSTS, "lock_manager", true);
+}
+
+void kmr_ctl_needs_hosts_libvirt(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, HOSTS, "libvirt", false);
+}
+
+void kmr_ctl_needs_hosts_answering_storage(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, HOSTS, "hung", true);
+}
+
+static void report_names(struct kmr_ctl_facts *facts, bool resolves)
+{
+    const json_t *survey, *name;
+    const char *node;
+    size_t i;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        json_array_foreach(json_object_get(survey, "names"), i, name) {
+            if (kmr_ctl_json_bool(name, "resolves") == resolves) {
+                KMR_CTL_UNMET(facts, .node = node,
+                              .name = kmr_ctl_json_str(name, "name"));
+            }
+        }
+    }
+}
+
+void kmr_ctl_needs_hosts_resolved_names(struct kmr_ctl_facts *facts)
+{
+    report_names(facts, false);
+}
+
+void kmr_ctl_needs_hosts_static_names(struct kmr_ctl_facts *facts)
+{
+    report_names(facts, true);
+}
+
+/* A resource with a `config` file can have another name than its VM. */
+static const char *vm_of(const struct kmr_ctl_facts *facts,
+                         const char *resource)
+{
+    const json_t *pair =
+        kmr_ctl_json_find(json_object_get(facts->status, "pairs"), "resource",
+                          resource);
+
+    return pair ? kmr_ctl_json_str(pair, "name") : resource;
+}
+
+static void report_lacks(struct kmr_ctl_facts *facts, const char *kind)
+{
+    const json_t *survey, *lack;
+    const char *node;
+    size_t i;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        json_array_foreach(json_object_get(survey, "lacks"), i, lack) {
+            if (kmr_ctl_json_is(lack, "kind", kind)) {
+                KMR_CTL_UNMET(facts, .node = node,
+                              .vm = vm_of(facts,
+                                          kmr_ctl_json_str(lack, "resource")),
+                              .name = kmr_ctl_json_str(lack, "name"));
+            }
+        }
+    }
+}
+
+void kmr_ctl_needs_hosts_images(struct kmr_ctl_facts *facts)
+{
+    report_lacks(facts, "image");
+}
+
+void kmr_ctl_needs_hosts_files(struct kmr_ctl_facts *facts)
+{
+    report_lacks(facts, "file");
+}
+
+void kmr_ctl_needs_hosts_configs(struct kmr_ctl_facts *facts)
+{
+    report_lacks(facts, "config");
+}
+
+void kmr_ctl_needs_hosts_bridges(struct kmr_ctl_facts *facts)
+{
+    report_lacks(facts, "bridge");
+}

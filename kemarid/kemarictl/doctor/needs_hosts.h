@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DOCTOR_NEEDS_HOSTS_H
+#define KMR_KEMARICTL_DOCTOR_NEEDS_HOSTS_H
+
+/* The checks of each node's survey; see precondition_table.c. */
+
+#include "kemarictl/doctor/facts.h"
+
+kmr_ctl_facts_check kmr_ctl_needs_hosts_kemarid;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_key;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_same_key;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_same_tls;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_state_space;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_no_lock_manager;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_resolved_names;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_static_names;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_libvirt;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_answering_storage;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_images;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_files;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_configs;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_bridges;
+
+#endif

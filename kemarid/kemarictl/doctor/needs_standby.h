@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DOCTOR_NEEDS_STANDBY_H
+#define KMR_KEMARICTL_DOCTOR_NEEDS_STANDBY_H
+
+/* The checks of which hosts can take a QEMU; see precondition_table.c. */
+
+#include "kemarictl/doctor/facts.h"
+
+kmr_ctl_facts_check kmr_ctl_needs_standby_online;
+kmr_ctl_facts_check kmr_ctl_needs_standby_in_service;
+kmr_ctl_facts_check kmr_ctl_needs_standby_instance;
+kmr_ctl_facts_check kmr_ctl_needs_standby_replica;
+kmr_ctl_facts_check kmr_ctl_needs_standby_memory;
+
+/* These two sum up the earlier rows that exclude a host. */
+kmr_ctl_facts_check kmr_ctl_needs_standby_first;
+kmr_ctl_facts_check kmr_ctl_needs_standby_next;
+
+#endif

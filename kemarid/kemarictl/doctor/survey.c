@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Inspects this node's settings, and the VMs' files, bridges and names. */
+#include "kemarictl/doctor/survey.h"
+
+#include <errno.h>
+#include <net/if.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+
+#include <glib.h>
+
+#include "cluster/links.h"
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/settings.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/vm_resource.h"
+#include "storage/image.h"
+
+#define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+#define STATE_FREE_MIN_BYTES (256u * 1024)
+#define STATE_FREE_MIN_FILES 16u
+#define SBD_DEFAULT_TIMEOUT_S 5
+#define LOOKUP_TIMEOUT_MS 3000u
+/* These keep a survey within kemarid's limit. */
+#define LACKS_MAX 48u
+#define NAMES_MAX 8u
+#define TEXT_MAX 255u
+
+#define FILES                                                    \
+    "(devices/disk//source/@file | devices/disk//source/@dev | " \
+    "os/loader[text()] | " KMR_CTL_READ_ONLY_FILES ")"
+#define SERVERS "(devices/disk//source/host/@name)"
+
+/* ---- The settings ---- */
+
+/* Returns SBD_WATCHDOG_TIMEOUT, or 0 if there is no such file. */
+static long sbd_timeout_s(const char *path)
+{
+    g_autofree char *text = NULL;
+    g_auto(GStrv) lines = NULL;
+    long timeout_s = SBD_DEFAULT_TIMEOUT_S;
+
+    if (!g_file_get_contents(path, &text, NULL, NULL)) {
+        return 0;
+    }
+    lines = g_strsplit(text, "\n", -1);
+    for (char **line = lines; *line; line++) {
+        if (g_str_has_prefix(g_strchug(*line), "SBD_WATCHDOG_TIMEOUT=")) {
+            timeout_s = strtol(*line + strcspn(*line, "0123456789"), NULL, 10);
+        }
+    }
+    return CLAMP(timeout_s, 1, G_MAXINT);
+}
+
+json_t *kmr_ctl_survey_settings(void)
+{
+    long debian_s = sbd_timeout_s("/etc/default/sbd");
+    long others_s = sbd_timeout_s("/etc/sysconfig/sbd");
+
+    return json_pack("{s:I, s:b, s:b}", "sbd_s",
+                     (json_int_t)MAX(debian_s, others_s), "vote_only",
+                     kmr_ctl_settings()->vote_only, "lock_manager",
+                     kmr_image_has_lock_manager());
+}
+
+/* ---- What the VMs need ---- */
+
+static json_t *bounded_text(const char *text)
+{
+    g_autofree char *valid =
+        g_utf8_make_valid(text, (gssize)MIN(strlen(text), TEXT_MAX));
+
+    return json_string(valid);
+}
+
+static void add_lack(json_t *survey, const char *resource, const char *kind,
+                     const char *name)
+{
+    json_t *lacks = json_object_get(survey, "lacks");
+
+    if (json_array_size(lacks) < LACKS_MAX) {
+        json_array_append_new(lacks, json_pack("{s:s, s:s, s:o}", "resource",
+                                               resource, "kind", kind, "name",
+                                               bounded_text(name)));
+    }
+}
+
+static bool resolves(const char *const *getent)
+{
+    return kmr_ctl_program_run(getent, NULL, LOOKUP_TIMEOUT_MS, NULL, NULL) ==
+           0;
+}
+
+/* Notes a host name that is not in /etc/hosts. */
+static void look_up(json_t *survey, const char *name)
+{
+    json_t *names = json_object_get(survey, "names");
+
+    if (name && *name && !g_hostname_is_ip_address(name) &&
+        !strchr(name, '%') && json_array_size(names) < NAMES_MAX &&
+        !kmr_ctl_json_find(names, "name", name) &&
+        !resolves(KMR_ARGV("getent", "-s", "files", "hosts", "--", name))) {
+        json_array_append_new(
+            names,
+            json_pack("{s:o, s:b}", "name", bounded_text(name), "resolves",
+                      resolves(KMR_ARGV("getent", "ahosts", "--", name))));
+    }
+}
+
+static void inspect_file(json_t *survey,
+                         const struct kmr_ctl_definition *definition,
+                         const xmlNode *name)
+{
+    g_autofree char *path = kmr_xml_text(name);
+    const xmlNode *disk = kmr_xml_find(name, "../parent::disk");
+    bool creatable = !definition->file && !kmr_xml_is(name, "loader") &&
+                     (disk && kmr_domxml_is_writable(disk)
+                          ? definition->storage == KMR_CTL_STORAGE_REPLICATED
+                          : !xmlStrEqual(name->name, BAD_CAST "dev"));
+    struct stat file;
+
+    if (path && stat(path, &file) != 0 && errno == ENOENT) {
+        add_lack(survey, definition->vm, creatable ? "image" : "file", path);
+    }
+}
+
+static void inspect_vm(json_t *survey, const xmlNode *primitive)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
+        kmr_ctl_definition_of_primitive(primitive);
+    g_autoptr(xmlDoc) doc =
+        definition ? kmr_xml_parse(definition->xml, strlen(definition->xml))
+                   : NULL;
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
+    const xmlNode *root = xmlDocGetRootElement(doc), *n;
+
+    if (!root) {
+        if (resource.config[0]) {
+            add_lack(survey, resource.id, "config", resource.config);
+        }
+        return;
+    }
+    for (int i = 1; (n = kmr_xml_findf(root, FILES "[%d]", i)); i++) {
+        inspect_file(survey, definition, n);
+    }
+    for (int i = 1; (n = kmr_xml_findf(root, SERVERS "[%d]", i)); i++) {
+        g_autofree char *server = kmr_xml_text(n);
+
+        look_up(survey, server);
+    }
+}
+
+/* Only a running guest shows the bridge behind a network of libvirt. */
+static void inspect_bridges(json_t *survey)
+{
+    json_auto_t *status =
+        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    const json_t *pair, *bridge;
+    size_t i, k;
+
+    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        const json_t *network = json_object_get(pair, "network");
+
+        json_array_foreach(json_object_get(network, "bridges"), k, bridge) {
+            if (json_is_string(bridge) &&
+                if_nametoindex(json_string_value(bridge)) == 0) {
+                add_lack(survey, kmr_ctl_json_str(pair, "name"), "bridge",
+                         json_string_value(bridge));
+            }
+        }
+    }
+}
+
+/* kemarid runs as root, so the reserved blocks count as free. */
+static bool is_state_full(void)
+{
+    struct statvfs fs;
+
+    return statvfs(STATE_DIR, &fs) == 0 &&
+           ((fs.f_flag & ST_RDONLY) ||
+            (fs.f_blocks && fs.f_bfree * fs.f_frsize < STATE_FREE_MIN_BYTES) ||
+            (fs.f_files && fs.f_ffree < STATE_FREE_MIN_FILES));
+}
+
+json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    g_auto(GStrv) links =
+        kmr_links_split(kmr_ctl_settings()->replication_address);
+    json_t *survey = kmr_ctl_survey_settings();
+
+    (void)node;
+    (void)request;
+    json_object_update_new(survey,
+                           json_pack("{s:b, s:[], s:[]}", "state_full",
+                                     is_state_full(), "lacks", "names"));
+    if (kmr_ctl_settings()->vote_only) {
+        return survey;
+    }
+    for (char **link = links; *link; link++) {
+        look_up(survey, *link);
+    }
+    inspect_bridges(survey);
+    kmr_ctl_cib_read(&cib, NULL);
+    for (const xmlNode *n = kmr_xml_find(cib.config, ".//" KMR_CTL_CIB_VM); n;
+         n = kmr_xml_find(n, "following::" KMR_CTL_CIB_VM "[1]")) {
+        inspect_vm(survey, n);
+    }
+    return survey;
+}

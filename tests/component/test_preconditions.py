@@ -1,0 +1,220 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tries the preconditions on Pacemaker's real tools, with a file as the CIB."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from kmrtest import build
+from kmrtest.component import cases, kemarictl, run
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel,
+              pytest.mark.usefixtures("kemarid_stub")]
+
+NODES = ["node1", "node2", "node3"]
+CIB = """<cib validate-with="pacemaker-3.7" epoch="1" num_updates="0"
+admin_epoch="0" have-quorum="1"><configuration><crm_config>
+<cluster_property_set id="cib-bootstrap-options">{properties}
+</cluster_property_set>{sets}</crm_config><nodes>
+<node id="1" uname="node1"/><node id="2" uname="node2"/>
+<node id="3" uname="node3">{node3}</node></nodes><resources>{devices}
+<clone id="vm0-clone"><primitive id="vm0" class="ocf" provider="kemari"
+type="vm"/></clone></resources><constraints>{constraints}</constraints>
+{topology}</configuration><status/></cib>"""
+BAN = "<rsc_location id='ban' rsc='vm0-clone' node='node3' score='-INFINITY' "
+WEEKEND = """<cluster_property_set id="weekend" score="1">
+<rule id="r" score="0"><date_expression id="d" operation="date_spec">
+<date_spec id="s" years="1999"/></date_expression></rule>{}
+</cluster_property_set>"""
+REPLICATED = {"replicated_disks": {"current": NODES[:2], "replicas": []}}
+
+
+def nvpairs(owner, **values):
+    return "".join(
+        f"<nvpair id='{owner}-{name}' name='{name}' value='{value}'/>"
+        for key, value in values.items()
+        for name in [key if "pcmk" in key else key.replace("_", "-")])
+
+
+def device(name, agent="fence_ipmilan", hosts="node1 node2 node3", **meta):
+    return (f"<primitive id='{name}' class='stonith' type='{agent}'>"
+            f"<instance_attributes id='{name}-i'>"
+            f"{nvpairs(name, pcmk_host_list=hosts)}</instance_attributes>"
+            f"<meta_attributes id='{name}-m'>{nvpairs(name, **meta)}"
+            "</meta_attributes></primitive>")
+
+
+def levels(*devices):
+    return "<fencing-topology>" + "".join(
+        f"<fencing-level id='l{index}' index='{index}' target-pattern='node.*' "
+        f"devices='{each}'/>" for index, each in enumerate(devices, 1)
+    ) + "</fencing-topology>"
+
+
+def set_status(surveys={}, **changes):
+    """vm0 has shared disks, and is protected on node1 and node2."""
+    healthy = {"tls": "auto", "libvirt": True, "free_mib": 4096,
+               "demands": [{"vm": "vm0", "mib": 1024}]}
+    Path("/run/stub-status.json").write_text(json.dumps({
+        "node": "node1", "quorate": True, "nodes": NODES,
+        "members": [{"name": name, "id": number, "corosync": True,
+                     "responsive": True,
+                     "survey": healthy | surveys.get(name, {})}
+                    for number, name in enumerate(NODES, 1)],
+        "pairs": [{"name": "vm0", "resource": "vm0", "state": "protected",
+                   "voters": NODES, "primary": {"node": "node1"},
+                   "standby": {"node": "node2"}, **changes}]}))
+
+
+@pytest.fixture
+def cluster(workdir, monkeypatch):
+    """Writes a CIB, in which the scheduler has started what it can."""
+    def create(devices=device("ipmi"), simulate=(), sets="", node3="",
+               constraints="", topology="", **properties):
+        properties = {"no_quorum_policy": "freeze", **properties}
+        path.write_text(CIB.format(
+            devices=devices, sets=sets, node3=node3, constraints=constraints,
+            topology=topology, properties=nvpairs("p", **{
+                name: value for name, value in properties.items() if value})))
+        run("crm_simulate", "--xml-file", path, "--simulate", "--quorum=true",
+            "--save-output", path, *simulate,
+            *(f"--node-up={node}" for node in NODES))
+
+    path = workdir / "cib.xml"
+    monkeypatch.setenv("CIB_file", str(path))
+    monkeypatch.setenv("CIB_shadow_dir", str(workdir))
+    set_status()
+    return create
+
+
+def unmet():
+    """Also asserts that the verdict and the text agree."""
+    status = json.loads(kemarictl("status", "--full", "--output-as=json"))
+    rows = status["pairs"][0]["unmet"]
+    text = kemarictl("status", "vm0", status=int(bool(rows)))
+    assert all(row["text"] in text for row in rows)
+    return {row["id"]: row["text"] for row in rows}
+
+
+def define(workdir):
+    xml = workdir / "new.xml"
+    xml.write_text("<domain type='qemu'><name>new</name><memory>16384</memory>"
+                   "<os><type>hvm</type></os><devices/></domain>")
+    return kemarictl("define", xml, "--disks=shared", "--dry-run", status=1)
+
+
+@cases("settings, row, text",
+       ignore=(dict(no_quorum_policy="ignore"), "quorum-policy",
+               "pcs property set no-quorum-policy=freeze"),
+       suicide=(dict(no_quorum_policy="suicide"), "quorum-policy", "=suicide"),
+       rule=(dict(sets=WEEKEND.format(nvpairs("w", no_quorum_policy="stop"))),
+             "quorum-policy", "--id w-no-quorum-policy --update freeze"),
+       no_fencing=(dict(stonith_enabled="off"), "fencing-disabled",
+                   "stonith-enabled=true"),
+       forgotten_node=(dict(devices=device("ipmi", hosts="node1,node2")),
+                       "fence-device-missing", "for node3"),
+       disabled=(dict(devices=device("ipmi", target_role="Stopped")),
+                 "fence-device-missing", "for node"),
+       only_kdump=(dict(devices=device("kdump", "fence_kdump")),
+                   "fence-device-missing", "for node"),
+       scsi=(dict(devices=device("scsi", "fence_scsi")), "fabric-fencing",
+             "device scsi"),
+       unfencing=(dict(devices=device("ipmi") + device(
+           "san", "fence_own", provides="unfencing")), "fabric-fencing", "san"),
+       fallback=(dict(devices=device("ipmi") + device("scsi", "fence_mpath"),
+                      topology=levels("ipmi", "scsi")), "fabric-fencing",
+                 "device scsi"))
+def test_cluster_is_refused(cluster, workdir, settings, row, text):
+    cluster(**settings)
+    assert text in unmet()[row]
+    assert f"[{row}]" in define(workdir)
+    findings = json.loads(kemarictl("doctor", "--here", "--output-as=json"))
+    assert {"error"} == {finding["severity"] for finding in findings["findings"]
+                         if finding.get("id") == row}
+    # Only a risk to the disks keeps a guest from booting after a failure.
+    kemarictl("prepare-boot", "vm0", "node1")
+
+
+def test_fabric_device_can_be_harmless(cluster):
+    scsi = device("scsi", "fence_scsi")
+    cluster(devices=device("ipmi") + scsi, topology=levels("scsi,ipmi"))
+    assert not unmet()
+    cluster(devices=scsi)
+    set_status(**REPLICATED)
+    assert not unmet()
+
+
+def test_fence_device_must_have_started(cluster):
+    cluster(symmetric_cluster="false", constraints="".join(
+        f"<rsc_location id='{node}' rsc='vm0-clone' node='{node}' score='0'/>"
+        for node in NODES))
+    assert list(unmet()) == ["fence-device-stopped"]
+    cluster(simulate=[f"--op-fail=ipmi_start_0@{node}=1" for node in NODES])
+    assert list(unmet()) == ["fence-device-failed"]
+
+
+@cases("sets", plain="",
+       rule=WEEKEND.format(nvpairs("w", no_quorum_policy="freeze")))
+def test_boot_sets_the_quorum_policy(cluster, sets):
+    cluster(no_quorum_policy=None, sets=sets)
+    assert list(unmet()) == ["quorum-policy-unset"]
+    assert "no-quorum-policy=freeze" in kemarictl("prepare-boot", "vm0", "n")
+    assert not unmet()
+    assert 'no-quorum-policy="freeze"' in run("crm_mon", "--output-as=xml")
+    assert not kemarictl("prepare-boot", "vm0", "node1")
+
+
+@cases("survey, row",
+       no_key=({"lacks_key": True}, "key-missing"),
+       other_key=({"awaits_key": True}, "key-differs"),
+       clear_text=({"tls": "no"}, "tls-differs"),
+       full=({"state_full": True}, "state-directory-full"),
+       name=({"names": [{"name": "nas", "resolves": False}]},
+             "name-unresolved"))
+def test_status_knows_the_other_nodes(cluster, survey, row):
+    cluster()
+    assert not unmet()
+    set_status({"node3": survey})
+    assert list(unmet()) == [row]
+    assert "1 with an unmet precondition" in kemarictl("status", status=1)
+
+
+@cases("settings, survey, text",
+       reinstalled=({}, {"lacks": [{"resource": "vm0", "kind": "image",
+                                    "name": "/{vm}.img"}]},
+                    "without /{vm}.img; run: kemarictl provision vm0"),
+       small=({}, {"free_mib": 1000}, "lacks 24 MiB"),
+       no_libvirt=({}, {"libvirt": False}, "restart libvirtd"),
+       standby=(dict(node3="<instance_attributes id='a'>" + nvpairs(
+           "a", standby="on") + "</instance_attributes>"), {},
+           "kemarictl drain node3 --cancel"),
+       banned=(dict(constraints=BAN + "/>"), {}, "does not run vm0"))
+def test_a_new_standby_must_be_possible(cluster, settings, survey, text):
+    cluster(**settings)
+    set_status({"node3": survey})
+    assert text in unmet()["no-next-standby"]
+    # This says that the VM is meant to have only two hosts.
+    cluster(**settings | dict(constraints=BAN + "resource-discovery='never'/>"))
+    assert not unmet()
+
+
+def test_maintenance_mode_is_a_warning(cluster):
+    cluster()
+    run("crm_attribute", "--name=maintenance-mode", "--update=true")
+    assert list(unmet()) == ["maintenance-mode"]
+
+
+def test_lock_manager_refuses_only_a_new_vm(cluster, workdir):
+    cluster()
+    set_status({"node2": {"lock_manager": True}})
+    assert re.search(r"node2: .*\[lock-manager]", define(workdir))
+    assert not unmet()
+
+
+def test_manual_has_each_row():
+    table = build.TOP / "kemarid/kemarictl/doctor/precondition_table.c"
+    page = build.TOP / "docs/reference/preconditions.md"
+    assert (re.findall(r'\.id = "(.*)"', table.read_text())
+            == re.findall(r"(?m)^\| `([a-z-]+)` \|", page.read_text()))
