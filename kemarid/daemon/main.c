@@ -212,6 +212,7 @@ static int start(struct kmr_daemon *daemon)
     set_crash_handler(on_crash);
     daemon->state_writer =
         kmr_statefile_new(KMR_STATE_DIR, kmr_dispatch_on_state_written, daemon);
+    kmr_statefile_keep_reserves(daemon->state_writer, ".state");
     daemon->mismatch_writer =
         kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, daemon);
     daemon->run_writer = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL);

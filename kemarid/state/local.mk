@@ -6,5 +6,6 @@ kemarid_state_libkmrstate_a_SOURCES = \
 	kemarid/state/eventlog.c kemarid/state/eventlog.h \
 	kemarid/state/recorder.c kemarid/state/recorder.h \
 	kemarid/state/replicajson.c kemarid/state/replicajson.h \
+	kemarid/state/reserve.c kemarid/state/reserve.h \
 	kemarid/state/statefile.c kemarid/state/statefile.h \
 	kemarid/state/stateformat.c kemarid/state/stateformat.h

@@ -12,6 +12,7 @@
 #include "common/clock.h"
 #include "common/file.h"
 #include "common/loop.h"
+#include "state/reserve.h"
 
 /*
  * Slower writes are logged. The vote on a takeover normally takes about 15 ms,
@@ -36,6 +37,7 @@ struct kmr_statefile {
     GHashTable *waiting; /* queued items, by file name */
     GHashTable *active;  /* the files with a task; one each keeps the order */
     uint64_t tickets;    /* the number of the last write submitted */
+    bool keeps_reserves;
     kmr_statefile_cb cb;
     void *user;
 };
@@ -76,6 +78,20 @@ static struct item *take_item(struct kmr_statefile *files, const char *name)
     return item;
 }
 
+static int replace(const struct kmr_statefile *files, const struct item *item)
+{
+    int err = kmr_file_replace(files->directory, item->name, item->text);
+
+    if (files->keeps_reserves && !err) {
+        kmr_reserve_create(files->directory, item->name);
+    }
+    return files->keeps_reserves && (err == -ENOSPC || err == -EDQUOT) &&
+                   kmr_reserve_replace(files->directory, item->name,
+                                       item->text) == 0
+               ? 0
+               : err;
+}
+
 static void write_item(struct kmr_statefile *files, struct item *item)
 {
     g_autofree char *path =
@@ -83,9 +99,11 @@ static void write_item(struct kmr_statefile *files, struct item *item)
     uint64_t since_ms = kmr_now_ms();
 
     if (item->text) {
-        item->err = kmr_file_replace(files->directory, item->name, item->text);
+        item->err = replace(files, item);
     } else if (unlink(path) != 0 && errno != ENOENT) {
         item->err = -errno;
+    } else {
+        kmr_reserve_delete(files->directory, item->name);
     }
     item->took_ms = kmr_now_ms() - since_ms;
     g_free(item->text);
@@ -116,6 +134,19 @@ struct kmr_statefile *kmr_statefile_new(const char *directory,
     files->cb = cb;
     files->user = user;
     return files;
+}
+
+void kmr_statefile_keep_reserves(struct kmr_statefile *files,
+                                 const char *suffix)
+{
+    g_auto(GStrv) names = kmr_file_list("%s", files->directory);
+
+    files->keeps_reserves = true;
+    for (char **name = names; *name; name++) {
+        if (g_str_has_suffix(*name, suffix)) {
+            kmr_reserve_create(files->directory, *name);
+        }
+    }
 }
 
 void kmr_statefile_free(struct kmr_statefile *files)

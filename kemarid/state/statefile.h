@@ -32,6 +32,13 @@ typedef void (*kmr_statefile_cb)(const char *name, uint64_t ticket, int err,
 struct kmr_statefile *kmr_statefile_new(const char *directory,
                                         kmr_statefile_cb cb, void *user);
 
+/*
+ * Lets the writer replace its files on a full file system (reserve.h). Those
+ * that exist already end with `suffix`. Call this before the first write.
+ */
+void kmr_statefile_keep_reserves(struct kmr_statefile *files,
+                                 const char *suffix);
+
 /* Waits for the queued writes, without callbacks, and frees the writer. */
 void kmr_statefile_free(struct kmr_statefile *files);
 

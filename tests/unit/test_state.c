@@ -6,6 +6,8 @@
 #include <errno.h>
 #include <string.h>
 #include <pthread.h>
+#include <sched.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -23,6 +25,7 @@
 static struct kmr_daemon context;
 static struct kmr_vm vm;
 static char *directory;
+static bool has_own_mounts; /* This needs root. */
 static unsigned writes_finished, votes_sent;
 static _Atomic mode_t failing_type; /* fsync() fails for this type of file. */
 static pthread_barrier_t *_Atomic group; /* If set, each fsync() waits here. */
@@ -230,6 +233,33 @@ static void votes_of_many_vms_are_flushed_together(void **state)
     alarm(0);
 }
 
+/* A healthy pair writes nothing, so the next vote would be the takeover's. */
+static void vote_is_stored_on_a_full_file_system(void **state)
+{
+    g_autofree char *filler = g_build_filename(directory, "filler", NULL);
+    FILE *file;
+
+    (void)state;
+    if (!has_own_mounts ||
+        mount("kemari-test", directory, "tmpfs", 0, "size=64k") != 0) {
+        skip();
+    }
+    kmr_statefile_keep_reserves(context.state_writer, ".state");
+    vote(1);
+    finish_write();
+    file = fopen(filler, "we");
+    for (unsigned round = 2; round <= 4; round++) {
+        while (fputc('x', file) != EOF && fflush(file) == 0) {
+        }
+        vote(round);
+        finish_write();
+        assert_int_equal(votes_sent, round);
+        assert_int_equal(stored().promised.round, round);
+    }
+    fclose(file);
+    assert_int_equal(umount2(directory, MNT_DETACH), 0);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -240,7 +270,10 @@ int main(void)
         TEST(votes_of_many_vms_are_flushed_together),
         TEST(vote_is_dropped_if_a_flush_fails),
         TEST(voter_is_not_announced_before_it_is_stored),
+        TEST(vote_is_stored_on_a_full_file_system),
     };
 
+    has_own_mounts = unshare(CLONE_NEWNS) == 0 &&
+                     mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) == 0;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

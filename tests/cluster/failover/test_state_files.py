@@ -73,6 +73,7 @@ def test_takeover_with_full_state_directory(vm):
     pair.shell(vm.standby, """
         mount --mkdir -t tmpfs -o size=32k none /run/full
         cp -a /var/lib/kemari/. /run/full
+        rm /run/full/.*.reserve
         mount --bind /run/full /var/lib/kemari
         cat /dev/zero >/var/lib/kemari/filler || :""")
     faults.signal_qemu(vm.primary)
