@@ -136,7 +136,6 @@ def test_shared_disks_need_fencing(vm):
 
 
 def test_loss_of_quorum_is_predicted(vm):
-    admin.pcs("property set no-quorum-policy=freeze")
     faults.vanish(vm.third)
     now = wait_overview(vm.primary,
                         lambda now: states(now)[vm.third] == "unclean")
@@ -155,11 +154,13 @@ def test_loss_of_quorum_is_predicted(vm):
 @pytest.mark.lab(why="the cluster has no third vote", nodes=2)
 def test_prediction_for_two_nodes(vm):
     hosts = vm.primary, vm.standby
-    admin.wait_for_prediction(dict.fromkeys(hosts, "waits"))
-    for node in hosts:
-        pair.on(node, "sed", "-i", "/provider:/a two_node: 1",
-                "/etc/corosync/corosync.conf")
-    admin.run("corosync-cfgtool -R")
-    admin.wait_for_prediction(dict.fromkeys(hosts, "waits-for-fencing"))
+    for votes, effect in (0, "waits"), (1, "waits-for-fencing"):
+        for node in hosts:
+            pair.on(node, "sed", "-i", f"s/two_node:.*/two_node: {votes}/",
+                    "/etc/corosync/corosync.conf")
+        admin.run("corosync-cfgtool -R")
+        admin.wait_for_prediction(dict.fromkeys(hosts, effect))
+        assert votes or "[two-nodes]" in pair.output(
+            vm.primary, "kemarictl status vm0")
     faults.power_off(vm.primary)
     vm.assert_fenced_before_takeover()
