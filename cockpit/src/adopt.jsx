@@ -21,6 +21,10 @@ const OPTIONS = {
         "Pause the guest while its memory is saved and restored",
         "Without this, the adoption is refused if a live migration is impossible.",
     ],
+    "--drop-pending": [
+        "Drop the changes that await the next boot",
+        "Without this or a reboot, the adoption is refused if libvirt has any.",
+    ],
     "--allow-guest-changes": [
         "Allow changes that the guest can see",
         "An example is the replacement of QXL video.",

@@ -61,7 +61,7 @@ function Drain({ name }) {
             <Checkbox
                 id="accept-unprotected"
                 label="Also move the VMs that can have no spare"
-                description="They are not protected until they have a new standby."
+                description="They are not protected until they have a new standby. This also accepts a stopped VM that can boot only on this host."
                 isChecked={options.length > 0}
                 onChange={(_, on) =>
                     setOptions(on ? ["--accept-unprotected"] : [])

@@ -131,5 +131,6 @@ argument_specs:
               - --disks=replicated
               - --disks=reserved
               - --disks=shared
+              - --drop-pending
               - --reboot
               - --save
