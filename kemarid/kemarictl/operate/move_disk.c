@@ -250,7 +250,12 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 static int define_old_path(struct kmr_ctl_move_disk *move, char **ret_error)
 {
-    kmr_xml_set(move->source, "file", kmr_ctl_json_str(move->request, "old"));
+    const char *old = kmr_ctl_json_str(move->request, "old");
+
+    if (kmr_xml_prop_is(move->source, "file", old)) {
+        return 0;
+    }
+    kmr_xml_set(move->source, "file", old);
     return kmr_ctl_device_change_store(&move->change, true, ret_error);
 }
 

@@ -113,6 +113,37 @@ static int inspect(struct kmr_ctl_vm *vm, char **ret_error)
     return kmr_ctl_vm_refresh(vm, ret_error);
 }
 
+/* kemarid takes an open image that has left its path for damaged. */
+static bool needs_link(struct task *task)
+{
+    g_autoptr(xmlDoc) live = NULL;
+    const xmlNode *source;
+
+    if (inspect(&task->vm, NULL) != 0) {
+        return true;
+    }
+    if (!own_replica(&task->vm).open) {
+        return false;
+    }
+    if (kmr_ctl_local_domain_full_xml(task->vm.name, &live, NULL) != 0) {
+        return true;
+    }
+    for (int i = 1; (source = kmr_xml_findf(xmlDocGetRootElement(live),
+                                            "(devices/disk/source)[%d]", i));
+         i++) {
+        if (kmr_xml_prop_is(source, "file", task->new)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* An undo leaves the link in place while a QEMU has the image open by it. */
+static bool has_used_link(struct task *task)
+{
+    return links_to_old(task, task->name) && needs_link(task);
+}
+
 /* ---- Forward ---- */
 
 static int check(struct task *task, char **ret_error)
@@ -125,7 +156,7 @@ static int check(struct task *task, char **ret_error)
 
 static int remove_link(struct task *task, char **ret_error)
 {
-    return links_to_old(task, task->name)
+    return links_to_old(task, task->name) && !needs_link(task)
                ? commit(task, unlinkat(task->directory, task->name, 0),
                         ret_error)
                : check(task, ret_error);
@@ -133,7 +164,9 @@ static int remove_link(struct task *task, char **ret_error)
 
 static int create_link(struct task *task, char **ret_error)
 {
-    int result = symlinkat(task->old, task->directory, task->name);
+    int result = has_used_link(task)
+                     ? 0
+                     : symlinkat(task->old, task->directory, task->name);
 
     if (result == 0) {
         unlinkat(task->directory, task->back, 0);
@@ -149,10 +182,11 @@ static int query(struct task *task, char **ret_error)
         return 0;
     }
     if (has_entry(task, task->back)) {
-        return kmr_ctl_error_set(ret_error, -EALREADY,
-                                 "the move is being undone; to finish that, "
-                                 "run: kemarictl cancel %s",
-                                 task->vm.name);
+        return kmr_ctl_error_set(
+            ret_error, -EALREADY,
+            "the move is being undone; to finish that, "
+            "run `kemarictl cancel %s`, or else move the disk to %s",
+            task->vm.name, task->out);
     }
     /* Such a link may be the administrator's own. */
     return kmr_ctl_error_set(
@@ -254,34 +288,9 @@ static int revert(struct task *task, char **ret_error)
                                      INSPECT_TIMEOUT_MS, NULL, ret_error);
 }
 
-/* kemarid takes an open image that has left its path for damaged. */
-static bool needs_link(struct task *task)
-{
-    g_autoptr(xmlDoc) live = NULL;
-    const xmlNode *source;
-
-    if (inspect(&task->vm, NULL) != 0) {
-        return true;
-    }
-    if (!own_replica(&task->vm).open) {
-        return false;
-    }
-    if (kmr_ctl_local_domain_full_xml(task->vm.name, &live, NULL) != 0) {
-        return true;
-    }
-    for (int i = 1; (source = kmr_xml_findf(xmlDocGetRootElement(live),
-                                            "(devices/disk/source)[%d]", i));
-         i++) {
-        if (kmr_xml_prop_is(source, "file", task->new)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static int clean(struct task *task, char **ret_error)
 {
-    if (links_to_old(task, task->name) && needs_link(task)) {
+    if (has_used_link(task)) {
         task->out = g_strdup(task->new);
     } else if (links_to_old(task, task->name)) {
         unlinkat(task->directory, task->name, 0);

@@ -12,7 +12,7 @@
  * moves from "old" to "new". Follows error.h, and may get a text to g_free().
  *
  *   check    The new path is unused, or has the link of an interrupted run.
- *   unlink   Likewise, and deletes that link.
+ *   unlink   Likewise, and deletes that link unless a QEMU needs it.
  *   link     Creates the link. Of two hosts that share the path, one fails.
  *   query    Gets the link's target, if it has yet to be replaced.
  *   replace  Replaces the link with the empty image.

@@ -131,11 +131,26 @@ def test_old_path_reverses_a_move_that_was_given_up(clone):
     assert_is_back(clone, path)
 
 
+def test_undone_move_can_be_made_again(clone):
+    """The guest has its old image open by the link, which has to stay."""
+    path = new_storage(clone)
+    for line in "Handing", "no longer uses":
+        kill_move(clone, path, line)
+    assert_kemarictl("node2", f"cancel {clone.name}", 0, "Keep the link")
+    primary, _ = clone.wait_protected()
+    link = disks.live_path(primary, path).lstat()
+    kill_move(clone, path, "Suspending")
+    assert disks.live_path(primary, path).lstat().st_ino == link.st_ino
+    move(clone, path, 0, "has moved")
+    read_ledger_from(clone, path)
+    delete_old_images(clone)
+    clone.write()
+
+
 def test_move_to_full_storage_is_undone(clone):
     path = new_storage(clone)
-    fill(clone, 7, 20, 4)
     kill_move(clone, path, "Suspending")
     for node in ledger.NODES:
-        pair.shell(node, f"fallocate -l 6M {clone.directory}/new/other")
+        pair.shell(node, f"! cat /dev/zero >{clone.directory}/new/other")
     move(clone, path, 1, "was undone")
     assert_is_back(clone, path)
