@@ -482,7 +482,6 @@ static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
     puts("Stopping the standby");
     /* The transfer is stored only when this node alone has the guest. */
     if ((err = kmr_ctl_transfer_pin(transfer, vm->node, ret_error)) ||
-        (err = kmr_ctl_undo_space_reserve(vm->name, 0, ret_error)) ||
         (err = wait_until_alone(vm, ret_error))) {
         return err;
     }
@@ -545,6 +544,10 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 
     if (release->done) {
         return give_back(op, ret_error);
+    }
+    if (transfer->running &&
+        (err = kmr_ctl_undo_space_reserve(vm->name, 0, ret_error))) {
+        return err;
     }
     err = kmr_ctl_virtual_domain_begin(vm, transfer, vm->definition->xml,
                                        ret_error);

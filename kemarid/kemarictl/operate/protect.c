@@ -9,6 +9,7 @@
 #include "core/suspension.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pair_status.h"
@@ -116,6 +117,7 @@ static int make_promotable(struct kmr_ctl_vm *vm, char **ret_error)
         err = kmr_ctl_vm_resource_make_promotable(vm->name, vm->resource.id,
                                                   false, ret_error);
     }
+    err = err ? err : kmr_ctl_boot_time_allow(vm->name, false, NULL, ret_error);
     err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
     return err || !has_placeholder ? err : end_placeholder(vm, ret_error);
 }

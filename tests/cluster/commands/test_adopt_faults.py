@@ -4,10 +4,12 @@
 import contextlib
 import os
 import re
+import time
 
 import pytest
 
-from kmrtest.lab import admin, cluster, faults, ledger, pacemaker, pair, plain
+from kmrtest.lab import (admin, cluster, configure, faults, ledger, pacemaker,
+                         pair, plain)
 from kmrtest.lab.adoption import Domain, install_wrappers
 from kmrtest.lab.disks import live_path, loop_device
 from kmrtest.lab.pair import assert_kemarictl
@@ -363,6 +365,18 @@ def test_kemarid_dies_during_restore(domain):
     with held_restore(domain, "is protected"):
         faults.signal_service("node1", "kemarid")
         faults.systemctl("node1", "restart", "kemarid")
+    domain.assert_runs()
+
+
+def test_large_guest_gets_time_for_its_restore(domain, guest, lab):
+    """libvirt takes longer than a boot may."""
+    lab.discard()
+    configure.kemarid("node1", "[timeouts]", "qemu_start_ms = 5000")
+    domain.virsh("destroy")
+    pair.on("node1", "sed", "-i", "s|>16</memory|>1024</memory|", guest.xml)
+    domain.start()
+    with held_restore(domain, "is protected"):
+        time.sleep(6)
     domain.assert_runs()
 
 

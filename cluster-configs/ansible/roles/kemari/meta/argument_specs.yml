@@ -46,7 +46,8 @@ argument_specs:
         default: false
       kemari_drain_unprotected:
         description: >-
-          Whether a drain goes on if a VM can have no spare, as with two hosts.
+          Whether a drain goes on if a VM can have no spare, as with two hosts,
+          or if the node has the only current replica of a stopped VM.
         type: bool
         default: false
       kemari_drained_tasks:
