@@ -38,19 +38,6 @@ cib_lacks()
     [ $? -eq "$NO_SUCH_OBJECT" ]
 }
 
-# Succeeds if the clone itself sets all of $CLONE_OPTIONS, and its primitive
-# overrides none. Each crm_resource would unpack all resources of the cluster.
-clone_has_options()
-{
-    clone="//clone[primitive/@id='$RESOURCE']"
-    for option in $CLONE_OPTIONS; do
-        nvpair="nvpair[@name='${option%=*}']"
-        clone="${clone}[meta_attributes[not(rule)]/${nvpair}]\
-[not(.//meta_attributes/${nvpair}[@value!='${option#*=}'])]"
-    done
-    cib_has "$clone"
-}
-
 names_this_node()
 {
     case " $1 " in

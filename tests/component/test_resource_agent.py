@@ -24,7 +24,8 @@ EXAMPLE = build.TOP / "cluster-configs/vm0.xml"
 MISSING = "/etc/kemari/none.xml"
 PROMOTABLE = {"CRM_meta_promoted_max": 1, "CRM_meta_master_max": 1}
 CLONE_OPTIONS = {"interleave": "true", "notify": "true",
-                 "failure-timeout": "60s", "resource-stickiness": "INFINITY"}
+                 "failure-timeout": "60s", "resource-stickiness": "INFINITY",
+                 "allow-unhealthy-nodes": "true", "clone-min": "1"}
 
 
 def run_without_parameters(action):
@@ -92,6 +93,7 @@ def on_node1(isolated, cib, workdir):
     (library / "kemari").mkdir(exist_ok=True)
     shutil.copy(build.TOP / "resource-agents/drain.sh", library / "kemari")
     run("mount", "--bind", library, "/usr/lib/ocf/lib")
+    run("cibadmin", "--modify", "--xml-text", "<cib have-quorum='1'/>")
     run("cibadmin", "--create", "--scope", "nodes", "--xml-text",
         "<node id='1' uname='node1'/>")
 
@@ -215,56 +217,33 @@ def test_failed_start_leaves_vm_name_for_stop(agent):
     assert not name.exists()
 
 
-@cases("wrong", none={}, interleave={"interleave": "false"},
-       notify={"notify": ""}, failure_timeout={"failure-timeout": ""},
-       stickiness={"resource-stickiness": "100"},
-       all=dict.fromkeys(CLONE_OPTIONS, ""))
-def test_start_advises_clone_options(agent, fake_command, workdir, wrong):
-    fake_command("crm_resource", "\n".join(
-        f"case $* in *{name}) echo {value} ;; esac"
-        for name, value in (CLONE_OPTIONS | wrong).items()))
-    assert "kemarid" in agent("start", ERR_GENERIC, **PROMOTABLE)
-    advice = re.findall("pcs resource meta vm0-clone(.*)",
-                        (workdir / "agent.log").read_text())
-    assert "".join(advice).split() == [f"{name}={CLONE_OPTIONS[name]}"
-                                       for name in wrong]
-
-
 @cases("parameter", disks={"disks": "shared"}, origin={"origin": "node2"})
 def test_resource_cannot_override_definition(agent, defined, parameter):
     assert "differs from the definition" in agent(
         "start", ERR_CONFIGURED, config=None, **PROMOTABLE, **parameter)
 
 
-def test_start_adds_only_unset_clone_options(agent, defined, cib):
+@cases("action, more", start=("start", {}),
+       after_upgrade=("monitor", {"CRM_meta_interval": 10000}))
+def test_resource_is_completed(agent, defined, on_node1, cib, action, more):
     def advice():
         return re.search("pcs resource meta vm0-clone (.*)",
                          run("kemarictl", "doctor", "--here", status=1))[1]
 
     assert set(advice().split()) == set(map("=".join, CLONE_OPTIONS.items()))
     run("crm_resource", "-r", "vm0-clone", "--meta", "-p", "notify", "-v", "no")
-    assert "kemarid" in agent("start", ERR_GENERIC, config=None, **PROMOTABLE)
-    wait_for("the last option", lambda: "INFINITY" in cib.read_text(), TIMEOUT)
+    run("cibadmin", "--create", "--scope", "configuration", "--xml-text",
+        "<op_defaults><meta_attributes id='ops'><nvpair id='op-timeout' "
+        "name='timeout' value='3min'/></meta_attributes></op_defaults>")
+    agent(action, None, disks="reserved", CRM_meta_on_node="node1",
+          **PROMOTABLE, **more)
+    wait_for("the agent's change", Path("/run/kemari/vm0.completed").exists,
+             TIMEOUT)
     assert advice() == "notify=true"
-
-
-def test_one_query_recognizes_complete_clone_options(defined):
-    def set_option(resource, name, value):
-        run("crm_resource", "-r", resource, "--meta", "--force", "-p", name,
-            "-v", value)
-
-    def query(status):
-        run("sh", "-c", 'RESOURCE=vm0 CLONE_OPTIONS=$1; . "$0"; '
-            "clone_has_options || exit 1",
-            build.TOP / "resource-agents/drain.sh",
-            " ".join(map("=".join, CLONE_OPTIONS.items())), status=status)
-
-    for name, value in CLONE_OPTIONS.items():
-        query(1)
-        set_option("vm0-clone", name, value)
-    query(0)
-    set_option("vm0", "resource-stickiness", "100")
-    query(1)
+    operations = list(ElementTree.parse(cib).iter("op"))
+    timeouts = {op.get("name"): op.get("timeout") for op in operations}
+    assert (timeouts["stop"], timeouts["demote"]) == ("180s", "240s")
+    assert [op.get("name") for op in operations].count("monitor") == 2
 
 
 def test_started_vm_needs_no_definition(agent, defined, fake_command):

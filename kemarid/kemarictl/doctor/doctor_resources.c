@@ -60,7 +60,7 @@ static bool has_option(const xmlNode *primitive, const char *name,
 {
     char value[TEXT_MAX];
 
-    /* Pacemaker reads the two flags only from the clone. */
+    /* Pacemaker reads the flags and clone-min only from the clone. */
     if (is_true(wanted)) {
         get_meta(primitive->parent, name, value);
         return is_true(value);
@@ -89,7 +89,7 @@ static void check_clone(json_t *findings, const xmlNode *primitive,
     }
     if (missing->len > 0) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "resources",
-                              "Pacemaker may restart the guest of %s "
+                              "Pacemaker may move or stop %s "
                               "needlessly; run: pcs resource meta %s%s",
                               id, id, missing->str);
     }
@@ -222,8 +222,8 @@ static void check_primitive(json_t *findings, const xmlNode *primitive)
                                 "@name='stop'][@on-fail!='block']")) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_WARNING, "resources",
-            "%s has an on-fail setting that can shut the guest down when its "
-            "node is drained; run: pcs resource update %s op demote "
+            "%s has an on-fail setting with which a drain can end before the "
+            "guest has left; run: pcs resource update %s op demote "
             "timeout=240s op stop timeout=120s",
             id, id);
     }

@@ -31,6 +31,7 @@
 #include "kemarictl/disk/swtpm.h"
 #include "kemarictl/helper/verdict.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/vm_resource.h"
 #include "state/statefile.h"
 #include "kemarictl/util/command.h"
 
@@ -398,6 +399,22 @@ static int print_verdict(const struct kmr_ctl_args *args)
     return KMR_OCF_SUCCESS;
 }
 
+static int complete(const struct kmr_ctl_args *args)
+{
+    const char *instance =
+        kmr_ipc_value(args->request_count, args->request, "resource");
+    g_autofree char *id = g_strndup(instance, strcspn(instance, ":"));
+    g_autoptr(GString) changes = g_string_new(NULL);
+    g_autofree char *error = NULL;
+
+    if (kmr_ctl_vm_resource_complete(args->operands[1], id, changes, &error)) {
+        fprintf(stderr, "%s\n", error);
+        return KMR_OCF_ERR_GENERIC;
+    }
+    fputs(changes->str, stdout);
+    return KMR_OCF_SUCCESS;
+}
+
 static int resource_main(const struct kmr_ctl_args *args)
 {
     const char *action = args->operands[0], *vm = args->operands[1];
@@ -406,6 +423,9 @@ static int resource_main(const struct kmr_ctl_args *args)
 
     if (strcmp(action, "verdict") == 0) {
         return print_verdict(args);
+    }
+    if (strcmp(action, "complete") == 0) {
+        return complete(args);
     }
     result = run_action(args);
     /* A QEMU that has outlived the stop still needs its swtpm. */

@@ -13,10 +13,10 @@
 
 #include <libxml/tree.h>
 
-/* The clone options that kemarictl suggests; see ocf_kemari_vm(7). */
+/* The options that each clone gets; see ocf_kemari_vm(7). */
 #define KMR_CTL_META                                   \
     "notify=true interleave=true failure-timeout=60s " \
-    "resource-stickiness=INFINITY"
+    "resource-stickiness=INFINITY allow-unhealthy-nodes=true clone-min=1"
 
 /* The state that the cluster configuration intends for a VM. */
 enum kmr_ctl_target {

@@ -15,6 +15,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -202,8 +203,25 @@ static unsigned promote_timeout_s(const char *vm)
     return MAX(90, kmr_ctl_settings_start_ms(vm) / 1000 + 60);
 }
 
-/* Adds the missing operations, with the IDs that pcs would choose. */
-static void add_operations(xmlNode *primitive, const char *id, const char *vm)
+/* Returns the timeout in op_defaults, or 0. */
+static unsigned default_timeout_s(const xmlNode *primitive)
+{
+    const char *text =
+        kmr_ctl_cib_value(kmr_xml_find(primitive,
+                                       "/*/configuration/op_defaults"),
+                          "meta_attributes", "timeout", primitive);
+    char *unit;
+    guint64 number = MIN(g_ascii_strtoull(text, &unit, 10), G_MAXUINT / 3600);
+
+    return (unsigned)(g_str_has_prefix(unit, "ms") ? number / 1000
+                      : unit[0] == 'm'             ? number * 60
+                      : unit[0] == 'h'             ? number * 3600
+                                                   : number);
+}
+
+/* Adds the missing operations and timeouts, with the IDs that pcs would use. */
+static void add_operations(xmlNode *primitive, const char *id, const char *vm,
+                           bool promotable)
 {
     /* These are the actions in the agent's metadata, which pcs would copy. */
     const struct {
@@ -226,12 +244,18 @@ static void add_operations(xmlNode *primitive, const char *id, const char *vm)
     for (size_t i = 0; i < G_N_ELEMENTS(operations); i++) {
         const char *name = operations[i].name;
         unsigned interval_s = operations[i].interval_s;
-        xmlNode *op;
+        g_autofree char *timeout =
+            g_strdup_printf("%us", MAX(operations[i].timeout_s,
+                                       default_timeout_s(primitive)));
+        xmlNode *op = kmr_xml_findf(list,
+                                    "op[@name='%s'][(@role='Promoted' or "
+                                    "@role='Master')=%d]",
+                                    name, operations[i].promoted);
 
-        if (kmr_xml_findf(list,
-                          "op[@name='%s'][(@role='Promoted' or "
-                          "@role='Master')=%d]",
-                          name, operations[i].promoted)) {
+        if (op && !kmr_xml_find(op, "@timeout | */nvpair[@name='timeout']")) {
+            kmr_xml_set(op, "timeout", timeout);
+        }
+        if (op || (operations[i].promoted && !promotable)) {
             continue;
         }
         /* Pacemaker tells the monitors apart by their intervals. */
@@ -242,9 +266,8 @@ static void add_operations(xmlNode *primitive, const char *id, const char *vm)
         }
         op = kmr_ctl_cib_put(list,
                              "<op id='%s-%s-interval-%us' name='%s' "
-                             "interval='%us' timeout='%us'/>",
-                             id, name, interval_s, name, interval_s,
-                             operations[i].timeout_s);
+                             "interval='%us' timeout='%s'/>",
+                             id, name, interval_s, name, interval_s, timeout);
         kmr_xml_set(op, "role", operations[i].promoted ? "Promoted" : NULL);
     }
 }
@@ -259,7 +282,7 @@ static xmlNode *add_clone(xmlNode *primitive, const char *id, const char *vm)
 
     xmlUnlinkNode(primitive);
     xmlAddChild(clone, primitive);
-    add_operations(primitive, id, vm);
+    add_operations(primitive, id, vm, true);
     /* These would apply to each instance. */
     kmr_ctl_cib_set_meta(primitive, "allow-migrate", NULL);
     kmr_ctl_cib_set_meta(primitive, "kemari-migration", NULL);
@@ -269,6 +292,64 @@ static xmlNode *add_clone(xmlNode *primitive, const char *id, const char *vm)
         kmr_ctl_cib_set_meta(clone, pair[0], pair[1]);
     }
     return clone;
+}
+
+/* Sets the options in `list` that have no value, and notes them in `changes`. */
+static void add_options(xmlNode *primitive, xmlNode *resource, const char *list,
+                        GString *changes)
+{
+    g_auto(GStrv) options = g_strsplit(list, " ", -1);
+
+    for (char **option = options; *option; option++) {
+        g_auto(GStrv) pair = g_strsplit(*option, "=", 2);
+        /* The defaults are not meant for VMs, but any failure-timeout will do. */
+        const xmlNode *defaults =
+            strcmp(pair[0], "failure-timeout") == 0
+                ? kmr_xml_find(primitive, "/*/configuration/rsc_defaults")
+                : NULL;
+        g_autofree char *path =
+            g_strdup_printf("meta_attributes/nvpair[@name='%s'][@value!='']",
+                            pair[0]);
+
+        if (!kmr_xml_find(resource, path) && !kmr_xml_find(defaults, path)) {
+            kmr_ctl_cib_set_meta(resource, pair[0], pair[1]);
+            g_string_append_printf(changes, "%s now has %s.\n",
+                                   kmr_ctl_cib_prop(resource, "id"), *option);
+        }
+    }
+}
+
+int kmr_ctl_vm_resource_complete(const char *vm, const char *id,
+                                 GString *changes, char **ret_error)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    xmlNode *primitive, *clone;
+    int err = kmr_ctl_cib_read(&cib, ret_error);
+
+    if (err) {
+        return err;
+    }
+    primitive =
+        strchr(id, '\'')
+            ? NULL
+            : kmr_xml_findf(cib.config, "resources//primitive[@id='%s']", id);
+    if (!primitive) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "%s has no Pacemaker resource", vm);
+    }
+    clone = kmr_xml_find(primitive, "ancestor::clone");
+    /* An operation of the primitive would override that of its template. */
+    if (!kmr_xml_find(primitive, "@template | operations/@id-ref")) {
+        add_operations(primitive, id, vm, clone != NULL);
+    }
+    /*
+     * A start fails on other nodes while a guest outlives its stop. That must
+     * not keep a primitive off them for good.
+     */
+    add_options(primitive, clone ? clone : primitive,
+                clone ? KMR_CTL_META : "failure-timeout=60s", changes);
+    kmr_ctl_constraints_complete(cib.config, changes);
+    return kmr_ctl_cib_commit(&cib, ret_error);
 }
 
 int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,

@@ -15,6 +15,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <glib.h>
 #include <libxml/tree.h>
 
 #define KMR_CTL_RESOURCE_ID_MAX 128
@@ -60,6 +61,13 @@ int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
  * the VM has a resource. The IDs are VM and VM-clone.
  */
 int kmr_ctl_vm_resource_create(const char *vm, char **ret_error);
+
+/*
+ * Gives the primitive `id` the operations, and its clone the options, that they
+ * lack. Appends a line to `changes` for each option or constraint.
+ */
+int kmr_ctl_vm_resource_complete(const char *vm, const char *id,
+                                 GString *changes, char **ret_error);
 
 /*
  * Puts the VM's primitive `id` into the promotable clone ID-clone, which gets

@@ -57,7 +57,7 @@ def test_anti_colocation_survives_node_loss(lab):
         assert moves <= 2, f"{name} has moved back and forth"
 
 
-def test_failed_group_member_restarts_the_vm(vm1_on_image_file):
+def test_failed_group_member_spares_the_vm(vm1_on_image_file):
     """The VM is non-promotable. Kemari refuses such a VM on NBD."""
     def wait_running():
         return wait_for("vm1 to run", lambda: pair.status("vm1"), 120, 0.5)
@@ -70,8 +70,13 @@ def test_failed_group_member_restarts_the_vm(vm1_on_image_file):
     node = wait_running()["primary"]["node"]
     began = now_us()
     admin.run(f"crm_resource --resource first --fail --node {node}")
-    admin.wait_for_phase(began, "BOOTING", "vm1")
-    wait_running()
+    pair.wait_for_output(node, "cat /var/log/pacemaker/pacemaker.log",
+                         "Result of stop operation for vm1")
+    pacemaker.settle()
+    assert node in admin.run("crm_resource --locate --resource vm1")
+    admin.assert_never_entered(began, "SHUTTING_DOWN", "BOOTING", vm="vm1")
+    admin.pcs("resource disable first")
+    admin.wait_stopped("vm1")
     shutdowns.assert_powered_off(began, "vm1")
     admin.pcs("resource delete both --force")
     admin.wait_stopped("vm1")

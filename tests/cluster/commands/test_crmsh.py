@@ -88,7 +88,6 @@ def change_settings(crm):
     """crmsh rewrites what it edits, which must not damage the definition."""
     definition = admin.run("kemarictl dumpxml vm0")
     crm("node attribute")
-    crm("resource meta vm0-clone set")
     crm("configure property node-health")
     assert has_value("kemari-room", "east")
     assert has_value("allow-unhealthy-nodes", "true")

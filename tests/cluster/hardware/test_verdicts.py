@@ -54,7 +54,6 @@ def use_health_strategy():
     The third instance is a place for the standby.
     """
     pair.shell("node1", """
-        crm_resource --meta -r vm0-clone -p allow-unhealthy-nodes -v true
         crm_resource --meta -r vm0-clone -p clone-max -v 3
         crm_attribute --name node-health-strategy --update only-green""")
 

@@ -23,7 +23,8 @@ def create_command(kind, name="vm0", parameters="", config_file=True):
     return (f"pcs resource create {name} ocf:kemari:vm "
             f"{parameters} promotable promoted-max=1 {clone_max} notify=true "
             "interleave=true failure-timeout=60s "
-            "resource-stickiness=INFINITY").split()
+            "resource-stickiness=INFINITY allow-unhealthy-nodes=true "
+            "clone-min=1").split()
 
 
 def wait_stable(name="vm0"):
