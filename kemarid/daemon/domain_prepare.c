@@ -209,6 +209,9 @@ static void on_boot_checked(const struct kmr_child_result *result, void *user)
     g_autofree char *saved = kmr_saved_state_path(vm->pair.vm);
 
     if (passed(vm, result)) {
+        if (result->err[0]) {
+            qb_log(LOG_NOTICE, "pair %s: %s", vm->pair.vm, result->err);
+        }
         vm->prepare->restores = g_str_has_suffix(result->out, saved);
         kmr_local_replica_omit_disk(vm, result->out);
         get_config(vm);

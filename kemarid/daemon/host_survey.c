@@ -49,6 +49,7 @@ static bool needs_repair(const json_t *found)
 {
     return json_array_size(json_object_get(found, "lacks")) > 0 ||
            json_is_true(json_object_get(found, "state_full")) ||
+           json_is_true(json_object_get(found, "link_down")) ||
            json_is_true(json_object_get(found, "lock_manager"));
 }
 
@@ -120,6 +121,10 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                   (json_int_t)load.memory_mib - (json_int_t)load.used_mib,
                   "demands", demands_json(daemon));
 
+    json_object_set_new(survey, "heartbeat",
+                        json_sprintf("port %u every %u ms",
+                                     (unsigned)daemon->config.heartbeat_port,
+                                     daemon->config.heartbeat_interval_ms));
     json_object_update(survey, state->inspected);
     return survey;
 }

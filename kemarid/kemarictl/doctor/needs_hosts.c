@@ -59,7 +59,9 @@ void kmr_ctl_needs_hosts_same_key(struct kmr_ctl_facts *facts)
     forbid(facts, ALL_NODES, "awaits_key", true);
 }
 
-void kmr_ctl_needs_hosts_same_tls(struct kmr_ctl_facts *facts)
+/* Reports the values of the string `key`, unless they are equal. */
+static void require_equal(struct kmr_ctl_facts *facts, enum scope scope,
+                          const char *key)
 {
     g_autoptr(GString) list = g_string_new(NULL);
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
@@ -67,19 +69,34 @@ void kmr_ctl_needs_hosts_same_tls(struct kmr_ctl_facts *facts)
     bool same = true;
 
     for (char **node = nodes; *node; node++) {
-        const char *tls =
-            kmr_ctl_json_str(json_object_get(facts->surveys, *node), "tls");
+        const char *value =
+            kmr_ctl_json_str(json_object_get(facts->surveys, *node), key);
 
-        if (*tls && is_host(facts, *node)) {
+        if (*value && (scope == ALL_NODES || is_host(facts, *node))) {
             g_string_append_printf(list, "%s%s: %s", first ? ", " : "", *node,
-                                   tls);
-            first = first ? first : tls;
-            same &= strcmp(first, tls) == 0;
+                                   value);
+            first = first ? first : value;
+            same &= strcmp(first, value) == 0;
         }
     }
     if (!same) {
         KMR_CTL_UNMET(facts, .value = list->str);
     }
+}
+
+void kmr_ctl_needs_hosts_same_tls(struct kmr_ctl_facts *facts)
+{
+    require_equal(facts, HOSTS, "tls");
+}
+
+void kmr_ctl_needs_hosts_same_heartbeat(struct kmr_ctl_facts *facts)
+{
+    require_equal(facts, ALL_NODES, "heartbeat");
+}
+
+void kmr_ctl_needs_hosts_link(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, HOSTS, "link_down", true);
 }
 
 void kmr_ctl_needs_hosts_state_space(struct kmr_ctl_facts *facts)

@@ -251,6 +251,17 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                   "kemarid",
     },
     {
+        .id = "heartbeat-differs",
+        .topic = "nodes",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .refuses = KMR_CTL_OCCASION_ADOPT,
+        .check = kmr_ctl_needs_hosts_same_heartbeat,
+        .cause = "the nodes differ in their heartbeats ({value}), so a "
+                 "takeover can be late or needless",
+        .remedy = "make [cluster] equal in kemari.conf, and run: systemctl "
+                  "restart kemarid",
+    },
+    {
         .id = "state-directory-full",
         .topic = "storage",
         .severity = KMR_CTL_PRECONDITION_WARNING,
@@ -317,6 +328,15 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_libvirt,
         .cause = "libvirtd does not respond",
         .remedy = "run there: systemctl restart libvirtd",
+    },
+    {
+        .id = "host-link-down",
+        .topic = "replication",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
+        .check = kmr_ctl_needs_hosts_link,
+        .cause = "no replication address is on a working link",
+        .remedy = "check its cable, and replication_address in kemari.conf",
     },
     {
         .id = "host-storage-hangs",

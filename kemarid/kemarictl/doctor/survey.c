@@ -3,7 +3,9 @@
 #include "kemarictl/doctor/survey.h"
 
 #include <errno.h>
+#include <ifaddrs.h>
 #include <net/if.h>
+#include <netdb.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -178,6 +180,46 @@ static void inspect_bridges(json_t *survey)
     }
 }
 
+static bool is_running(const struct ifaddrs *all, const struct addrinfo *wanted)
+{
+    char own[NI_MAXHOST], text[NI_MAXHOST];
+
+    if (getnameinfo(wanted->ai_addr, wanted->ai_addrlen, text, sizeof(text),
+                    NULL, 0, NI_NUMERICHOST) != 0) {
+        return false;
+    }
+    for (const struct ifaddrs *each = all; each; each = each->ifa_next) {
+        if ((each->ifa_flags & IFF_RUNNING) && each->ifa_addr &&
+            each->ifa_addr->sa_family == wanted->ai_family &&
+            getnameinfo(each->ifa_addr, wanted->ai_addrlen, own, sizeof(own),
+                        NULL, 0, NI_NUMERICHOST) == 0 &&
+            strcmp(own, text) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A name gets the benefit of the doubt, and so do Corosync's own links. */
+static bool are_all_down(char **links)
+{
+    const struct addrinfo hints = { .ai_flags = AI_NUMERICHOST };
+    struct ifaddrs *all = NULL;
+    bool down = *links && getifaddrs(&all) == 0;
+
+    for (char **link = links; down && *link; link++) {
+        struct addrinfo *address;
+
+        down = getaddrinfo(*link, NULL, &hints, &address) == 0;
+        if (down) {
+            down = !is_running(all, address);
+            freeaddrinfo(address);
+        }
+    }
+    freeifaddrs(all);
+    return down;
+}
+
 /* kemarid runs as root, so the reserved blocks count as free. */
 static bool is_state_full(void)
 {
@@ -207,6 +249,7 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
     for (char **link = links; *link; link++) {
         look_up(survey, *link);
     }
+    json_object_set_new(survey, "link_down", json_boolean(are_all_down(links)));
     inspect_bridges(survey);
     kmr_ctl_cib_read(&cib, NULL);
     for (const xmlNode *n = kmr_xml_find(cib.config, ".//" KMR_CTL_CIB_VM); n;
