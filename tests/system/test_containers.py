@@ -126,11 +126,10 @@ class TestWithoutPcs(Suite):
         distribute("/etc/corosync", HOSTS[1:])
         ssh.on_each(HOSTS, manual.run, "systemctl restart corosync pacemaker")
         state.wait_all_online("node1")
-        policy, fencing = (manual.crmsh_variant(code_blocks(CLUSTER, name)[0])
-                           for name in ("Quorum policy", "Fencing"))
+        fencing = manual.crmsh_variant(code_blocks(CLUSTER, "Fencing")[0])
         for number in "123":
             manual.run("node1", re.sub(r"(?<=ipmi|node)1", number, fencing))
-        manual.run("node1", policy + "\nkemarictl doctor")
+        manual.run("node1", "kemarictl doctor")
 
     def test_corosync_is_changed_under_the_guest(self, vm):
         generation = state.vm_status("node1")["generation"]

@@ -8,7 +8,6 @@ cluster, nodes    the names in corosync.conf
 running           whether Pacemaker runs
 used              whether the node has resources or ownership records
 fresh             whether it is unused, with at most Debian's corosync.conf
-no_quorum_policy  the cluster property
 fabric_devices    whether kemari.conf lists any
 vms               the VMs that have a resource
 adopting          the VMs whose adoption was interrupted here
@@ -72,7 +71,6 @@ def main():
             CIB_FILE.read_bytes() if CIB_FILE.exists() else "<cib/>")
     records = stems(STATE_DIR, "*.state")
     used = bool(records or cib.findall("configuration/resources/*"))
-    policy = cib.find(".//crm_config//nvpair[@name='no-quorum-policy']")
     module.exit_json(
         release=platform.freedesktop_os_release()["VERSION_CODENAME"],
         installed=package_field(module, "db:Status-Status", *packages)
@@ -84,7 +82,6 @@ def main():
         running=running,
         used=used,
         fresh=not used and is_placeholder(module, conf),
-        no_quorum_policy="stop" if policy is None else policy.get("value"),
         fabric_devices=KEMARI_CONF.exists() and bool(re.search(
             rb"^\s*fabric_devices\s*=.*\w", KEMARI_CONF.read_bytes(), re.M)),
         vms=vm_names(module, cib),

@@ -8,15 +8,6 @@
     timeout: "{{ kemari_timeout_s }}"
   run_once: true
 
-- name: Keep the guests of a node that loses quorum
-  ansible.builtin.command: >-
-    crm_attribute --name no-quorum-policy
-    {{ '--query --default stop' if ansible_check_mode else '--update freeze' }}
-  check_mode: false
-  changed_when: true
-  run_once: true
-  when: __kemari_node.fresh or __kemari_node.no_quorum_policy != 'freeze'
-
 - name: Configure the fence devices
   kemari_fence_device:
     node: "{{ inventory_hostname }}"
