@@ -38,6 +38,15 @@ groups:
           summary: "one more failure would stop {{ $labels.vm }}, although it has a standby"
           description: "Bring the missing node back. For details, run: kemarictl status {{ $labels.vm }}"
 
+      - alert: KemariPreconditionUnmet
+        expr: max by (vm) (kemari_vm_unmet_preconditions and on (instance) kemari_quorate == 1) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the cluster lacks something that the protection of {{ $labels.vm }} needs"
+          description: "For the cause and the next command, run: kemarictl status {{ $labels.vm }}"
+
       - alert: KemariVmThrottled
         expr: max by (vm) (kemari_vm_throttled_ratio) > 0.2
         for: 10m

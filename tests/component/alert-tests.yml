@@ -103,6 +103,27 @@ tests:
         alertname: KemariVmAtRisk
         exp_alerts: []
 
+  - name: the third host has been reinstalled
+    interval: 1m
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x40'
+      - series: 'kemari_vm_unmet_preconditions{instance="node1",vm="vm0"}'
+        values: '1x40'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: KemariPreconditionUnmet
+        exp_alerts: []
+      - eval_time: 31m
+        alertname: KemariPreconditionUnmet
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              vm: vm0
+            exp_annotations:
+              summary: "the cluster lacks something that the protection of vm0 needs"
+              description: "For the cause and the next command, run: kemarictl status vm0"
+
   - name: a VM without its standby, and an inquorate node with stale data
     interval: 15s
     input_series:

@@ -126,6 +126,9 @@ def test_lost_primary_is_fenced_before_promotion(running):
 
 
 def test_roles_stay_without_quorum(running):
+    """Kemari sets this policy at the first boot."""
+    run("env", f"CIB_file={running.path}", "crm_attribute",
+        "--name=no-quorum-policy", "--update=freeze")
     running.simulate("--quorum=0")
     assert running.roles == NORMAL
 

@@ -179,6 +179,7 @@ def test_status_knows_the_other_nodes(cluster, survey, row):
     set_status({"node3": survey})
     assert list(unmet()) == [row]
     assert "1 with an unmet precondition" in kemarictl("status", status=1)
+    assert 'unmet_preconditions{vm="vm0"} 1' in kemarictl("metrics")
 
 
 @cases("settings, survey, text",

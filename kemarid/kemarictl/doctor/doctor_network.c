@@ -258,14 +258,8 @@ static void check_guest(json_t *findings, const json_t *pair)
 static void check_bridge(json_t *findings, const char *bridge)
 {
     unsigned delay_s = kmr_bridge_stp_delay_s(bridge);
-    g_autofree char *path = g_build_filename(KMR_SYS_NET, bridge, NULL);
 
-    if (access(path, F_OK) != 0) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "network",
-                              "the node has no bridge %s, which a VM uses; "
-                              "create it, unless the node only votes",
-                              bridge);
-    } else if (delay_s > 0) {
+    if (delay_s > 0) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "network",
                               "%s runs STP, so a new standby has no network "
                               "for %u s; if the bridge has only one uplink, "

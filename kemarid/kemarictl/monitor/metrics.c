@@ -179,6 +179,12 @@ static void print_vms(const json_t *pairs)
         print_sample("kemari_vm_critical_nodes", pair, NULL, NULL,
                      (double)kmr_ctl_summary_critical_nodes(pair));
     }
+    print_family("kemari_vm_unmet_preconditions", "gauge",
+                 "Number of preconditions of protection that do not hold.");
+    json_array_foreach(pairs, i, pair) {
+        print_sample("kemari_vm_unmet_preconditions", pair, NULL, NULL,
+                     (double)json_array_size(json_object_get(pair, "unmet")));
+    }
     print_family("kemari_vm_unprotected_seconds_total", "counter",
                  "Time for which the guest has run without a standby.");
     json_array_foreach(pairs, i, pair) {

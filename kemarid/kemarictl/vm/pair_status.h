@@ -104,7 +104,7 @@ static inline bool kmr_ctl_pair_status_has_lost(const json_t *pair)
     return json_integer_value(json_object_get(verify, "lost_bytes")) > 0;
 }
 
-/* Returns why a protected VM would wait forever for a dead host, or "". */
+/* Returns why the guest could run twice, or wait forever for fencing, or "". */
 const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair);
 
 #endif
