@@ -34,8 +34,8 @@ EXTRA_DIST += cockpit
 
 # make builds nothing in these directories, so they are distributed whole.
 EXTRA_DIST += tests/bench tests/cluster tests/component tests/engine \
-	tests/fuzz tests/guest tests/harness tests/kmrtest tests/lab tests/model \
-	tests/system tests/tools
+	tests/formats tests/fuzz tests/guest tests/harness tests/kmrtest tests/lab \
+	tests/model tests/system tests/tools
 EXTRA_DIST += tests/README.md tests/conftest.py tests/expected-skips \
 	tests/gate.list tests/pytest.ini tests/sandbox
 
