@@ -25,6 +25,14 @@ bool kmr_replica_boot_is_in_record(const struct kmr_record *record,
                              kmr_replica_id(record->standby.id) == instance);
 }
 
+bool kmr_pair_replica_is_open(const struct kmr_pair *pair)
+{
+    const struct kmr_metadata *meta = &pair->disks.replica.meta;
+
+    return meta->open && kmr_phase_has_qemu(pair->phase) &&
+           meta->instance == kmr_replica_id(pair->instance);
+}
+
 /*
  * The metadata is written after a record is decided, so its epoch may be too
  * low although the record names the QEMU that last opened the replica. After a

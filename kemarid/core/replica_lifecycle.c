@@ -23,14 +23,6 @@
 #include "core/step.h"
 #include "core/text.h"
 
-bool kmr_pair_replica_is_open(const struct kmr_pair *pair)
-{
-    const struct kmr_metadata *meta = &pair->disks.replica.meta;
-
-    return meta->open && kmr_phase_has_qemu(pair->phase) &&
-           meta->instance == kmr_replica_id(pair->instance);
-}
-
 struct kmr_metadata kmr_pair_source(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
