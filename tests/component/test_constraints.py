@@ -3,7 +3,7 @@
 
 import json
 from pathlib import Path
-from xml.etree.ElementTree import Element
+from xml.etree.ElementTree import Element, SubElement
 
 import pytest
 
@@ -112,6 +112,35 @@ def test_stop_is_refused_only_if_it_stops_more(cluster):
     cluster(TOGETHER, db=(1, 2), app=(1, 2))
     assert "app-with-db" in kemarictl("stop", "db", "--dry-run", status=1)
     assert "shuts down" in kemarictl("stop", "app", "--dry-run")
+
+
+def chain(tag, **options):
+    constraint = Element(tag, id="chain", **options)
+    members = SubElement(constraint, "resource_set", id="members")
+    for vm in VMS:
+        SubElement(members, "resource_ref", id=f"{vm}-clone")
+    return constraint
+
+
+@cases("constraint, count, role",
+       order=(after("db", "app", ("start", "start")), 2, "promote"),
+       half=(after("db", "app", ("promote", "start")), 2, "promote"),
+       order_set=(chain("rsc_order"), 4, "promote"),
+       apart=(colocation("app", "db", "-INFINITY", False), 2, "Promoted"),
+       apart_set=(chain("rsc_colocation", score="-INFINITY"), 1, "Promoted"))
+def test_constraint_gets_the_promoted_role(cluster, constraint, count, role):
+    def complete(protocol):
+        status = Path("/run/stub-status.json")
+        status.write_text(json.dumps({"members": [{"protocol": protocol}]}))
+        return kemarictl("resource", "complete", "db", "resource=db")
+
+    cib = cluster(constraint)
+    assert complete(19) == "", "release 0.2 would stop a guest"
+    assert f"constraint {constraint.get('id')} now applies" in complete(20)
+    cib.load()
+    assert [value for each in cib.root.iterfind(".//constraints//*")
+            for value in each.attrib.values()].count(role) == count
+    assert complete(20) == ""
 
 
 def test_rebalance_moves_a_standby_to_its_colocation(cluster):

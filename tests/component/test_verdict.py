@@ -226,6 +226,12 @@ def test_kemarid_ends_nothing_that_pacemaker_would_not(verdict, cib):
     assert verdict(None, resources=clone("vm0", STOPPED), **cib) == "stay"
 
 
+def test_vm_outlives_the_one_that_it_boots_after(verdict):
+    resources = clone("vm0") + clone("db", {**STOPPED, "clone-min": 1})
+    after = order("db-clone", more="first-action='promote'")
+    assert verdict(None, resources=resources, constraints=after) == "stay"
+
+
 @cases("disks, expected", alias=("own", "stay"),
        other_mode=("shared", "reconfigured"))
 def test_changed_parameter(verdict, disks, expected):

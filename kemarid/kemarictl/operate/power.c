@@ -4,7 +4,9 @@
 #include <stdio.h>
 
 #include "kemarictl/doctor/precondition.h"
+#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/consequences.h"
+#include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/operation.h"
 
 static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_error)
@@ -41,12 +43,28 @@ static int check_start(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
+static int complete_constraints(char **ret_error)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    g_autoptr(GString) changes = g_string_new(NULL);
+    int err = kmr_ctl_cib_read(&cib, ret_error);
+
+    if (!err) {
+        kmr_ctl_constraints_complete(cib.config, changes);
+    }
+    if (changes->len > 0 && !(err = kmr_ctl_cib_commit(&cib, ret_error))) {
+        fputs(changes->str, stdout);
+    }
+    return err;
+}
+
 static int start(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct kmr_ctl_vm *vm = &op->vm;
     int err = kmr_ctl_precondition_establish(ret_error);
 
     err = err ? err : kmr_ctl_vm_resource_create(vm->name, ret_error);
+    err = err ? err : complete_constraints(ret_error);
     err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
     if (!err && !(err = kmr_ctl_vm_start(vm, ret_error))) {
         printf("%s runs on %s\n", vm->name, vm->primary);

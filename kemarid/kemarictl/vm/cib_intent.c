@@ -401,6 +401,15 @@ static bool is_mandatory_order(const xmlNode *order)
            !kmr_ctl_cib_is_false(prop(order, "symmetrical"));
 }
 
+/* With clone-min, Pacemaker keeps a VM promoted when its predecessor stops. */
+static bool only_delays_boot(const xmlNode *order)
+{
+    return kmr_xml_find(order, "self::*[@first-action='promote']"
+                               "[not(@then-action!='promote')][@first=//clone"
+                               "[primitive/@provider='kemari']"
+                               "[*/nvpair/@name='clone-min']/@id]") != NULL;
+}
+
 static void require_directly(GArray *list, struct kmr_ctl_requirement from)
 {
     const xmlNode *primitive = from.primitive;
@@ -419,7 +428,8 @@ static void require_directly(GArray *list, struct kmr_ctl_requirement from)
     KMR_CTL_EACH_CHILD(each, section(primitive, "constraints")) {
         if (is_mandatory_order(each)) {
             if (names(prop(each, "then"), primitive) &&
-                is_startup(prop(each, "then-action"))) {
+                is_startup(prop(each, "then-action")) &&
+                !only_delays_boot(each)) {
                 require(list, each, "first", prop(each, "first-action"),
                         ordered);
             }
