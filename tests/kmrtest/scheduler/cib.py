@@ -75,17 +75,17 @@ def location(vm: str, node: str, score: str, **options: str) -> Element:
 class Cib:
     """At first, all nodes are online, and no instance is started."""
 
-    def __init__(self, path: Path, nodes: tuple[str, ...] = NODES) -> None:
+    def __init__(self, path: Path) -> None:
         self.path = path
         self.root = copy.deepcopy(_template())
         self.calls = 0
-        for node in nodes:
+        self.add(Element("primitive", {"class": "stonith"}, id="fencing",
+                         type="fence_dummy"))
+        for node in NODES:
             SubElement(self.root.find(".//nodes"), "node", id=node, uname=node)
             SubElement(self.root.find("status"), "node_state", id=node,
                        uname=node)
             self.join(node)
-        self.add(Element("primitive", {"class": "stonith"}, id="fencing",
-                         type="fence_dummy"))
 
     def save(self) -> None:
         self.path.write_bytes(ElementTree.tostring(self.root))
@@ -118,20 +118,23 @@ class Cib:
     def state(self, node: str) -> Element:
         return self.root.find(f"status/node_state[@uname='{node}']")
 
+    def set_member(self, node: str, member: bool) -> None:
+        self.state(node).attrib.update(
+            in_ccm=str(member).lower(), crmd="online" if member else "offline",
+            join="member" if member else "down", expected="member")
+
     def join(self, node: str) -> None:
         """Brings a node online, which has probed that nothing runs."""
-        self.state(node).attrib.update(in_ccm="true", crmd="online",
-                                       join="member", expected="member")
-        for vm in VMS:
-            self.record(vm, node, "monitor", code=7)
+        self.set_member(node, True)
+        for resource in *VMS, "fencing":
+            self.record(resource, node, "monitor", code=7)
 
     def leave(self, node: str, clean: bool) -> None:
         """Takes a node offline. Unless it is `clean`, it must be fenced."""
-        state = self.state(node)
-        state.attrib.update(in_ccm="false", crmd="offline", join="down")
+        self.set_member(node, False)
         if clean:
-            state.set("expected", "down")
-            del state[:]
+            self.state(node).set("expected", "down")
+            del self.state(node)[:]
 
     def set_attribute(self, node: str, name: str, value: object) -> None:
         _set(_child(self.state(node), "transient_attributes", node),
@@ -150,8 +153,10 @@ class Cib:
             history = SubElement(histories, "lrm_resource", primitive.attrib)
         failed = expected not in (None, code)
         name = f"{resource}_last_failure_0" if failed else f"{resource}_last_0"
-        for old in history.findall(f"*[@id='{name}']"):
-            history.remove(old)
+        # A later success of the monitor would supersede an old failure.
+        for old in list(history):
+            if old.get("id") == name or (action, failed) == ("start", False):
+                history.remove(old)
         self.calls += 1
         key = f"{self.calls}:1:{code if expected is None else expected}:test"
         SubElement(history, "lrm_rsc_op", {

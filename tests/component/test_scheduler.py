@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""No plan of Pacemaker's real scheduler ends a healthy guest.
+
+Each seed is a cluster's properties, constraints between three VMs, and some
+failures; see kmrtest/scheduler/trial.py. --runs sets their number.
+"""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from kmrtest import build
+from kmrtest.component import mount_tmpfs
+from kmrtest.scheduler.hosts import Hosts
+from kmrtest.scheduler.trial import Trial
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+
+@pytest.fixture
+def hosts(isolated, fake_command, monkeypatch):
+    mount_tmpfs("/run/kemari")
+    fake_command("attrd_updater", 'echo "value=\\"$SCORE\\""')
+    monkeypatch.setenv("PATH", str(build.directory()), prepend=os.pathsep)
+    for name, value in (("CIB_file", "/run/cib.xml"),
+                        ("CIB_shadow_dir", "/run"),
+                        ("OCF_ROOT", "/usr/lib/ocf"),
+                        ("HA_LOGFILE", "/run/agent.log")):
+        monkeypatch.setenv(name, value)
+    with Hosts() as process:
+        yield process
+
+
+@pytest.mark.timeout(0)
+def test_no_healthy_guest_ends(hosts, seed, runs, workdir):
+    failures, decisions = [], 0
+    for each in range(seed, seed + (runs or 40)):
+        trial = Trial(each, hosts, Path(os.environ["CIB_file"]))
+        try:
+            trial.run()
+        except AssertionError as error:
+            summary = str(error).splitlines()[0]
+            failures.append(f"--seed {each} --runs 1: {summary}")
+            (workdir / f"seed-{each}.log").write_text(
+                "\n".join([*hosts.log, summary, ""]))
+        decisions += trial.pacemaker.agent_runs
+    print(f"The agent has decided {decisions} demotes and stops.")
+    assert not failures, "\n".join(failures)
