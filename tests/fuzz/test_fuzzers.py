@@ -47,18 +47,23 @@ def fuzz(fuzzer, workdir, seed, record_property):
         (workdir / "new").mkdir()
         output = run(fuzzer, *OPTIONS, "-max_len=2048", "-verbosity=0",
                      f"-seed={seed}", f"-runs={thousands * 1000}", "new",
-                     f"{fuzzer}-corpus", cwd=workdir)
+                     f"{fuzzer}-seeds", f"{fuzzer}-corpus", cwd=workdir)
         record_property("accepted", accepted(output))
 
     return execute
 
 
 @pytest.mark.ci
-def test_corpus_has_each_kind_of_message(fuzzer, workdir):
-    """A fuzzer would hardly get past the first check of a missing kind."""
-    inputs = sorted(Path(f"{fuzzer}-corpus").iterdir())
+@pytest.mark.parametrize("part", ["seeds", "corpus"])
+def test_inputs_have_each_kind_of_message(fuzzer, workdir, part):
+    """A fuzzer would hardly get past the first check of a missing kind.
+
+    The stored corpus runs alone, or the seeds would hide that it is outdated.
+    """
+    inputs = sorted(Path(f"{fuzzer}-{part}").iterdir())
     assert inputs
-    assert " 0 " not in accepted(run(fuzzer, *OPTIONS, *inputs, cwd=workdir))
+    kinds = accepted(run(fuzzer, *OPTIONS, *inputs, cwd=workdir))
+    assert " 0 " not in kinds, f"see tests/fuzz/update {fuzzer.name}"
 
 
 @pytest.mark.ci

@@ -23,6 +23,12 @@ static struct kmr_pair_status pairs[KMR_WIRE_PAIRS_MAX];
 static struct kmr_node_health health;
 static uint8_t encoded[KMR_WIRE_MAX];
 static uint64_t accepted[KMR_MSG_COUNT];
+/*
+ * Several types share their code. With these counters, a minimized corpus keeps
+ * each type, both in this version and in an older one.
+ */
+static uint8_t reached[2][KMR_MSG_COUNT]
+    __attribute__((used, section("__libfuzzer_extra_counters")));
 
 static void check(bool valid, const char *what)
 {
@@ -130,6 +136,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
               "encoding succeeded in too small a buffer");
     }
     accepted[msg.type]++;
+    reached[msg.version < KMR_WIRE_VERSION][msg.type] = 1;
     return 0;
 }
 
