@@ -302,7 +302,8 @@ def test_malformed_feed_ends_only_the_connection(qemu):
             feed.settimeout(TIMEOUT_S)
             feed.connect(vm.feed_path())
             feed.sendall(hello)
-            assert not any(feed.recv(256))
+            answer = feed.recv(256)
+            assert answer and not any(answer)
             with contextlib.suppress(ConnectionError):
                 feed.sendall(struct.pack(
                     ">HHIQ", vm.rng.randrange(6), vm.rng.randrange(3),

@@ -34,12 +34,16 @@ def program(name):
 
 
 def run(*command, status=0, input="", stderr=subprocess.STDOUT, **options):
-    """Returns a command's output. Asserts its status, unless that is None."""
+    """Returns a command's output, and asserts its exit status.
+
+    With a status of None, any is right, but a crash is not.
+    """
     __tracebackhide__ = True
     command = list(map(str, command))
     done = subprocess.run(command, input=input, stdout=subprocess.PIPE,
                           stderr=stderr, errors="replace", **options)
-    if status not in (None, done.returncode):
+    if status != done.returncode and (status is not None
+                                      or done.returncode < 0):
         pytest.fail(f"exit status {done.returncode}, not {status}: "
                     f"{shlex.join(command)[:500]}\n{done.stdout}")
     return done.stdout

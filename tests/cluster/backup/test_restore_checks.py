@@ -89,8 +89,9 @@ def test_last_replica_is_kept_after_a_destroy_and_a_loss(guest):
 
     guest.file("node1").unlink()
     for node in HOSTS:
-        guest.wait_for_output(node, "status", "on node2: kemarictl force-boot")
-        assert "up to date on" not in guest.output(node, "status")
+        assert "up to date on" not in pair.wait_for_output(
+            node, f"kemarictl status {guest.name}",
+            "on node2: kemarictl force-boot")
     assert "restore on node2 instead" in preview(guest, "node1")
     assert restore("node2", guest.name)
     guest.write(protected=False)

@@ -7,6 +7,7 @@ Most tests drain a node whose guest cannot be handed over yet. The action must
 fail visibly, and the guest must run on.
 """
 
+import re
 import time
 
 import pytest
@@ -222,7 +223,9 @@ def test_doctor_warns_of_on_fail(sides):
     admin.pcs(f"{update} on-fail=restart")
     assert warning in output("node1", "kemarictl doctor --here")
     admin.pcs(update)
-    assert warning not in output("node1", "kemarictl doctor --here")
+    report = pair.assert_kemarictl("node1", "doctor --here", None)
+    assert re.search(r"\d+ errors?, \d+ warning", report), report
+    assert warning not in report
 
 
 def test_drain_waits_for_guest_network(sides):

@@ -98,6 +98,7 @@ def test_upgrade_from_last_release(new_stage, vm):
     with intruder.listen(third) as messages:
         run_tasks()
         assert_kemarictl(first, "upgrade --all", 0, "up to date and protected")
+    assert {message.node for message in messages} >= set(base.nodes())
     assert not any(b"<domain" in message.data for message in messages)
     assert emulators.running() == [emulators.PATH.format("10.0")] * 2
 

@@ -75,7 +75,8 @@ def test_security_update(vm):
 
     assert len(pair.transitions(vm.since_us, "INVITING",
                                 reason="to the spare")) == 2
-    assert "old emulator" not in pair.output(vm.third, "kemarictl status")
+    assert "old emulator" not in pair.assert_kemarictl(
+        vm.third, "status", None, "1 of 1 VMs protected")
 
 
 class NatVM(ledger.LedgerVM):

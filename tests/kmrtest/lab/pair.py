@@ -9,6 +9,8 @@ from kmrtest import schema
 from kmrtest.lab import base, cluster
 from kmrtest.wait import Timeout, wait_for
 
+TIMED_OUT = 124  # timeout(1) exits with this, and with more after a crash.
+
 
 def on(node, *words, errors=False):
     """Runs a command in a node. Returns its output or raises LabError."""
@@ -25,7 +27,10 @@ def shell(node, script):
 
 
 def output(node, script):
-    """Returns all that a script prints, whatever its exit status is."""
+    """Returns all that a script prints, whatever its exit status is.
+
+    A crash prints nothing, so this cannot show that some text is absent.
+    """
     done = cluster.in_node(node, "bash", "-c", script)
     return done.stdout + done.stderr
 
@@ -33,13 +38,15 @@ def output(node, script):
 def assert_kemarictl(node, command, status, text=""):
     """Asserts kemarictl's exit status and a part of its output.
 
-    With a status of None, any is right. Returns the whole output.
+    With a status of None, any is right, but a crash or a hang is not. Returns
+    the whole output.
     """
     __tracebackhide__ = True
     done = cluster.in_node(node, "timeout", "120", "kemarictl",
                            *command.split())
     printed = done.stdout + done.stderr
-    assert status in (None, done.returncode) and text in printed, (
+    allowed = range(TIMED_OUT) if status is None else [status]
+    assert done.returncode in allowed and text in printed, (
         f"`kemarictl {command}` on {node}: expected status {status} and "
         f"{text!r}, but got status {done.returncode} and:\n{printed}")
     return printed
