@@ -9,3 +9,4 @@ tests_check_derive_LDADD = $(kemari_libs) $(XML_LIBS) \
 	$(JANSSON_LIBS) $(UUID_LIBS)
 tests_check_apply_edits_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) \
 	$(JANSSON_LIBS)
+EXTRA_DIST += tests/root.list

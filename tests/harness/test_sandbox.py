@@ -2,13 +2,15 @@
 """An interrupted run leaves no process, mount, namespace or file."""
 
 import os
+import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from kmrtest import build
+from kmrtest import build, component
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -39,3 +41,21 @@ def test_interrupted_run_leaves_nothing(name):
 
 def test_exit_status_is_the_commands():
     assert subprocess.run([SANDBOX, "sh", "-c", "exit 7"]).returncode == 7
+
+
+def test_component_tests_run_without_root(workdir):
+    """One test is in root.list; the other needs mounts and a network."""
+    def pytest_as_nobody(*names, status):
+        return component.run(
+            SANDBOX, sys.executable, "-m", "pytest", "--unprivileged",
+            "check/test_disk_sources.py", "component/test_kemarictl.py",
+            *(f"--only={name}" for name in names), status=status,
+            cwd=build.TESTS, user="nobody", group="nogroup", extra_groups=[],
+            env={**os.environ, "KEMARI_RESULTS": str(workdir)})
+
+    shutil.chown(workdir, "nobody")
+    assert "1 passed, 0 failed" in pytest_as_nobody(
+        "unknown_block_device", "death_of_kemarid_is_noticed_before_timeout",
+        status=0)
+    assert "must be run as root" in pytest_as_nobody("unknown_block_device",
+                                                     status=4)

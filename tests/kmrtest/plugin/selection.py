@@ -9,6 +9,7 @@ import pytest
 
 TIERS = ("quick", "ci", "gate", "full")
 MARKED_TIERS = TIERS[:2]
+UNPRIVILEGED = ("check/", "component/")
 
 
 def pytest_addoption(parser):
@@ -17,6 +18,8 @@ def pytest_addoption(parser):
                     help="run this tier and the shorter ones")
     group.addoption("--only", action="append", default=[], metavar="NAME",
                     help="run this test, file or directory")
+    group.addoption("--unprivileged", action="store_true",
+                    help="run only the tests that need no root")
     group.addoption("--runs", type=int, metavar="N",
                     help="runs, faults or steps of each random test")
     group.addoption("--seed", type=int, default=1, metavar="N",
@@ -26,18 +29,26 @@ def pytest_addoption(parser):
 
 
 @functools.cache
-def gate_names(directory):
-    """Returns the tests that the release gate adds to the ci tier."""
-    lines = (directory / "gate.list").read_text().splitlines()
+def listed_names(path):
+    """Returns the names in gate.list or root.list."""
+    lines = path.read_text().splitlines()
     return {line for line in lines if line and not line.startswith("#")}
+
+
+def is_listed(item, file):
+    return bool(listed_names(item.config.rootpath / file) & names_of(item))
 
 
 def tier_of(item):
     for tier in MARKED_TIERS:
         if item.get_closest_marker(tier):
             return tier
-    listed = gate_names(item.config.rootpath) & names_of(item)
-    return "gate" if listed else "full"
+    return "gate" if is_listed(item, "gate.list") else "full"
+
+
+def needs_root(item):
+    return (not item.nodeid.startswith(UNPRIVILEGED)
+            or is_listed(item, "root.list"))
 
 
 def normalize(name):
@@ -87,7 +98,7 @@ def pytest_collection_modifyitems(config, items):
     known = set().union(*map(names_of, items))
     if config.option.tier == "gate":
         # A renamed test must not drop out of the gate.
-        for name in gate_names(config.rootpath):
+        for name in listed_names(config.rootpath / "gate.list"):
             check_known(name, known)
     if config.option.only:
         for name in config.option.only:
@@ -100,6 +111,10 @@ def pytest_collection_modifyitems(config, items):
         raise pytest.UsageError(
             f"the {config.option.tier} tier has none of these tests. "
             "Without a tier, a name selects the tests of all tiers.")
+    if config.option.unprivileged:
+        keep(config, items, lambda item: not needs_root(item))
+        if not items:
+            raise pytest.UsageError("these tests must be run as root")
     if config.option.runs:
         # A test's timeout is sized for its default count.
         for item in items:
