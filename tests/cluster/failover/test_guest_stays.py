@@ -81,6 +81,7 @@ def test_stopped_instance_can_be_disabled(vm):
     wait_for("Pacemaker to stop all instances", lambda: "is running" not in
              pair.output("node1", "crm_resource --locate -r vm0-clone"), 120, 1)
     pair.wait_protected()
+    vm.verify()
     began = now_us()
     admin.run("kemarictl stop vm0")
     shutdowns.assert_powered_off(began)
