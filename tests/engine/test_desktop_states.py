@@ -10,8 +10,10 @@ import pytest
 
 from kmrtest.engine.desktop import DeviceChain
 from kmrtest.engine.qtest import NEXT, PORT, RING, WRITE, poll
+from kmrtest.engine.replicated import BLOCK, OUT, Vm, two_nodes
 from kmrtest.engine.trial import peak_bytes, wait_trials
 from kmrtest.qmp import QemuError
+from kmrtest.wait import assert_stays
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -159,6 +161,38 @@ def test_watchdog_fires_only_after_takeover(qemu, start):
     chain.fail_over()
     chain.bus("clock_step", 20 * SECOND_NS)
     poll("the watchdog", lambda: chain.primary.run_state() == "watchdog")
+
+
+def hold_a_write(qemu, *arguments):
+    a, b = two_nodes(qemu)
+    for node in a, b:
+        node.board, node.arguments = "q35", arguments
+    vm = Vm(a)
+    vm.start_sync(b)
+    a.machine.wait_state("in-sync")
+    vm.submit((OUT, 0, BLOCK))
+    assert vm.is_held()
+    return vm
+
+
+def assert_paused_until_release(vm):
+    machine = vm.primary.machine
+    poll("the pause", lambda: machine.run_state() == "paused")
+    vm.confirm()
+    poll("the guest to resume", lambda: machine.run_state() == "running")
+    vm.wait_done()
+
+
+def test_long_hold_pauses_a_guest_with_a_watchdog(qemu):
+    assert_paused_until_release(hold_a_write(qemu, "-device", "i6300esb"))
+
+
+def test_long_hold_pauses_q35_only_if_its_watchdog_runs(qemu):
+    vm = hold_a_write(qemu)
+    assert_stays("the guest runs",
+                 lambda: vm.primary.machine.run_state() == "running", 6, 0.5)
+    start_itco(vm.primary.bus)
+    assert_paused_until_release(vm)
 
 
 @pytest.fixture

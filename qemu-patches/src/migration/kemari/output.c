@@ -14,6 +14,7 @@
  */
 
 #include "qemu/osdep.h"
+#include "hw/southbridge/ich9.h"
 #include "migration/output-gate.h"
 #include "migration/trace.h"
 #include "net/filter-kemari.h"
@@ -40,10 +41,12 @@
  * Unlike virtio drivers, ATA drivers fail a command after 10 to 60 s, and file
  * systems then abort.  Linux fails some TPM commands after 2 s.  Output can be
  * held for longer, as without quorum.  So a guest that waits for such a device
- * is paused, which also stops its clocks.
+ * is paused, which also stops its clocks.  So is a guest with a watchdog,
+ * because it may feed that only after a write or a reply from the network.
  */
 #define ATA_MAX_HOLD_US (5 * G_USEC_PER_SEC)
 #define TPM_MAX_HOLD_US G_USEC_PER_SEC
+#define WATCHDOG_MAX_HOLD_US (5 * G_USEC_PER_SEC)
 #define HOLD_CHECK_MS 500
 
 static QEMUTimer *hold_timer;
@@ -126,7 +129,22 @@ static int64_t max_hold_us(BlockBackend *blk)
     return object_dynamic_cast(dev, "ide-hd") ? ATA_MAX_HOLD_US : INT64_MAX;
 }
 
-static bool is_write_overdue(void)
+/* Each q35 machine has a TCO, so that counts only while its timer runs. */
+static int is_watchdog(Object *obj, void *opaque)
+{
+    ICH9LPCState *lpc =
+        (ICH9LPCState *)object_dynamic_cast(obj, TYPE_ICH9_LPC_DEVICE);
+
+    if (lpc) {
+        return lpc->pm.tco_regs.tco_timer &&
+               timer_pending(lpc->pm.tco_regs.tco_timer);
+    }
+    return object_dynamic_cast(obj, TYPE_DEVICE) &&
+           test_bit(DEVICE_CATEGORY_WATCHDOG,
+                    DEVICE_GET_CLASS(obj)->categories);
+}
+
+static bool is_output_overdue(void)
 {
     int64_t held_us = 0;
     BlockBackend *blk;
@@ -142,14 +160,16 @@ static bool is_write_overdue(void)
             return true;
         }
     }
-    return false;
+    return held_us >= WATCHDOG_MAX_HOLD_US &&
+           object_child_foreach_recursive(qdev_get_machine(), is_watchdog,
+                                          NULL);
 }
 
 /* vm_stop() would also drain, but the storage may be unreachable too. */
 static void pause_for_hold(void)
 {
-    warn_report("kemari: pausing the guest until its held SATA, IDE or TPM "
-                "writes are released");
+    warn_report("kemari: pausing the guest until its output is released, so "
+                "that its drivers and its watchdog do not time out");
     kemari_primary.paused_for_hold = true;
     runstate_set(RUN_STATE_PAUSED);
     cpu_disable_ticks();
@@ -158,9 +178,9 @@ static void pause_for_hold(void)
     qapi_event_send_stop();
 }
 
-static void check_held_writes(void *opaque)
+static void check_held_output(void *opaque)
 {
-    if (is_write_overdue()) {
+    if (is_output_overdue()) {
         if (runstate_is_running()) {
             pause_for_hold();
         }
@@ -183,7 +203,7 @@ static void check_held_writes(void *opaque)
 static void schedule_hold_check(void)
 {
     if (!hold_timer) {
-        hold_timer = timer_new_ms(QEMU_CLOCK_REALTIME, check_held_writes, NULL);
+        hold_timer = timer_new_ms(QEMU_CLOCK_REALTIME, check_held_output, NULL);
     }
     timer_mod(hold_timer, 0);
 }
