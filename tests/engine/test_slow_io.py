@@ -63,6 +63,18 @@ def test_busy_primary_is_lost_after_busy_timeout(pair):
     pair.release()
 
 
+def test_stalled_disk_is_reported(pair):
+    def progress():
+        return pair.primary.command("query-kemari-progress")
+
+    pair.protect()
+    stall_storage(pair)
+    wait_for("a stall", lambda: progress()["stalled-ms"] >= 1000, 20)
+    assert progress()["stalled-disk"]
+    pair.path(pair.primary).restore()
+    wait_for("its end", lambda: "stalled-disk" not in progress(), 20)
+
+
 def test_protection_starts_on_stalled_storage(serving_guest):
     """Earlier writes need a flush, but no monitor command waits for it."""
     pair = serving_guest(VmConfig(load="writer", formats=("qcow2",),
