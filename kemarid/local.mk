@@ -53,6 +53,8 @@ kemari_core_sources = \
 	kemarid/core/replica_boot.c kemarid/core/replica_boot.h \
 	kemarid/core/replica_lifecycle.c kemarid/core/replica_lifecycle.h \
 	kemarid/core/disk_reservation.c kemarid/core/disk_reservation.h \
+	kemarid/core/side_health.c kemarid/core/side_health.h \
+	kemarid/core/side_state.h \
 	kemarid/core/spare.c kemarid/core/spare.h \
 	kemarid/core/spare_state.h \
 	kemarid/core/standby.c kemarid/core/standby.h \
@@ -134,6 +136,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/room.c kemarid/daemon/room.h \
 	kemarid/daemon/self_fence.c kemarid/daemon/self_fence.h \
 	kemarid/daemon/settings.c kemarid/daemon/settings.h \
+	kemarid/daemon/side_watch.c kemarid/daemon/side_watch.h \
 	kemarid/daemon/standby_invite.c kemarid/daemon/standby_invite.h \
 	kemarid/daemon/standby_queue.c kemarid/daemon/standby_queue.h \
 	kemarid/daemon/status.c kemarid/daemon/status.h \

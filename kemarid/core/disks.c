@@ -125,10 +125,12 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     }
     /*
      * Keep the caller's choice if no node is available at all, if several
-     * standbys in a row have failed, or if the last peer's hardware is failing.
+     * standbys in a row have failed, or if the last peer's hardware is failing
+     * or it cannot vote.
      */
     if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
-        (last && kmr_color_is_unhealthy(last->color))) {
+        (last && (kmr_color_is_unhealthy(last->color) ||
+                  last->side.fault == KMR_SIDE_NO_VOTE))) {
         return false;
     }
     if (last && kmr_placement_is_available(last, now_ms)) {

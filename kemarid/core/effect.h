@@ -54,6 +54,8 @@
     X(PERSIST, "persist")                                                  \
     /* Run `disks.request` on the local replica, and report REPLICA. */    \
     X(STORE, "store")                                                      \
+    /* Test QEMU and its storage, and report PROBED with `tag`. */         \
+    X(PROBE, "probe")                                                      \
     /* Report an internal error, such as an undeclared transition. */      \
     X(BUG, "bug")
 

@@ -31,6 +31,7 @@
 #include "core/migration.h"
 #include "core/network.h"
 #include "core/ownership_record.h"
+#include "core/side_state.h"
 #include "core/spare_state.h"
 
 #define KMR_PEERS_MAX 32 /* nodes of a cluster */
@@ -45,6 +46,8 @@
     X(UNMANAGED, "unmanaged domain")                                       \
     X(HEALTH, "health")                                                    \
     X(NETWORK, "network")                                                  \
+    X(SAMPLE, "sample")                                                    \
+    X(PROBED, "probed")                                                    \
     X(PLACE, "place")                                                      \
     X(FENCED, "fenced")                                                    \
     X(START, "start")                                                      \
@@ -153,6 +156,7 @@ struct kmr_event_peer {
     bool listens;   /* That spare accepts a feed from our instance. */
     bool old_engine, old_kemarid; /* They know no spares. */
     char instance[KMR_UUID_MAX];
+    struct kmr_side_report side;
     struct kmr_spare_choice spare; /* the choice of an owner */
     struct kmr_replica replica;
 };
@@ -296,6 +300,11 @@ struct kmr_event_done {
     bool uncertain; /* The command failed, but may still take effect. */
 };
 
+/* QEMU and all its storage have answered a KMR_EFFECT_PROBE. */
+struct kmr_event_probed {
+    uint32_t tag; /* the tag of the effect */
+};
+
 /* The initial synchronization is still running. */
 struct kmr_event_progress {
     unsigned percent; /* 0 to 100 */
@@ -391,6 +400,8 @@ struct kmr_event {
         struct kmr_event_force_boot force_boot;
         struct kmr_override force_quorum;
         struct kmr_event_network network;
+        struct kmr_side_sample sample; /* `reason` names unreachable storage. */
+        struct kmr_event_probed probed;
     };
 };
 

@@ -465,6 +465,7 @@ static bool peer_event(const struct kmr_group *group,
         event->peer.full =
             kmr_load_spare_lacks_mib(&member->load, pair->demand.memory_mib) !=
             0;
+        event->peer.side = view->side;
         event->peer.no_space = view->no_space;
         event->peer.replica = view->replica;
         kmr_text_set(event->peer.instance, KMR_UUID_MAX, view->instance);

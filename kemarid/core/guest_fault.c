@@ -67,6 +67,8 @@ static enum kmr_recovery recovery_action(const struct kmr_pair *pair)
     case KMR_RUN_UNKNOWN:
     case KMR_RUN_RUNNING:
     case KMR_RUN_PAUSED:
+    case KMR_RUN_SUSPENDED:
+    case KMR_RUN_FINISH_MIGRATE:
     case KMR_RUN_COUNT:
         break;
     }

@@ -32,13 +32,15 @@
 #define KMR_RECOVERY_WAIT_MS 5000u
 
 /* A subset of QEMU's RunState. The values from IO_ERROR on are faults. */
-#define KMR_RUN_STATES(X)         \
-    X(UNKNOWN, "")                \
-    X(RUNNING, "running")         \
-    X(PAUSED, "paused")           \
-    X(IO_ERROR, "io-error")       \
-    X(PANICKED, "guest-panicked") \
-    X(WATCHDOG, "watchdog")       \
+#define KMR_RUN_STATES(X)               \
+    X(UNKNOWN, "")                      \
+    X(RUNNING, "running")               \
+    X(PAUSED, "paused")                 \
+    X(SUSPENDED, "suspended")           \
+    X(FINISH_MIGRATE, "finish-migrate") \
+    X(IO_ERROR, "io-error")             \
+    X(PANICKED, "guest-panicked")       \
+    X(WATCHDOG, "watchdog")             \
     X(INTERNAL_ERROR, "internal-error")
 enum kmr_run_state {
 #define X(name, text) KMR_RUN_##name,

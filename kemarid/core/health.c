@@ -368,6 +368,9 @@ static enum kmr_stay stay_reason(const struct kmr_health *health,
     if (!pair->ready || pair->standby[0] == '\0') {
         return KMR_STAY_UNPROTECTED;
     }
+    if (pair->sick) {
+        return KMR_STAY_SICK;
+    }
     /*
      * A takeover rescues a guest whose memory is damaged. So it is exempt from
      * this check, from the one against moving back, and from the queue.

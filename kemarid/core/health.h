@@ -49,6 +49,7 @@
     X(NONPROMOTABLE, "the VM is non-promotable, so Pacemaker moves it") \
     X(UNPROTECTED, "the VM has no synchronized standby")                \
     X(NETWORK, "the standby's node lacks the guest's network")          \
+    X(SICK, "the standby cannot use its storage, or cannot vote")       \
     X(NOT_BETTER, "the standby's node is no healthier")                 \
     X(CAME_FROM, "the VM recently left the standby's node")             \
     X(RATE_LIMIT, "the VM was moved too often in the last hour")        \
@@ -144,6 +145,7 @@ struct kmr_health_pair {
     bool ready;         /* The guest is protected. */
     bool busy;          /* A handover is in progress. */
     bool no_network;    /* The standby's node lacks the guest's network. */
+    bool sick;          /* The standby is sick (side_health.h). */
 };
 
 #define KMR_HEALTH_ACTIONS(X)                                      \

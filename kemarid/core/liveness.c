@@ -8,6 +8,7 @@
 
 #include "core/claim.h"
 #include "core/owner.h"
+#include "core/side_health.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -148,6 +149,7 @@ void kmr_liveness_on_peer(struct kmr_step *step)
         kmr_step_log(step, text);
     }
     peer->unmanaged = event->peer.unmanaged;
+    kmr_side_health_on_peer(step, peer);
     check_boots(step);
 }
 

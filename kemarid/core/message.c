@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/owner_spare.h"
+#include "core/side_health.h"
 #include "core/text.h"
 
 /*
@@ -63,6 +64,8 @@ bool kmr_message_from_effect(const struct kmr_pair *pair,
 void kmr_message_status(const struct kmr_pair *pair, const char *voter,
                         struct kmr_pair_status *ret_status)
 {
+    enum kmr_reason_code code = kmr_pair_reason_code(pair);
+
     memset(ret_status, 0, sizeof(*ret_status));
     kmr_text_set(ret_status->vm, sizeof(ret_status->vm), pair->vm);
     ret_status->phase = (uint8_t)pair->phase;
@@ -73,7 +76,12 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     }
     kmr_text_set(ret_status->reason, sizeof(ret_status->reason),
                  kmr_pair_reason(pair));
-    ret_status->reason_code = (uint8_t)kmr_pair_reason_code(pair);
+    kmr_side_health_explain(pair, ret_status->reason, &code);
+    ret_status->reason_code = (uint8_t)code;
+    ret_status->side = kmr_side_health_report(pair);
+    ret_status->abstains = pair->side.sample.abstains;
+    kmr_text_set(ret_status->run_state, sizeof(ret_status->run_state),
+                 kmr_run_state_text(pair->fault.run));
     ret_status->record = pair->consensus.record;
     /* A node that is leaving the consensus no longer offers its vote. */
     if (!pair->leaving) {

@@ -6,6 +6,7 @@
 #include "core/owner.h"
 #include "core/owner_network.h"
 #include "core/placement.h"
+#include "core/side_health.h"
 
 /*
  * The time without a standby is about that of a round. A short round is taken
@@ -107,6 +108,9 @@ const char *kmr_move_rules_out(const struct kmr_pair *pair,
          !is_healthier_than_standby(pair, peer->color))) {
         return " reports hardware errors";
     }
+    if (peer->side.fault == KMR_SIDE_NO_VOTE) {
+        return kmr_side_fault_clause(peer->side.fault);
+    }
     if (kmr_move_is_pending(pair) && to[0] != '\0' &&
         !kmr_text_equal(to, peer->node)) {
         return " is not the requested node";
@@ -161,7 +165,8 @@ void kmr_move_update(struct kmr_step *step)
     uint64_t now_ms = step->event->now_ms;
 
     if (pair->phase != KMR_PHASE_PROTECTED ||
-        pair->network.move != KMR_NETWORK_MOVE_REFUSED) {
+        (pair->network.move != KMR_NETWORK_MOVE_REFUSED &&
+         !kmr_side_health_blocks_handover(pair))) {
         move->fit_ms = now_ms;
     }
     expire(step);
@@ -233,7 +238,8 @@ static bool may_give_up_standby(const struct kmr_pair *pair)
            !pair->handover_wanted && pair->retry_ms == 0 &&
            pair->claim == KMR_CLAIM_NONE && pair->command == KMR_COMMAND_NONE &&
            kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED) == KMR_BLOCKER_NONE &&
-           (replaces_primary(pair) ? !kmr_owner_network_blocks_handover(pair)
+           (replaces_primary(pair) ? !kmr_owner_network_blocks_handover(pair) &&
+                                         !kmr_side_health_blocks_handover(pair)
                                    : !kmr_placement_is_urgent(pair));
 }
 
@@ -269,6 +275,7 @@ static bool is_due(const struct kmr_step *step)
            spare->choice.stage == KMR_SPARE_FOLLOWING &&
            spare->round_seen_ms == step->event->now_ms &&
            pair->network.spare_move < KMR_NETWORK_MOVE_DEFERRED &&
+           kmr_owner_spare_peer(pair)->side.fault == KMR_SIDE_NONE &&
            (accepts_obstacle(pair) || is_close(spare));
 }
 
@@ -282,7 +289,8 @@ void kmr_move_reconcile(struct kmr_step *step)
     }
     if (spare->choice.stage == KMR_SPARE_SWITCHING) {
         if (spare->prepared && kmr_owner_spare_peer(pair) &&
-            !replaces_primary(pair)) {
+            !replaces_primary(pair) &&
+            kmr_side_health_peer_is_fit(step, spare->choice.node)) {
             give_up_standby(step);
         }
     } else if (!is_due(step)) {

@@ -8,6 +8,7 @@
 
 #include "core/claim.h"
 #include "core/owner_network.h"
+#include "core/side_health.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -170,11 +171,14 @@ void kmr_owner_hand_over(struct kmr_step *step, const char *reason)
     enum kmr_blocker blocker = kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED);
     bool network_blocks = kmr_owner_network_blocks_handover(pair);
 
-    if (network_blocks && pair->network.move == KMR_NETWORK_MOVE_REFUSED) {
-        return; /* kmr_pair_reason() reports the network fault. */
+    if ((network_blocks && pair->network.move == KMR_NETWORK_MOVE_REFUSED) ||
+        kmr_side_health_blocks_handover(pair)) {
+        return; /* The status reports the fault. */
     }
     if (network_blocks || pair->claim != KMR_CLAIM_NONE ||
-        pair->command != KMR_COMMAND_NONE) {
+        pair->command != KMR_COMMAND_NONE ||
+        (blocker == KMR_BLOCKER_NONE &&
+         kmr_side_health_defers_handover(step))) {
         /*
          * Defer the handover. The FROZEN message, which lets the standby
          * resume, is valid for only one generation of the record, so a pending

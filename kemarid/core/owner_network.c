@@ -7,6 +7,7 @@
 #include "core/owner_network.h"
 
 #include "core/claim.h"
+#include "core/side_health.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -55,16 +56,17 @@ bool kmr_owner_network_override(struct kmr_step *step)
     struct kmr_pair *pair = step->pair;
 
     /*
-     * The network must be the only obstacle: the standby is in sync, and the
-     * nodes could vote on a change of roles.
+     * The standby's network or health must be the only obstacle: it is in sync,
+     * and the nodes could vote on a change of roles.
      */
     if (pair->phase != KMR_PHASE_PROTECTED ||
-        !kmr_owner_network_blocks_handover(pair) ||
+        (!kmr_owner_network_blocks_handover(pair) &&
+         !kmr_side_health_defers_handover(step)) ||
         kmr_claim_blocker(pair, KMR_CLAIM_DEGRADED) != KMR_BLOCKER_NONE) {
         return false;
     }
     pair->network.overruled = true;
     kmr_step_log(step, "the guest has to leave this node: it is handed over "
-                       "although its standby may have no network");
+                       "although its standby may have no network or storage");
     return true;
 }

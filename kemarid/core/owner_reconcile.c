@@ -27,6 +27,7 @@
 #include "core/placement.h"
 #include "core/postcopy.h"
 #include "core/disk_reservation.h"
+#include "core/side_health.h"
 #include "core/step.h"
 #include "core/suspension.h"
 #include "core/text.h"
@@ -167,12 +168,14 @@ static void reconcile_in_sync(struct kmr_step *step)
 /*
  * Watches the standby. The first of these cases applies:
  * - The standby is dead: give it up.
+ * - The standby holds the guest's output up: likewise.
  * - The VM is non-promotable: its standby serves only a migration.
  * - The standby's heartbeats have stopped: poll the engine, from whose reply
  *   owner_engine.c decides whether to give the standby up.
  * - The guest should move, for a deferred request, for Pacemaker's demote or
  *   stop, or because only the standby's node has its network: hand it over,
- *   unless the network, a backoff, a claim or a command is in the way.
+ *   unless the network, the standby's health, a backoff, a claim or a command
+ *   is in the way.
  * - Otherwise, update the voters, and go on with any move (move.h).
  */
 static void reconcile_protected(struct kmr_step *step)
@@ -182,9 +185,13 @@ static void reconcile_protected(struct kmr_step *step)
     if (pair->retry_ms != 0 && step->event->now_ms >= pair->retry_ms) {
         pair->retry_ms = 0;
     }
+    kmr_side_health_expire_handover(step);
     if (pair->consensus.record.standby.dead) {
         pair->retry_ms = 0;
         kmr_owner_lost_standby(step, "the standby died");
+    } else if (kmr_side_health_standby_stalls(step)) {
+        pair->retry_ms = 0;
+        kmr_owner_lost_standby(step, "the standby's main loop is blocked");
     } else if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
     } else if (kmr_owner_standby_unreachable(pair)) {
@@ -195,7 +202,8 @@ static void reconcile_protected(struct kmr_step *step)
     } else if ((pair->handover_wanted || pair->demoted ||
                 pair->network.move == KMR_NETWORK_MOVE_WANTED) &&
                !kmr_owner_network_blocks_handover(pair) &&
-               pair->retry_ms == 0 && pair->claim == KMR_CLAIM_NONE &&
+               !kmr_side_health_blocks_handover(pair) && pair->retry_ms == 0 &&
+               pair->claim == KMR_CLAIM_NONE &&
                pair->command == KMR_COMMAND_NONE) {
         char reason[KMR_REASON_MAX] = "demoted by Pacemaker";
 
@@ -303,6 +311,10 @@ static void reconcile_handover(struct kmr_step *step)
         reason = "the standby died in the handover";
     } else if (!peer || !peer->up) {
         reason = "the standby's node died in the handover";
+    } else if (pair->phase == KMR_PHASE_HANDING_OVER &&
+               kmr_side_health_is_stuck(pair)) {
+        /* The delay is ours, and the standby is the guest's only way out. */
+        kmr_step_set_timeout(step, pair->timeouts.handover_ms);
     } else if (kmr_step_expired(step)) {
         reason = "the handover timed out";
     }

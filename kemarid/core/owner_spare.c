@@ -21,6 +21,15 @@ static bool is_chosen(const struct kmr_pair *pair, const char *id)
            kmr_text_equal(pair->spare.choice.id, id);
 }
 
+/* Returns true if the spare's node lacks what the guest would need there. */
+static bool is_unfit(const struct kmr_pair *pair)
+{
+    const struct kmr_peer *peer = kmr_pair_peer(pair, pair->spare.choice.node);
+
+    return pair->network.spare_move == KMR_NETWORK_MOVE_REFUSED ||
+           (peer && peer->side.fault != KMR_SIDE_NONE);
+}
+
 /* ---- The end of a spare ---- */
 
 static void forget(struct kmr_pair *pair)
@@ -119,8 +128,7 @@ static void on_query(struct kmr_step *step)
         spare->choice.stage = feed->state == KMR_FEED_COPYING
                                   ? KMR_SPARE_COPYING
                                   : KMR_SPARE_FOLLOWING;
-        if (advanced && (!spare->hurried || pair->network.spare_move !=
-                                                KMR_NETWORK_MOVE_REFUSED)) {
+        if (advanced && (!spare->hurried || !is_unfit(pair))) {
             spare->alive_ms = step->event->now_ms;
         }
     }
@@ -242,8 +250,7 @@ static void find_obstacle(struct kmr_pair *pair)
         spare->obstacle = spare->failures >= FAILURES_MAX ? KMR_OBSTACLE_FAILED
                                                           : KMR_OBSTACLE_NONE;
         reason = spare->failure;
-    } else if (spare->choice.stage != KMR_SPARE_NONE &&
-               pair->network.spare_move == KMR_NETWORK_MOVE_REFUSED) {
+    } else if (spare->choice.stage != KMR_SPARE_NONE && is_unfit(pair)) {
         reason = "the spare's node lacks the guest's network or storage";
     }
     kmr_text_set(spare->reason, KMR_REASON_MAX, reason ? reason : "");
@@ -352,10 +359,9 @@ static const char *why_failed(struct kmr_step *step)
     } else if (kmr_step_has_reached(step,
                                     spare->alive_ms +
                                         pair->timeouts.standby_ready_ms)) {
-        return pair->network.spare_move == KMR_NETWORK_MOVE_REFUSED
-                   ? "its node lacks the guest's network or storage"
-               : explained ? spare->feed.reason
-                           : "it makes no progress";
+        return is_unfit(pair) ? "its node lacks the guest's network or storage"
+               : explained    ? spare->feed.reason
+                              : "it makes no progress";
     }
     return why_gone(pair);
 }

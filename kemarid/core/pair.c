@@ -64,6 +64,7 @@ bool kmr_pair_hosts_standby(const struct kmr_pair *pair)
  */
 const char *kmr_pair_reason(const struct kmr_pair *pair)
 {
+    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
     bool healthy = pair->phase == KMR_PHASE_PROTECTED ||
                    pair->phase == KMR_PHASE_SYNCHRONIZED;
 
@@ -86,6 +87,10 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     }
     if (pair->network.reason[0] != '\0' && pair->phase == KMR_PHASE_PROTECTED) {
         return pair->network.reason;
+    }
+    if (pair->demoted && pair->phase == KMR_PHASE_PROTECTED && standby &&
+        standby->side.fault != KMR_SIDE_NONE) {
+        return "the standby cannot use its storage, or cannot vote";
     }
     if (pair->phase == KMR_PHASE_BOOTING &&
         pair->reason_code == KMR_REASON_OTHER) {

@@ -33,6 +33,7 @@
 #include "core/pair_timing.h"
 #include "core/phase.h"
 #include "core/reason.h"
+#include "core/side_state.h"
 #include "core/timeouts.h"
 #include "core/unprotected.h"
 
@@ -80,8 +81,10 @@ struct kmr_peer {
     bool was_started;            /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;
-    uint64_t avoid_until_ms;    /* the backoff after a failed standby */
-    struct kmr_replica replica; /* all zero unless the node is present */
+    struct kmr_side_report side;
+    uint64_t answered, passed_ms; /* our last request that it answered; when */
+    uint64_t avoid_until_ms;      /* the backoff after a failed standby */
+    struct kmr_replica replica;   /* all zero unless the node is present */
 };
 
 struct kmr_pair {
@@ -183,6 +186,7 @@ struct kmr_pair {
     } network;
 
     struct kmr_disks disks;
+    struct kmr_side side;
 
     struct kmr_unprotected unprotected;
 

@@ -29,6 +29,7 @@
 #include "core/postcopy.h"
 #include "core/promote.h"
 #include "core/replica_lifecycle.h"
+#include "core/side_health.h"
 #include "core/spare.h"
 #include "core/standby.h"
 #include "core/step.h"
@@ -142,6 +143,7 @@ static void on_reaped(struct kmr_step *step)
     pair->postcopy = (struct kmr_postcopy){ 0 };
     kmr_owner_cancel_migration(step, reason);
     kmr_guest_fault_reset(pair);
+    kmr_side_health_reset(pair);
     pair->disks.inspect = true; /* The images may have changed. */
     pair->command = KMR_COMMAND_NONE;
     /* Claims end with their QEMU, except the one that records its stop. */
@@ -407,6 +409,12 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_NETWORK:
         kmr_owner_network_update(step);
+        break;
+    case KMR_EVENT_SAMPLE:
+        kmr_side_health_on_sample(step);
+        break;
+    case KMR_EVENT_PROBED:
+        kmr_side_health_on_probed(step);
         break;
     case KMR_EVENT_FENCED:
         kmr_liveness_on_fenced(step);

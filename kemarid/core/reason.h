@@ -39,7 +39,9 @@
     /* The storage of an image does not answer the guest's node. */         \
     X(STORAGE, "storage")                                                   \
     /* It does not answer the standby's node. */                            \
-    X(STANDBY_STORAGE, "standby-storage")
+    X(STANDBY_STORAGE, "standby-storage")                                   \
+    /* The guest sleeps, or somebody has paused it. */                      \
+    X(GUEST_PAUSED, "guest-paused")
 
 enum kmr_reason_code {
 #define X(name, text) KMR_REASON_##name,

@@ -11,6 +11,7 @@
 #include "core/claim.h"
 #include "core/disks.h"
 #include "core/postcopy.h"
+#include "core/side_health.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -267,7 +268,10 @@ void kmr_standby_become_owner(struct kmr_step *step)
                         "the cluster chose this QEMU as the new primary");
 }
 
-/* Returns why the standby should claim a takeover now, or NULL. */
+/*
+ * Returns why the standby should claim a takeover now, or NULL. While the
+ * primary may still serve the guest, only a healthy standby does so.
+ */
 static const char *takeover_reason(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -285,7 +289,9 @@ static const char *takeover_reason(struct kmr_step *step)
     if (owner->frozen) {
         return "the primary has handed over";
     }
-    if (pair->takeover_requested) {
+    /* A refused request must not move the guest hours later. */
+    pair->takeover_requested &= pair->side.fault == KMR_SIDE_NONE;
+    if (pair->takeover_requested && kmr_side_health_is_fit(step)) {
         return "a takeover was requested";
     }
     if (kmr_disks_owner_unreachable(step)) {
@@ -294,7 +300,7 @@ static const char *takeover_reason(struct kmr_step *step)
     /* While the stream is alive, so is the guest. Corosync on the owner's node
      * may just be restarting for an update. */
     if (pair->phase != KMR_PHASE_PRIMARY_LOST) {
-        return NULL;
+        return kmr_side_health_primary_stalls(step);
     }
     /* `synced` means that all responsive kemarids have sent their status. */
     if (pair->synced && peer && !peer->up) {
@@ -302,7 +308,11 @@ static const char *takeover_reason(struct kmr_step *step)
     }
     /* The owner has had its head start to continue without this standby. */
     if (step->event->now_ms >= due_ms) {
-        return "the primary sends no checkpoints";
+        pair->deadline_ms = 0;
+        return (peer && peer->reachability == KMR_REACH_LOST) ||
+                       kmr_side_health_has_been_fit(step)
+                   ? "the primary sends no checkpoints"
+                   : NULL;
     }
     pair->deadline_ms = due_ms;
     return NULL;

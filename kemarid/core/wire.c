@@ -273,6 +273,25 @@ static void walk_replica(struct walk *walk, struct kmr_replica *object)
     end_part(walk, part);
 }
 
+static void walk_side(struct walk *walk, struct kmr_pair_status *pair)
+{
+    if (walk->version >= KMR_WIRE_PROBES) {
+        walk_u8(walk, &pair->side.fault);
+        walk_bool(walk, &pair->side.probes);
+        walk_u64(walk, &pair->side.request);
+        walk_u64(walk, &pair->side.answered);
+        walk_text(walk, pair->run_state, sizeof(pair->run_state));
+    } else if (!walk->out) {
+        /* An older version tells two of the faults in other members. */
+        bool storage = pair->reason_code == KMR_REASON_STORAGE ||
+                       pair->reason_code == KMR_REASON_STANDBY_STORAGE;
+
+        pair->side.fault = storage          ? KMR_SIDE_STORAGE
+                           : pair->abstains ? KMR_SIDE_NO_VOTE
+                                            : KMR_SIDE_NONE;
+    }
+}
+
 static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
 {
     size_t part = begin_part(walk);
@@ -332,6 +351,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
         walk_text(walk, pair->resource, sizeof(pair->resource));
         walk_bool(walk, &pair->abstains);
     }
+    walk_side(walk, pair);
     end_part(walk, part);
 }
 

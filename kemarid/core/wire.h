@@ -38,6 +38,7 @@
 #define KMR_WIRE_OLDEST 18  /* the version of Kemari 0.1 */
 #define KMR_WIRE_SECURE 19  /* the first with challenges and encryption */
 #define KMR_WIRE_SPARES 19  /* the first with spares */
+#define KMR_WIRE_PROBES 20  /* the first with the health of the sides */
 #define KMR_WIRE_VERSION 20
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
@@ -178,6 +179,8 @@ struct kmr_pair_status {
     struct kmr_network_report spare_network; /* the owner's, toward the spare */
     char resource[KMR_RESOURCE_MAX];         /* its ID in Pacemaker, or "" */
     bool abstains; /* It cannot write its state file. */
+    struct kmr_side_report side;
+    char run_state[24]; /* of its guest (KMR_RUN_STATES), or "" */
 };
 
 /* A decoded message. walk_body() in wire.c shows the members of each type. */

@@ -112,7 +112,7 @@ static void move_vm(const struct request *req, enum kmr_msg_type type,
     kmr_status_evaluate_network(&view, &network);
     /*
      * A move needs quorum, and a standby that is in the ownership record
-     * (PAIRED) and has its storage. A handover is also refused if the guest
+     * (PAIRED) and is healthy. A handover is also refused if the guest
      * would lose its network. The request is broadcast, since the QEMUs may be
      * on other nodes.
      */
@@ -129,9 +129,7 @@ static void move_vm(const struct request *req, enum kmr_msg_type type,
                                         view.node, view.best->reason_code,
                                         view.best->reason, text, sizeof(text));
         reply(req, 1, text);
-    } else if (view.standby &&
-               view.standby->reason_code == KMR_REASON_STANDBY_STORAGE) {
-        snprintf(text, sizeof(text), "not moved: %s", view.standby->reason);
+    } else if (kmr_status_refuses_move(&view, text, sizeof(text))) {
         reply(req, 1, text);
     } else if (type == KMR_MSG_HANDOVER &&
                network.move == KMR_NETWORK_MOVE_REFUSED) {

@@ -12,6 +12,7 @@
  *
  * Safety rule R3 is defined in docs/design/ownership.md.
  */
+#include "core/side_health.h"
 #include "daemon/dispatch.h"
 
 #include <assert.h>
@@ -50,6 +51,7 @@
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
 #include "daemon/self_fence.h"
+#include "daemon/side_watch.h"
 #include "daemon/standby_invite.h"
 #include "daemon/standby_queue.h"
 #include "daemon/status.h"
@@ -135,6 +137,9 @@ static void execute_effect(struct kmr_vm *vm, const struct kmr_effect *effect)
         break;
     case KMR_EFFECT_STORE:
         kmr_local_replica_submit(vm);
+        break;
+    case KMR_EFFECT_PROBE:
+        kmr_side_watch_probe(vm, effect->tag);
         break;
     case KMR_EFFECT_INVITE:
         kmr_standby_invite_send(vm, effect);
@@ -290,6 +295,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     bool suspended = vm->pair.suspended_until_ms != 0;
     uint64_t generation = vm->pair.consensus.record.generation;
     uint64_t spare_digest = kmr_message_spare_digest(&vm->pair);
+    uint64_t side_digest = kmr_side_health_digest(&vm->pair);
     enum kmr_feed_state feed_state = vm->pair.spare.feed.state;
     unsigned spare_failures = vm->pair.spare.failures;
     uint64_t start_us = kmr_now_us();
@@ -300,6 +306,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     if (event->type == KMR_EVENT_REAPED) {
         kmr_engine_driver_reset(vm);
         kmr_guest_watch_reset(vm);
+        kmr_side_watch_reset(vm);
         kmr_standby_invite_cancel(vm);
     }
     /* 2. Run the state machine, which has no clock or UUID source itself. */
@@ -343,6 +350,10 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
         spare_digest != kmr_message_spare_digest(&vm->pair) ||
         draining != (vm->pair.drain_ms != 0)) {
         kmr_status_schedule(vm->daemon);
+    }
+    if (side_digest != kmr_side_health_digest(&vm->pair)) {
+        kmr_status_schedule(vm->daemon);
+        kmr_host_health_schedule(vm->daemon);
     }
     kmr_node_attrs_schedule(vm, vm->pair.phase != phase);
     if (vm->pair.phase != phase ||
@@ -404,6 +415,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_status_attach(vm);
     kmr_storage_fence_attach(vm);
     kmr_storage_watch_attach(vm);
+    kmr_side_watch_attach(vm);
 }
 
 static void detach_modules(struct kmr_vm *vm)
@@ -427,6 +439,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_standby_invite_detach(vm);
     kmr_status_detach(vm);
     kmr_storage_fence_detach(vm);
+    kmr_side_watch_detach(vm);
     kmr_storage_watch_detach(vm);
     kmr_timer_stop(&vm->dispatch->tick);
     g_clear_pointer(&vm->dispatch, g_free);

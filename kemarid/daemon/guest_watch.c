@@ -62,7 +62,7 @@ static enum kmr_run_state parse_run_state(const char *status)
             return (enum kmr_run_state)i;
         }
     }
-    return KMR_RUN_PAUSED; /* for example a handover */
+    return KMR_RUN_PAUSED; /* for example by a debugger */
 }
 
 static void on_resumed(const struct kmr_virt_reply *reply, void *user)
@@ -89,6 +89,18 @@ static bool awaits_start(struct kmr_vm *vm, const char *status)
                               KMR_COMMAND_TIMEOUT_MS, on_resumed);
     }
     return true;
+}
+
+static void announce_sleep(struct kmr_vm *vm, enum kmr_run_state state)
+{
+    if (state == KMR_RUN_SUSPENDED ||
+        (state == KMR_RUN_RUNNING && vm->pair.fault.run == KMR_RUN_SUSPENDED)) {
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "guest",
+                            kmr_run_state_text(state),
+                            state == KMR_RUN_SUSPENDED
+                                ? "the guest sleeps (suspend to RAM)"
+                                : "the guest has woken up");
+    }
 }
 
 /*
@@ -134,6 +146,7 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
         kmr_guest_agent_poll(&guest->agent, vm->pair.vm);
     }
     if (event.guest.state != vm->pair.fault.run) {
+        announce_sleep(vm, event.guest.state);
         kmr_vm_step(vm, &event);
     }
 }

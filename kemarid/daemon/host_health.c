@@ -152,10 +152,12 @@ static void summarize_pair(const struct kmr_vm *vm,
             kmr_pair_hosts_standby(pair) || pair->phase == KMR_PHASE_SPARE,
         .nonpromotable = pair->nonpromotable,
         .no_network = pair->network.move == KMR_NETWORK_MOVE_REFUSED,
+        .sick = paired && peer && peer->side.fault != KMR_SIDE_NONE,
         /* A move can start if no vote is in progress. */
         .ready =
             pair->phase == KMR_PHASE_PROTECTED && pair->claim == KMR_CLAIM_NONE,
-        .busy = pair->phase == KMR_PHASE_HANDING_OVER ||
+        .busy = pair->handover_wanted ||
+                pair->phase == KMR_PHASE_HANDING_OVER ||
                 pair->phase == KMR_PHASE_HANDED_OVER,
     };
 }

@@ -170,7 +170,6 @@ static enum kmr_network_move judge_spare(const struct kmr_vm *vm,
 
     kmr_network_evaluate(&vm->network->spare_session.report, "",
                          spare ? &spare->network : NULL, "", &verdict);
-    kmr_status_require_storage(spare, &verdict);
     return verdict.move;
 }
 
@@ -188,8 +187,6 @@ static void notify_pair(struct kmr_vm *vm,
     kmr_network_evaluate(&vm->network->session.report, pair->node, peer,
                          pair->peer_node, &verdict);
     report_change(vm, &verdict);
-    kmr_status_require_storage(kmr_status_of_instance(vm, pair->peer),
-                               &verdict);
     event.network.spare_move = judge_spare(vm, spare);
     /*
      * `move` says whether a handover is refused, allowed or wanted. It is

@@ -53,8 +53,8 @@ static void finish(struct kmr_pending_request *request, int code,
 
 /*
  * Explains why an operator's move has not completed. If the standby is waiting
- * to take over, its reason is more useful than the owner's (`best`). Always
- * returns KMR_OCF_PENDING.
+ * to take over, its reason is more useful than the owner's (`best`). Returns
+ * KMR_OCF_PENDING, unless the core has given the move up.
  */
 static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
 {
@@ -62,6 +62,11 @@ static int why_not_moved(struct kmr_vm *vm, char *ret_reason)
     const char *reason;
 
     kmr_status_get_view(vm, &view);
+    if (vm->pair.consensus.record.mode == KMR_MODE_PAIRED &&
+        view.state == KMR_VM_STATE_PROTECTED &&
+        kmr_status_refuses_move(&view, ret_reason, KMR_REASON_MAX)) {
+        return KMR_OCF_ERR_GENERIC;
+    }
     reason = view.standby && view.standby->reason_code == KMR_REASON_BLOCKED
                  ? view.standby->reason
                  : view.best->reason;

@@ -150,6 +150,8 @@ static void on_event(const char *name, const char *data, void *user)
         { "GUEST_PANICKED", on_panicked },
         { "STOP", on_run_state },
         { "RESUME", on_run_state },
+        { "SUSPEND", on_run_state },
+        { "WAKEUP", on_run_state },
     };
     struct kmr_vm *vm = user;
 

@@ -33,8 +33,6 @@
 #include "daemon/persist.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/replica_mismatch.h"
-#include "daemon/storage_watch.h"
-#include "hypervisor/qmp_client.h"
 #include "hypervisor/smc.h"
 
 #define COALESCE_MS 5u /* Changes within this time share a message. */
@@ -238,40 +236,12 @@ bool kmr_status_get_stream(const struct kmr_vm *vm,
     return true;
 }
 
-/*
- * Reports hung storage, or else a hung QEMU. Either replaces each reason that
- * does not itself stop the guest.
- */
-static void add_hang(const struct kmr_vm *vm, struct kmr_pair_status *status)
-{
-    const char *fault = kmr_storage_watch_fault(vm);
-    bool stops_guest = status->reason_code == KMR_REASON_BLOCKED ||
-                       status->reason_code == KMR_REASON_GUEST_FAULT ||
-                       status->reason_code == KMR_REASON_POSTCOPY ||
-                       status->reason_code == KMR_REASON_POSTCOPY_PAUSED;
-
-    /* overdue_fencing.c has to learn why a killed QEMU does not exit. */
-    if (*fault && (!stops_guest || vm->pair.phase == KMR_PHASE_KILLING)) {
-        kmr_text_set(status->reason, sizeof(status->reason), fault);
-        status->reason_code = kmr_pair_owns(&vm->pair)
-                                  ? KMR_REASON_STORAGE
-                                  : KMR_REASON_STANDBY_STORAGE;
-    } else if (!stops_guest && kmr_pair_owns(&vm->pair) &&
-               kmr_qmp_client_is_silent(vm->monitor)) {
-        kmr_text_set(status->reason, sizeof(status->reason),
-                     "QEMU does not answer");
-        status->reason_code = KMR_REASON_GUEST_FAULT;
-    }
-}
-
 static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
 {
     struct kmr_status *status = vm->status;
     const struct kmr_pair *pair = &vm->pair;
 
     kmr_message_status(pair, kmr_persist_voter_id(vm), ret);
-    add_hang(vm, ret);
-    ret->abstains = kmr_storage_watch_abstains(vm);
     strcpy(ret->resource, vm->resource);
     ret->since_us = kmr_persist_since_us(vm);
     ret->suspended_s = kmr_suspension_left_s(pair, kmr_now_ms());
@@ -404,13 +374,22 @@ void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret)
     }
 }
 
-void kmr_status_require_storage(const struct kmr_pair_status *standby,
-                                struct kmr_network_verdict *verdict)
+bool kmr_status_refuses_move(const struct kmr_status_view *view, char *ret_text,
+                             size_t size)
 {
-    if (standby && standby->reason_code == KMR_REASON_STANDBY_STORAGE) {
-        verdict->move = KMR_NETWORK_MOVE_REFUSED;
-        kmr_text_set(verdict->reason, sizeof(verdict->reason), standby->reason);
+    const struct kmr_pair_status *standby = view->standby;
+
+    if (!standby || standby->side.fault == KMR_SIDE_NONE) {
+        return false;
     }
+    if (standby->reason_code == KMR_REASON_STANDBY_STORAGE) {
+        snprintf(ret_text, size, "not moved: %s", standby->reason);
+    } else {
+        snprintf(ret_text, size, "not moved: %s%s; see kemarictl status %s",
+                 view->standby_node, kmr_side_fault_clause(standby->side.fault),
+                 standby->vm);
+    }
+    return true;
 }
 
 void kmr_status_evaluate_network(const struct kmr_status_view *view,

@@ -101,9 +101,9 @@ const char *kmr_status_spare_state(const struct kmr_spare_status *spare);
 /* Merges the reports of all nodes that are online into `ret`. */
 void kmr_status_get_view(struct kmr_vm *vm, struct kmr_status_view *ret);
 
-/* Also refuses a planned move if `standby`, which may be NULL, lacks a disk. */
-void kmr_status_require_storage(const struct kmr_pair_status *standby,
-                                struct kmr_network_verdict *verdict);
+/* Returns true, and why, if the standby is too sick for a planned move. */
+bool kmr_status_refuses_move(const struct kmr_status_view *view, char *ret_text,
+                             size_t size);
 
 /* Compares the guest's network on the owner's and the standby's node. */
 void kmr_status_evaluate_network(const struct kmr_status_view *view,

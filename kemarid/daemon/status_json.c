@@ -118,10 +118,14 @@ static json_t *instance_json(const struct kmr_vm *vm, const char *node,
         outdated |=
             binary->release < kmr_group_newest_release(&vm->daemon->group);
     }
-    return json_pack("{s:o, s:o, s:o, s:b, s:b}", "node", kmr_json_text(node),
-                     "instance", kmr_json_text(report->instance), "qemu",
-                     version, "replaced", binary->replaced, "outdated",
-                     outdated);
+    return json_pack("{s:o, s:o, s:o, s:b, s:b, s:s, s:o}", "node",
+                     kmr_json_text(node), "instance",
+                     kmr_json_text(report->instance), "qemu", version,
+                     "replaced", binary->replaced, "outdated", outdated,
+                     "health", kmr_side_fault_text(report->side.fault),
+                     "run_state",
+                     report->run_state[0] ? kmr_json_text(report->run_state)
+                                          : json_null());
 }
 
 /* The owner may know a spare whose node does not report, and the other way. */

@@ -9,6 +9,7 @@
 #include <glib.h>
 #include <qb/qblog.h>
 
+#include "common/clock.h"
 #include "common/loop.h"
 #include "common/proc.h"
 #include "daemon/broadcast.h"
@@ -18,15 +19,17 @@
 #include "storage/pathprobe.h"
 #include "storage/shareddisk.h"
 
-#define INTERVAL_MS 2000u
+#define INTERVAL_MS 1000u
 #define SWTPM_EXIT_MS 1000u /* A healthy swtpm exits with its QEMU. */
 
 struct kmr_storage_watch {
     struct kmr_timer timer;
     struct kmr_live_domain live;
-    GHashTable *polls;  /* path -> struct kmr_filepoll */
-    pid_t polled_qemu;  /* the QEMU for which those polls began */
-    GHashTable *probes; /* volume -> struct kmr_pathprobe */
+    GHashTable *probes; /* file or volume -> struct kmr_pathprobe */
+    pid_t probed_qemu;  /* the QEMU for which those probes began */
+    uint64_t slow_ms;   /* when a disk last had a request that took long */
+    uint64_t since_us;  /* the time of the request that `passed` answers */
+    void (*passed)(struct kmr_vm *vm);
     char fault[KMR_REASON_MAX];
     unsigned swtpm_stopped_ms;
     struct kmr_proc orphan; /* the swtpm of the last QEMU */
@@ -34,31 +37,9 @@ struct kmr_storage_watch {
     bool abstains;
 };
 
-static gboolean is_unused(void *path, G_GNUC_UNUSED void *poll, void *files)
-{
-    return !files || !g_strv_contains(files, path);
-}
+static void on_test_done(void *data);
 
-/* Returns the first file that is unreachable, or NULL. */
-static const char *poll_files(GHashTable *polls, char **files)
-{
-    const char *unreachable = NULL;
-
-    g_hash_table_foreach_remove(polls, is_unused, files);
-    for (char **path = files; path && *path; path++) {
-        struct kmr_filepoll *poll = g_hash_table_lookup(polls, *path);
-
-        if (!poll) {
-            poll = kmr_filepoll_new(*path, (struct kmr_imagestat){ 0 });
-            g_hash_table_insert(polls, g_strdup(*path), poll);
-        }
-        kmr_filepoll_next(poll);
-        if (!unreachable && kmr_filepoll_is_unreachable(poll)) {
-            unreachable = *path;
-        }
-    }
-    return unreachable;
-}
+static struct kmr_pathprobe_listener listener = { .done = on_test_done };
 
 static bool may_probe(const struct kmr_pair *pair, const char *volume)
 {
@@ -70,36 +51,53 @@ static bool may_probe(const struct kmr_pair *pair, const char *volume)
 
     /* A guest's I/O can go on while its server accepts no new connection. */
     if (!g_path_is_absolute(volume)) {
-        return kmr_pair_hosts_standby(pair) || pair->phase == KMR_PHASE_SPARE;
+        return kmr_pair_hosts_standby(pair) || pair->phase == KMR_PHASE_SPARE ||
+               pair->phase == KMR_PHASE_PRIMARY_LOST;
     }
     /* The kernel's RBD client takes the writer's lock even for a read. */
     return is_writer || kmr_shareddisk_find(volume, NULL, &device) != 0 ||
            strcmp(device.what, KMR_SHAREDDISK_RBD) != 0;
 }
 
-/* Returns a volume that is unreachable, or NULL. */
-static const char *probe_volumes(const struct kmr_vm *vm)
+static gboolean is_unused(void *target, G_GNUC_UNUSED void *probe,
+                          void *targets)
 {
-    GHashTable *probes = vm->storage->probes;
-    char **volumes =
-        vm->pair.consensus.record.replicated ? NULL : vm->storage->live.volumes;
-    const char *unreachable = NULL;
+    return !g_ptr_array_find_with_equal_func(targets, target, g_str_equal,
+                                             NULL);
+}
 
-    g_hash_table_foreach_remove(probes, is_unused, volumes);
-    for (char **volume = volumes; volume && *volume; volume++) {
-        if (!may_probe(&vm->pair, *volume)) {
-            g_hash_table_remove(probes, *volume);
-            continue;
-        }
-        if (!g_hash_table_contains(probes, *volume)) {
-            g_hash_table_insert(probes, g_strdup(*volume),
-                                kmr_pathprobe_new(*volume));
-        }
-        if (!kmr_pathprobe_poll(g_hash_table_lookup(probes, *volume))) {
-            unreachable = *volume;
+static gboolean has_no_hung_thread(G_GNUC_UNUSED void *target, void *probe,
+                                   G_GNUC_UNUSED void *unused)
+{
+    return kmr_pathprobe_state(probe) != KMR_PATHPROBE_HANGS;
+}
+
+/* Returns the files and volumes to probe. The strings belong to `live`. */
+static GPtrArray *list_targets(const struct kmr_vm *vm)
+{
+    const struct kmr_live_domain *live = &vm->storage->live;
+    GPtrArray *targets = g_ptr_array_new();
+
+    for (char **file = live->files; file && *file; file++) {
+        g_ptr_array_add(targets, *file);
+    }
+    for (char **volume = live->volumes; volume && *volume; volume++) {
+        if (may_probe(&vm->pair, *volume)) {
+            g_ptr_array_add(targets, *volume);
         }
     }
-    return unreachable;
+    return targets;
+}
+
+static bool is_unreachable(const struct kmr_storage_watch *watch,
+                           const struct kmr_pathprobe *probe)
+{
+    /* Behind the guest's queue, only QEMU can tell a slow disk from a hang. */
+    bool is_queued = watch->slow_ms != 0 &&
+                     kmr_now_ms() < watch->slow_ms + KMR_FILEPOLL_TIMEOUT_MS;
+
+    return kmr_pathprobe_state(probe) == KMR_PATHPROBE_FAILS ||
+           (kmr_pathprobe_state(probe) == KMR_PATHPROBE_HANGS && !is_queued);
 }
 
 static void announce(struct kmr_vm *vm, bool is_fault, const char *text)
@@ -231,6 +229,68 @@ void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm)
     }
 }
 
+static void poll_targets(struct kmr_vm *vm)
+{
+    struct kmr_storage_watch *watch = vm->storage;
+    g_autoptr(GPtrArray) targets = list_targets(vm);
+    const char *unreachable = NULL;
+    bool passed = true;
+
+    g_hash_table_foreach_remove(watch->probes, is_unused, targets);
+    for (unsigned i = 0; i < targets->len; i++) {
+        const char *target = targets->pdata[i];
+        struct kmr_pathprobe *probe =
+            g_hash_table_lookup(watch->probes, target);
+
+        if (!probe) {
+            /* Only the server of reserved disks surely serves another client. */
+            probe =
+                kmr_pathprobe_new(target, vm->pair.consensus.record.reserved,
+                                  &listener);
+            g_hash_table_insert(watch->probes, g_strdup(target), probe);
+        }
+        passed &= kmr_pathprobe_poll(probe, watch->since_us);
+        if (!unreachable && is_unreachable(watch, probe)) {
+            unreachable = target;
+        }
+    }
+    report(vm, unreachable);
+    if (passed && watch->since_us != 0) {
+        watch->since_us = 0;
+        watch->passed(vm);
+    }
+}
+
+static void update(struct kmr_vm *vm)
+{
+    struct kmr_storage_watch *watch = vm->storage;
+
+    kmr_live_domain_update(&watch->live, vm->pair.vm);
+    /*
+     * libvirt has reached the files of a new QEMU, so a probe that still hangs
+     * is on a detached mount. A failed start keeps such probes, or each attempt
+     * would add hung threads.
+     */
+    if (watch->probed_qemu != watch->live.qemu) {
+        watch->probed_qemu = watch->live.qemu;
+        g_hash_table_remove_all(watch->probes);
+    }
+    poll_targets(vm);
+}
+
+static void on_test_done(void *data)
+{
+    struct kmr_daemon *daemon = data;
+
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
+
+        if (vm->storage->since_us != 0 && kmr_phase_has_qemu(vm->pair.phase)) {
+            poll_targets(vm);
+        }
+    }
+}
+
 static void on_timer(void *data)
 {
     struct kmr_vm *vm = data;
@@ -238,34 +298,30 @@ static void on_timer(void *data)
 
     kmr_timer_start(&watch->timer, INTERVAL_MS, on_timer, vm);
     if (kmr_phase_has_qemu(vm->pair.phase)) {
-        const char *file;
-
-        kmr_live_domain_update(&watch->live, vm->pair.vm);
+        update(vm);
         poll_swtpm(vm);
-        /*
-         * libvirt has reached the files of a new QEMU, so a poll that still
-         * hangs is on a detached mount. A failed start keeps the polls, or each
-         * attempt would add hung threads.
-         */
-        if (watch->polled_qemu != watch->live.qemu) {
-            watch->polled_qemu = watch->live.qemu;
-            g_hash_table_remove_all(watch->polls);
-        }
-        file = poll_files(watch->polls, watch->live.files);
-        report(vm, file ? file : probe_volumes(vm));
     } else {
-        g_hash_table_remove_all(watch->probes);
+        watch->since_us = watch->slow_ms = 0;
+        g_hash_table_foreach_remove(watch->probes, has_no_hung_thread, NULL);
     }
+}
+
+void kmr_storage_watch_probe(struct kmr_vm *vm,
+                             void (*passed)(struct kmr_vm *vm))
+{
+    vm->storage->since_us = kmr_now_us();
+    vm->storage->passed = passed;
+    update(vm);
+}
+
+void kmr_storage_watch_on_slow_disk(struct kmr_vm *vm)
+{
+    vm->storage->slow_ms = kmr_now_ms();
 }
 
 const char *kmr_storage_watch_fault(const struct kmr_vm *vm)
 {
     return kmr_phase_has_qemu(vm->pair.phase) ? vm->storage->fault : "";
-}
-
-static void free_poll(void *poll)
-{
-    kmr_filepoll_free(poll);
 }
 
 static void free_probe(void *probe)
@@ -275,9 +331,8 @@ static void free_probe(void *probe)
 
 void kmr_storage_watch_attach(struct kmr_vm *vm)
 {
+    listener.user = vm->daemon;
     vm->storage = g_new0(struct kmr_storage_watch, 1);
-    vm->storage->polls =
-        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, free_poll);
     vm->storage->probes =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, free_probe);
     kmr_timer_start(&vm->storage->timer, INTERVAL_MS, on_timer, vm);
@@ -287,7 +342,6 @@ void kmr_storage_watch_detach(struct kmr_vm *vm)
 {
     kmr_timer_stop(&vm->storage->timer);
     kmr_timer_stop(&vm->storage->orphan_timer);
-    g_hash_table_destroy(vm->storage->polls);
     g_hash_table_destroy(vm->storage->probes);
     kmr_live_domain_clear(&vm->storage->live);
     g_clear_pointer(&vm->storage, g_free);

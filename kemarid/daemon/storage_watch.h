@@ -3,7 +3,7 @@
 #define KMR_DAEMON_STORAGE_WATCH_H
 
 /*
- * Notices that the file system of an image or a shared block device hangs, or
+ * Notices that the file system of an image or a block device hangs, or
  * that a standby has lost its path to a server. QEMU reports no error then: a
  * guest's requests just wait, and a standby makes none.
  *
@@ -28,12 +28,19 @@ void kmr_storage_watch_detach(struct kmr_vm *vm);
  */
 void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm);
 
+/* Tests all storage of the local QEMU anew, and calls `passed` once it works. */
+void kmr_storage_watch_probe(struct kmr_vm *vm,
+                             void (*passed)(struct kmr_vm *vm));
+
+/* Notes that QEMU has requests that take long, behind which a probe may wait. */
+void kmr_storage_watch_on_slow_disk(struct kmr_vm *vm);
+
 /* Says which storage of the local QEMU is unreachable, or returns "". */
 const char *kmr_storage_watch_fault(const struct kmr_vm *vm);
 
 /*
  * Returns true if this node cannot vote, because the state file's writes fail
- * or hang. This is only for the status: the node remains a voter.
+ * or hang. The node remains a voter.
  */
 bool kmr_storage_watch_abstains(const struct kmr_vm *vm);
 

@@ -76,6 +76,7 @@ struct kmr_vm {
     struct kmr_persist *persist;
     struct kmr_qemu *qemu;
     struct kmr_qemu_binary *binary;
+    struct kmr_side_watch *side;
     struct kmr_standby_invite_state *invite;
     struct kmr_status *status;
     struct kmr_storage_fence *storage_fence;

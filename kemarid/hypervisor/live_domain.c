@@ -67,9 +67,12 @@ static void append_server(GString *uris, const char *protocol,
 {
     g_autofree char *name = kmr_xml_text(kmr_xml_find(host, "@name"));
     g_autofree char *port = kmr_xml_text(kmr_xml_find(host, "@port"));
-    g_autofree char *uri =
-        g_uri_join(G_URI_FLAGS_NONE, protocol, NULL, name,
-                   port ? atoi(port) : default_port, "", NULL, NULL);
+    g_autofree char *export =
+        kmr_xml_text(kmr_xml_find(host, "../@name[../@protocol='nbd']"));
+    g_autofree char *path = export ? g_strconcat("/", export, NULL) : NULL;
+    g_autofree char *uri = g_uri_join(G_URI_FLAGS_NONE, protocol, NULL, name,
+                                      port ? atoi(port) : default_port,
+                                      path ? path : "", NULL, NULL);
 
     g_string_append_printf(uris, "%s%s", uris->len ? " " : "", uri);
 }

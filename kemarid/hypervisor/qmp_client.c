@@ -42,7 +42,6 @@ struct kmr_qmp_client {
     pid_t pid;               /* QEMU's pid, or 0 if unknown */
     struct kmr_watch socket; /* active while connected */
     bool greeted;
-    bool silent;
     int major, minor, micro; /* QEMU's version, from its greeting */
     struct kmr_timer retry;
     unsigned retry_ms;
@@ -104,7 +103,6 @@ static void complete_command(void *data)
         reply.err = -ETIMEDOUT;
         reply.error = command->text ? "no connection to QEMU's monitor"
                                     : "QEMU does not answer";
-        command->client->silent |= reply.maybe;
     }
     g_queue_remove(&command->client->commands, command);
     if (command->cb) {
@@ -197,7 +195,6 @@ static bool handle_message(struct kmr_qmp_client *client, const char *text)
     json_auto_t *message = json_loads(text, 0, NULL);
     const char *event = json_string_value(json_object_get(message, "event"));
 
-    client->silent = false;
     if (event) {
         g_autofree char *data =
             json_dumps(json_object_get(message, "data"), JSON_COMPACT);
@@ -310,11 +307,6 @@ void kmr_qmp_client_version(const struct kmr_qmp_client *client,
 {
     *ret_release = KMR_RELEASE((uint8_t)client->major, (uint8_t)client->minor);
     *ret_micro = (uint8_t)client->micro;
-}
-
-bool kmr_qmp_client_is_silent(const struct kmr_qmp_client *client)
-{
-    return client && client->silent;
 }
 
 void kmr_qmp_client_drain(struct kmr_qmp_client *client)

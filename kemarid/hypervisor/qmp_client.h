@@ -81,12 +81,6 @@ int kmr_qmp_client_send_fd(struct kmr_qmp_client *client, const char *command,
 void kmr_qmp_client_version(const struct kmr_qmp_client *client,
                             uint16_t *ret_release, uint8_t *ret_micro);
 
-/*
- * Returns true if a command was sent and has timed out, and QEMU has sent
- * nothing since. NULL is allowed.
- */
-bool kmr_qmp_client_is_silent(const struct kmr_qmp_client *client);
-
 /* Queues the events that a dead QEMU has left unread in the socket. */
 void kmr_qmp_client_drain(struct kmr_qmp_client *client);
 

@@ -6,6 +6,7 @@ kemarid_storage_libkmrstorage_a_SOURCES = \
 	kemarid/storage/filepoll.c kemarid/storage/filepoll.h \
 	kemarid/storage/image.c kemarid/storage/image.h \
 	kemarid/storage/imagewatch.c kemarid/storage/imagewatch.h \
+	kemarid/storage/nbdprobe.c kemarid/storage/nbdprobe.h \
 	kemarid/storage/pathprobe.c kemarid/storage/pathprobe.h \
 	kemarid/storage/qcow2.c kemarid/storage/qcow2.h \
 	kemarid/storage/shareddisk.c kemarid/storage/shareddisk.h \

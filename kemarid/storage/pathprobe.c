@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Reads from block devices, and connects to servers. See pathprobe.h. */
+/* Reads from devices and files, and connects to servers. See pathprobe.h. */
 #include "storage/pathprobe.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
 #include <unistd.h>
 
 #include <glib.h>
@@ -15,46 +18,87 @@
 #include "common/clock.h"
 #include "common/job.h"
 #include "storage/filepoll.h"
+#include "storage/nbdprobe.h"
 
-#define INTERVAL_MS 5000u
+#define PATH_INTERVAL_MS 2000u
+#define SERVER_INTERVAL_MS 5000u
+#define RETRY_MS 1000u /* after a failure, while a result is awaited */
 #define CONNECT_TIMEOUT_S 5
+#define GREETING_MS 1000
 #define FAILURES_MAX 2u /* A server may restart between two tests. */
 #define BLOCK_BYTES 4096
 
 struct test {
+    bool reads_nbd;
     unsigned failures; /* consecutive ones */
+    unsigned server;   /* the index of the one that has answered last */
     int socket; /* a connection that its server has not served yet, or -1 */
     char target[];
 };
 
 struct kmr_pathprobe {
     struct kmr_job *job;
-    uint64_t due_ms;
-    bool is_device, failed;
+    uint64_t began_us;  /* of the last test */
+    uint64_t passed_us; /* when the last test that has passed began */
+    bool may_hang;
+    enum kmr_pathprobe_state state;
 };
 
-static bool read_device(const char *path)
+static bool is_path_error(int err)
+{
+    return err == EIO || err == ESTALE || err == ETIMEDOUT || err == ENOTCONN;
+}
+
+/* Returns 0 or -errno. The read bypasses the cache, and avoids a hole. */
+static int read_block(const char *path, bool is_file)
 {
     _Alignas(BLOCK_BYTES) char block[BLOCK_BYTES];
-    int fd = open(path, O_RDONLY | O_DIRECT | O_NONBLOCK | O_CLOEXEC);
-    bool ok;
+    int fd =
+        open(path, O_RDONLY | O_DIRECT | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+    off_t at;
+    int err;
 
     if (fd < 0) {
-        return false;
+        return -errno;
+    }
+    at = is_file ? lseek(fd, 0, SEEK_DATA) : 0;
+    at = at < 0 ? 0 : at - at % BLOCK_BYTES;
+    err = pread(fd, block, sizeof(block), at) < 0 ? -errno : 0;
+    close(fd);
+    return err;
+}
+
+static bool reach_path(const char *path)
+{
+    struct statfs fs;
+    struct stat file;
+    int err;
+
+    /*
+     * A network file system asks its server for this, but a local one answers
+     * from memory. replica_watch.c notices a missing image.
+     */
+    if (statfs(path, &fs) != 0 || stat(path, &file) != 0) {
+        return !is_path_error(errno) && !g_str_has_prefix(path, "/dev/");
+    }
+    if (!S_ISBLK(file.st_mode)) {
+        /* root may lack the permission, and a file system O_DIRECT. */
+        return !S_ISREG(file.st_mode) ||
+               !is_path_error(-read_block(path, true));
     }
     /* A reservation conflict is an answer, too. */
-    ok = read(fd, block, sizeof(block)) >= 0 || errno == EBADE;
-    close(fd);
-    return ok;
+    err = read_block(path, false);
+    return err == 0 || err == -EBADE;
 }
 
 static void set_timeouts(int fd)
 {
     const struct timeval timeout = { .tv_sec = CONNECT_TIMEOUT_S };
+    const struct timeval reply = { .tv_sec = KMR_FILEPOLL_TIMEOUT_MS / 1000 };
     const int one = 1;
 
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout));
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout));
+    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &reply, sizeof(reply));
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &one, sizeof(one));
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &one, sizeof(one));
@@ -100,57 +144,84 @@ static void disconnect(void *data)
     }
 }
 
+static bool read_export(int fd, const char *uri)
+{
+    g_autofree char *path = NULL;
+
+    g_uri_split(uri, G_URI_FLAGS_NONE, NULL, NULL, NULL, NULL, &path, NULL,
+                NULL, NULL);
+    return kmr_nbdprobe_read(fd, path && path[0] ? path + 1 : "");
+}
+
 static bool reach_server(struct test *test)
 {
-    /* Client flags and NBD_OPT_ABORT keep errors out of a server's log. */
-    static const char nbd_abort[] = "\0\0\0\1IHAVEOPT\0\0\0\2\0\0\0\0";
     g_auto(GStrv) uris = g_strsplit(test->target, " ", -1);
-    char reply[64] = "";
-    ssize_t len;
+    unsigned count = g_strv_length(uris);
+    int wait_ms = test->socket < 0 ? GREETING_MS : 0;
+    char greeting[KMR_NBDPROBE_GREETING_BYTES + 1] = "";
+    bool ok;
 
-    for (char **uri = uris; *uri && test->socket < 0; uri++) {
-        test->socket = connect_to(*uri);
+    /* A server that is down must not delay each test. */
+    for (unsigned i = 0; i < count && test->socket < 0; i++) {
+        test->socket = connect_to(uris[test->server]);
+        test->server = (test->server + (test->socket < 0)) % count;
     }
     if (test->socket < 0) {
         return false;
     }
-    len = recv(test->socket, reply, sizeof(reply) - 1, 0);
     /*
      * A server at its limit of clients does not greet. More connections would
      * fill its backlog, so this one stays, and its keepalives test the path.
      */
-    if (len < 0 && errno == EAGAIN) {
+    if (!test->reads_nbd &&
+        poll(&(struct pollfd){ test->socket, POLLIN, 0 }, 1, wait_ms) == 0) {
         return true;
     }
-    if (g_str_has_prefix(reply, "NBDMAGIC")) {
-        send(test->socket, nbd_abort, sizeof(nbd_abort) - 1, MSG_NOSIGNAL);
-        recv(test->socket, reply, sizeof(reply), MSG_WAITALL);
+    ok = recv(test->socket, greeting, sizeof(greeting) - 1, 0) >= 0;
+    if (test->reads_nbd) {
+        ok = g_str_has_prefix(greeting, "NBDMAGICIHAVEOPT") &&
+             read_export(test->socket, uris[test->server]);
+    } else if (g_str_has_prefix(greeting, "NBDMAGIC")) {
+        kmr_nbdprobe_abort(test->socket);
     }
     disconnect(test);
-    return len >= 0;
+    return ok;
 }
 
 static void run_test(void *data)
 {
     struct test *test = data;
     bool ok =
-        test->target[0] == '/' ? read_device(test->target) : reach_server(test);
+        test->target[0] == '/' ? reach_path(test->target) : reach_server(test);
 
     test->failures = ok ? 0 : test->failures + 1;
 }
 
-struct kmr_pathprobe *kmr_pathprobe_new(const char *target)
+static void on_done(void *owner, void *unused)
+{
+    const struct kmr_pathprobe_listener *listener = owner;
+
+    (void)unused;
+    listener->done(listener->user);
+}
+
+struct kmr_pathprobe *kmr_pathprobe_new(const char *target, bool reads_nbd,
+                                        struct kmr_pathprobe_listener *listener)
 {
     static const struct kmr_job_ops ops = { .run = run_test,
-                                            .clear = disconnect };
+                                            .clear = disconnect,
+                                            .done = on_done };
     struct kmr_pathprobe *probe = g_new0(struct kmr_pathprobe, 1);
     struct test *test;
 
-    probe->is_device = target[0] == '/';
-    probe->job = kmr_job_new(&ops, sizeof(*test) + strlen(target) + 1, NULL);
+    probe->job =
+        kmr_job_new(&ops, sizeof(*test) + strlen(target) + 1, listener);
     test = kmr_job_data(probe->job);
+    test->reads_nbd = reads_nbd && g_str_has_prefix(target, "nbd:");
     test->socket = -1;
     strcpy(test->target, target);
+    /* A list can take long, because each server has its timeout. */
+    probe->may_hang = target[0] == '/' || !strchr(target, ' ');
     return probe;
 }
 
@@ -160,20 +231,43 @@ void kmr_pathprobe_free(struct kmr_pathprobe *probe)
     g_free(probe);
 }
 
-bool kmr_pathprobe_poll(struct kmr_pathprobe *probe)
+static uint64_t interval_ms(const struct test *test, bool awaited)
+{
+    if (awaited || test->failures >= FAILURES_MAX) {
+        return test->failures != 0 ? RETRY_MS : 0;
+    }
+    return test->target[0] == '/' ? PATH_INTERVAL_MS : SERVER_INTERVAL_MS;
+}
+
+bool kmr_pathprobe_poll(struct kmr_pathprobe *probe, uint64_t since_us)
 {
     const struct test *test = kmr_job_data(probe->job);
+    bool awaited;
 
-    if (test) {
-        probe->failed = test->failures >= FAILURES_MAX;
-        if (probe->failed || kmr_now_ms() >= probe->due_ms) {
-            probe->due_ms = kmr_now_ms() + INTERVAL_MS;
-            kmr_job_start(probe->job);
-        }
-    } else if (probe->is_device) {
+    if (!test) {
         /* A multipath device without a path may queue the read forever. */
-        probe->failed |=
-            kmr_job_running_ms(probe->job) >= KMR_FILEPOLL_TIMEOUT_MS;
+        if (probe->may_hang && probe->state == KMR_PATHPROBE_WORKS &&
+            kmr_job_running_ms(probe->job) >= KMR_FILEPOLL_TIMEOUT_MS) {
+            probe->state = KMR_PATHPROBE_HANGS;
+        }
+        return probe->passed_us > since_us;
     }
-    return !probe->failed;
+    if (test->failures == 0) {
+        probe->state = KMR_PATHPROBE_WORKS;
+        probe->passed_us = probe->began_us;
+    } else if (test->failures >= FAILURES_MAX) {
+        probe->state = KMR_PATHPROBE_FAILS;
+    }
+    awaited = since_us != 0 && probe->passed_us <= since_us;
+    if (probe->began_us == 0 ||
+        kmr_now_us() >= probe->began_us + 1000 * interval_ms(test, awaited)) {
+        probe->began_us = kmr_now_us();
+        kmr_job_start(probe->job);
+    }
+    return probe->passed_us > since_us;
+}
+
+enum kmr_pathprobe_state kmr_pathprobe_state(const struct kmr_pathprobe *probe)
+{
+    return probe->state;
 }

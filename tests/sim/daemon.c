@@ -12,6 +12,7 @@
 #include "core/message.h"
 #include "core/placement.h"
 #include "core/postcopy.h"
+#include "core/side_health.h"
 #include "core/sync_queue.h"
 #include "core/text.h"
 #include "corosync.h"
@@ -201,6 +202,9 @@ static void do_effect(struct sim *sim, unsigned n,
     case KMR_EFFECT_STORE:
         sim_replica_submit(sim, n);
         break;
+    case KMR_EFFECT_PROBE:
+        sim_stall_probe(sim, n, effect->tag);
+        break;
     case KMR_EFFECT_PAXOS:
     case KMR_EFFECT_DEATH:
     case KMR_EFFECT_FROZEN:
@@ -240,6 +244,7 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
     bool unmanaged = node->pair.unmanaged;
     bool draining = node->pair.drain_ms != 0;
     uint64_t spare_digest = kmr_message_spare_digest(&node->pair);
+    uint64_t side_digest = kmr_side_health_digest(&node->pair);
 
     event->now_ms = sim->now_ms;
     node->pair.spare.permanent = sim->permanent_spare;
@@ -253,6 +258,7 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
          node->pair.fault.run != run || node->pair.unmanaged != unmanaged ||
          event->type == KMR_EVENT_REPLICA ||
          spare_digest != kmr_message_spare_digest(&node->pair) ||
+         side_digest != kmr_side_health_digest(&node->pair) ||
          draining != (node->pair.drain_ms != 0)) &&
         (node->status_ms == 0 ||
          node->status_ms > sim->now_ms + STATUS_SOON_MS)) {
@@ -269,6 +275,7 @@ static void step(struct sim *sim, unsigned n, struct kmr_event *event)
     }
     sim_agent_latch_promote(sim, n);
     sim_invariants_check_step(sim, n, event, &effects);
+    sim_stall_check_step(sim, n, &effects);
 }
 
 /* Serves the queue of standbys, in which this VM is the only one. */
@@ -523,6 +530,7 @@ void sim_daemon_start(struct sim *sim, unsigned n)
             sim_receive_fencing_begun(sim, n, m, true);
         }
     }
+    sim_stall_start(sim, n);
     load_state(sim, n);
     sim_corosync_group_changed(sim, n);
 }

@@ -157,6 +157,14 @@ void sim_faults_inject(struct sim *sim)
     }
     sim->faults.at_ms =
         sim->now_ms + 1 + sim_rng_below(sim, 2 * sim->faults.mean_ms);
+    if (sim->faults.stalls && sim_rng_chance(sim, 40)) {
+        if (sim_rng_chance(sim, 25)) {
+            sim_stall_main_loop(sim, n);
+        } else {
+            sim_stall_storage(sim, n, sim_rng_chance(sim, 40));
+        }
+        return;
+    }
     if (sim->faults.suspensions && sim_rng_chance(sim, 40)) {
         suspend(sim);
         /* The next fault often strikes while the standby is dropped. */
@@ -266,6 +274,7 @@ void sim_faults_repair_all(struct sim *sim)
         struct sim_node *node = &sim->node[n];
 
         node->unresponsive = node->disk_full = node->path_failed = false;
+        sim_stall_storage(sim, n, false);
         node->load = (struct kmr_load){ 0 };
         node->pair.drain_ms = 0;
         if (!node->power && node->boot_ms == 0) {

@@ -30,6 +30,7 @@ struct sim_faults {
     bool spares;         /* Nodes are drained, and QEMUs are replaced. */
     bool postcopy;       /* Migrations use post-copy. */
     bool loads;          /* Nodes are full, busy or drained; standbys move. */
+    bool stalls;         /* Storage hangs, and main loops block. */
     bool sbd;            /* Fencing is confirmed after the node has rebooted. */
 };
 

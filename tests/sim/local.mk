@@ -25,6 +25,7 @@ tests_sim_libsim_a_SOURCES = \
 	tests/sim/rng.c tests/sim/rng.h \
 	tests/sim/scheduler.c tests/sim/scheduler.h \
 	tests/sim/script.h \
+	tests/sim/stall.c tests/sim/stall.h \
 	tests/sim/stream.c tests/sim/stream.h \
 	tests/sim/trace.c tests/sim/trace.h \
 	tests/sim/world.c tests/sim/world.h

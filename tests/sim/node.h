@@ -22,6 +22,7 @@
 #include "replica.h"
 #include "scheduler.h"
 #include "script.h"
+#include "stall.h"
 
 struct sim;
 
@@ -33,6 +34,7 @@ struct sim_node {
     enum kmr_color color;
     struct kmr_load load; /* its limits, and what other VMs use */
     struct sim_script script;
+    struct sim_stall stall;
     struct sim_deferred deferred[SIM_DEFERRED_MAX];
 
     /* kemarid */
@@ -98,9 +100,10 @@ struct sim_node {
     uint64_t out_ms; /* when out[0] is multicast */
 
     /* For the invariants */
-    bool shutting_down; /* the pair's value before this step */
-    uint64_t checked;   /* the generation that was checked last */
-    unsigned ticks;     /* the ticks in the second from `ticks_since_ms` */
+    bool shutting_down;   /* the pair's value before this step */
+    bool claims_takeover; /* likewise */
+    uint64_t checked;     /* the generation that was checked last */
+    unsigned ticks;       /* the ticks in the second from `ticks_since_ms` */
     uint64_t ticks_since_ms;
 };
 

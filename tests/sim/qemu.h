@@ -42,6 +42,8 @@ struct sim_inst {
     uint64_t broken_ms;  /* when this end detects a broken stream */
     uint64_t run_ms;     /* when the takeover completes */
     uint64_t work_ms;    /* when the checkpoint interval ends */
+    uint64_t stalled_ms; /* since when a disk request hangs */
+    uint64_t busy_ms;    /* since when its main loop delays a checkpoint */
 
     struct sim_feed feed;
 

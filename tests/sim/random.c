@@ -31,11 +31,12 @@
 #define DISASTERS 3  /* the same with --disasters */
 #define DISASTER_STEPS 1000 /* the most steps with faults before each */
 #define VANISHED_MS 90000
+#define STALL_MS 15000 /* A stalled guest goes on within this time. */
 
 static struct sim sim;
 static enum sim_kind kind = SIM_KIND_COUNT;
 static bool replicated, reserved, mistakes, suspensions, loads, postcopy;
-static bool disasters, spares;
+static bool disasters, spares, stalls;
 
 static enum sim_kind kind_for_seed(uint64_t seed)
 {
@@ -226,6 +227,41 @@ static bool check_faults_of_spare(void)
     return sim.failure[0] == '\0';
 }
 
+/* Invariant 23: a stalled primary gives way, but only to a healthy standby. */
+static bool check_stall(void)
+{
+    int n = await_idle() ? running_node() : -1;
+    int inst = n < 0 ? -1 : sim.node[n].qemu;
+    bool both = sim_rng_chance(&sim, 40), moved;
+
+    if (inst < 0) {
+        sim_world_fail(&sim, "invariant 7: the cluster never becomes idle");
+        return false;
+    }
+    sim_trace_log(&sim, "---- %s stalls", sim.node[n].name);
+    if ((!replicated && !reserved) || sim_rng_chance(&sim, 30)) {
+        sim_stall_main_loop(&sim, (unsigned)n);
+    } else {
+        sim_stall_storage(&sim, (unsigned)n, true);
+    }
+    for (unsigned m = 0; both && m < sim.nodes; m++) {
+        sim_stall_storage(&sim, m, true);
+    }
+    if (!sim_scheduler_run(&sim, both ? 1 + sim_rng_below(&sim, VANISHED_MS)
+                                      : STALL_MS)) {
+        return false;
+    }
+    moved = !sim.insts[inst].exists;
+    sim_faults_repair_all(&sim);
+    if (!await_idle()) {
+        sim_world_fail(&sim, "invariant 7: the cluster never becomes idle");
+    } else if (both ? !sim.insts[inst].exists : !moved) {
+        sim_world_fail(&sim, "invariant 23: the guest has %s",
+                       both ? "left during a common hang" : "stayed");
+    }
+    return sim.failure[0] == '\0';
+}
+
 static bool faults_and_repair(uint64_t steps)
 {
     uint64_t end = sim.steps + steps;
@@ -279,6 +315,10 @@ static bool episode(uint64_t seed, unsigned nodes)
     sim.faults.disasters = disasters;
     sim.faults.postcopy = postcopy;
     sim.faults.spares = spares;
+    sim.faults.stalls = stalls;
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        sim_stall_start(&sim, n);
+    }
     sim.permanent_spare = spares && seed % 3 != 0;
     sim.pcmk.freezes = sim_rng_chance(&sim, 50);
     sim.faults.mean_ms = means[sim_rng_below(&sim, 4)];
@@ -298,6 +338,10 @@ static bool episode(uint64_t seed, unsigned nodes)
                                          : EPISODE_STEPS / rounds)) {
             return false;
         }
+    }
+    if (stalls && sim.kind == SIM_PROMOTABLE && !sim.faults.health &&
+        !check_stall()) {
+        return false;
     }
     /* Hardware errors outlast the repair, and move standbys by themselves. */
     if (sim.permanent_spare && sim.kind != SIM_NONPROMOTABLE &&
@@ -339,6 +383,8 @@ int main(int argc, char **argv)
             loads = true;
         } else if (strcmp(argv[i], "--spares") == 0) {
             spares = true;
+        } else if (strcmp(argv[i], "--stalls") == 0) {
+            stalls = true;
         } else if (strcmp(argv[i], "--postcopy") == 0) {
             postcopy = true;
             kind = SIM_NONPROMOTABLE;
@@ -359,7 +405,7 @@ int main(int argc, char **argv)
                     "[--kind promotable|nonpromotable|elections] "
                     "[--replicated|--mistakes|--reserved] [--trace] "
                     "[--suspensions] [--loads] [--postcopy] [--spares] "
-                    "[--disasters] [--keep-going]\n",
+                    "[--disasters] [--stalls] [--keep-going]\n",
                     argv[0]);
             return 2;
         }
@@ -380,7 +426,7 @@ int main(int argc, char **argv)
                 printf("seed %" PRIu64 ", step %" PRIu64
                        ": %s\nto reproduce: %s "
                        "--seed %" PRIu64
-                       " --steps 1 --kind %s%s%s%s%s%s%s%s%s\n",
+                       " --steps 1 --kind %s%s%s%s%s%s%s%s%s%s\n",
                        seed, sim.steps, sim.failure, argv[0], seed,
                        sim_world_kind_text(sim.kind),
                        mistakes     ? " --mistakes"
@@ -388,6 +434,7 @@ int main(int argc, char **argv)
                        : reserved   ? " --reserved"
                                     : "",
                        disasters ? " --disasters" : "",
+                       stalls ? " --stalls" : "",
                        suspensions ? " --suspensions" : "",
                        loads ? " --loads" : "", spares ? " --spares" : "",
                        postcopy ? " --postcopy" : "", nodes ? " --nodes " : "",

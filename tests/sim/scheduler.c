@@ -36,6 +36,7 @@ enum task {
     TICK,
     STATUS,
     POLL,
+    SAMPLE,
     KILL,
     BOOT,
     DAEMON_START,
@@ -132,6 +133,7 @@ static void find_next_on_node(struct sim *sim, struct next *next, unsigned n)
     }
     earliest(next, tick_ms(node), TICK, n, 0);
     earliest(next, node->status_ms, STATUS, n, 0);
+    earliest(next, node->stall.sample_ms, SAMPLE, n, 0);
     if (node->qemu >= 0) {
         earliest(next, node->poll_ms, POLL, n, 0);
     }
@@ -254,6 +256,9 @@ static void run_task(struct sim *sim, const struct next *next)
         break;
     case POLL:
         sim_qmp_poll(sim, next->n);
+        break;
+    case SAMPLE:
+        sim_stall_sample(sim, next->n);
         break;
     case KILL:
         node->kill_ms = 0;

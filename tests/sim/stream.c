@@ -13,6 +13,7 @@
 #include "world.h"
 
 #define UNACKED_MAX 5 /* The guest blocks when so many outputs are held. */
+#define BUSY_TIMEOUT_MS 30000
 
 uint64_t sim_stream_next_ms(const struct sim *sim, const struct sim_inst *inst)
 {
@@ -66,12 +67,33 @@ static void on_stream_broken(struct sim *sim, int index)
     }
 }
 
+/* Returns true if the main loop is blocked. The peer waits only so long. */
+static bool is_busy(struct sim *sim, int index)
+{
+    struct sim_inst *inst = &sim->insts[index];
+    struct sim_inst *other = sim_qemu_get(sim, inst->link);
+
+    if (!inst->exists || !sim_stall_is_blocked(sim, index)) {
+        inst->busy_ms = 0;
+        return false;
+    }
+    if (inst->busy_ms == 0) {
+        inst->busy_ms = sim->now_ms;
+    }
+    if (other && other->link == index && other->broken_ms == 0 &&
+        sim->now_ms >= inst->busy_ms + BUSY_TIMEOUT_MS) {
+        other->broken_ms = sim->now_ms + 1;
+    }
+    return true;
+}
+
 static void on_checkpoint_received(struct sim *sim, int index)
 {
     struct sim_inst *inst = &sim->insts[index];
     struct sim_inst *other = &sim->insts[inst->link];
 
-    if (!sim_stream_connected(sim, inst->node, other->node)) {
+    if (!sim_stream_connected(sim, inst->node, other->node) ||
+        is_busy(sim, inst->link)) {
         inst->arrival_ms = sim->now_ms + 50;
         return;
     }
@@ -263,6 +285,18 @@ static void run_interval(struct sim *sim, int index)
     struct sim_inst *inst = &sim->insts[index];
 
     inst->work_ms = sim->now_ms + sim_rng_delay(sim, 40, 300);
+    if (is_busy(sim, index)) {
+        return;
+    }
+    /* A guest that waits for its disk answers nobody, but checkpoints go on. */
+    if (sim->node[inst->node].stall.hung_ms != 0 && inst->running) {
+        inst->stalled_ms = inst->stalled_ms ? inst->stalled_ms : sim->now_ms;
+        if (inst->postcopy == KMR_POSTCOPY_NONE) {
+            take_checkpoint(sim, index);
+        }
+        return;
+    }
+    inst->stalled_ms = 0;
     if (inst->written < inst->released && !write_fails(sim, index) &&
         !sim_rng_chance(sim, 40)) {
         if (!sim->replicated) {

@@ -47,6 +47,12 @@ def test_spares(options, seed, runs, record_property):
 
 
 @each_cluster
+def test_stalls(options, seed, runs, record_property):
+    record_property("summary", simulate([*options, "--stalls", "--spares"],
+                                        seed * 100000, runs or 10))
+
+
+@each_cluster
 def test_loads(options, seed, runs, record_property):
     record_property("summary", simulate([*options, "--loads"],
                                         seed * 100000, runs or 2))

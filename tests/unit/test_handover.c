@@ -63,6 +63,7 @@ static void test_failed_handover_is_retried(void **state)
     scenario_protect();
     sim.node[0].script.hung = true;
     scenario_demote_for_move(0);
+    scenario_run(50);
     assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_HANDING_OVER);
     assert_false(kmr_pair_handover_pending(scenario_pair(0)));
     sim.node[0].script.hung = false;

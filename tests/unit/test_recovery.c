@@ -283,8 +283,9 @@ static void test_preemption_is_the_reason(void **state)
         scenario_pair(n)->disks.reserved = true;
     }
     scenario_protect();
-    sim.node[1].script.hung = true;
     scenario_event(1, KMR_EVENT_TAKEOVER);
+    scenario_run(1); /* The standby passes its probe. */
+    sim.node[1].script.hung = true;
     for (unsigned ms = 0; scenario_pair(1)->command != KMR_COMMAND_PREEMPT;
          ms++) {
         assert_true(ms < 1000);

@@ -245,7 +245,8 @@ static void add_notice(struct history *history, const struct event *e)
                      equals(e->from, "memory") || equals(e->from, "bitmap") ||
                      equals(e->from, "checkpoints") ||
                      equals(e->from, "spare") || equals(e->from, "migration") ||
-                     equals(e->from, "quorum") || equals(e->from, "storage");
+                     equals(e->from, "quorum") || equals(e->from, "storage") ||
+                     equals(e->from, "progress") || equals(e->from, "guest");
 
     begin_incident(history, &unrelated,
                    is_notice ? KMR_INCIDENT_NOTICE : KMR_INCIDENT_HEALTH, e)

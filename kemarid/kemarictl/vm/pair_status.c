@@ -145,6 +145,9 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
     if (kmr_ctl_json_is(pair, "reason_code", "storage")) {
         return KMR_CTL_CRITICAL;
     }
+    if (kmr_ctl_json_is(pair, "reason_code", "guest-paused")) {
+        return KMR_CTL_WARNING;
+    }
     if (kmr_ctl_pair_status_is(pair, "protected")) {
         return *kmr_ctl_pair_status_network_fault(pair) ||
                        *kmr_ctl_pair_status_standby_storage_fault(pair) ||

@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Storage hangs or is slow: "Progress" in docs/design/kemarid.md."""
+
+import contextlib
+import os
+import signal
+import time
+
+import pytest
+
+from kmrtest.lab import base, cluster, disks, ledger, net, pair
+from kmrtest.lab.disks import live_path
+from kmrtest.lab.pair import assert_kemarictl
+from kmrtest.wait import assert_stays, now_us, wait_for
+
+pytestmark = [pytest.mark.parallel, pytest.mark.lab(**ledger.LAB_OPTIONS)]
+
+OUTAGE_S = 20  # longer than a takeover from a stalled disk takes
+SLOW_S = 5
+# The server handles one request at a time, like a disk with a queue.
+SERVE = """
+mkdir /run/served; echo 0 >/run/delay
+wait='while [ -e /run/hang ]; do sleep 0.1; done; sleep $(cat /run/delay)'
+nbdfuse -P /run/server.pid /run/served/disk --command nbdkit -s eval \\
+    get_size='stat -c %s {image}' flush=: \\
+    pread="$wait"'; dd if={image} skip=$4 count=$3 status=none \\
+        iflag=skip_bytes,count_bytes' \\
+    pwrite="$wait"'; dd of={image} seek=$4 status=none \\
+        oflag=seek_bytes conv=notrunc' &>/dev/null &
+until [ -s /run/server.pid ]; do kill -0 $!; sleep 0.1; done"""
+WRITE = ("qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend "
+         '"aio_write -q {}M 4k"')
+
+
+@pytest.fixture
+def served(guest):
+    """The guest runs on node1, on a device that obeys /run/{hang,delay}."""
+    guest.formats = dict.fromkeys(ledger.NODES, "raw")
+    guest.size = "32M"
+    guest.define()
+    guest.install("node1")
+    pair.shell("node1", SERVE.format(image=guest.image("node1")))
+    with guest.block_devices(), disks.loop_device(
+            live_path("node1", "/run/served/disk")) as device:
+        link = live_path("node1", f"{guest.directory}/device")
+        link.unlink()
+        link.symlink_to(device)
+        guest.create()
+        guest.write()
+        try:
+            yield guest
+        finally:
+            pair.shell("node1", "rm -f /run/hang; echo 0 >/run/delay")
+
+
+def primary(guest):
+    return (guest.status().get("primary") or {}).get("node")
+
+
+def test_slow_disk_stays_and_hung_disk_gives_way(served, record_property):
+    _, standby = served.wait_protected()
+    pair.shell("node1", f"echo {SLOW_S} >/run/delay")
+    for mib in range(20, 20 + OUTAGE_S // SLOW_S + 1):
+        served.monitor("node1", WRITE.format(mib))
+    assert_stays("a healthy pair", lambda: served.status()["reason"] == ""
+                 and primary(served) == "node1", OUTAGE_S)
+    pair.shell("node1", "echo 0 >/run/delay")
+    served.write()
+
+    pair.shell("node1", "touch /run/hang")
+    since_us = now_us()
+    served.ledger += "x"
+    served.monitor("node1", "sendkey x 1")
+    served.wait("to complete the write on the standby's node",
+                lambda: served.written(standby) == len(served.ledger))
+    record_property("seconds", round((now_us() - since_us) / 1e6, 1))
+    assert served.ledger_on(standby) == served.ledger
+
+
+def test_handover_from_a_hung_disk(served):
+    _, standby = served.wait_protected()
+    pair.shell("node1", "touch /run/hang")
+    served.monitor("node1", WRITE.format(20))
+    served.kemarictl(standby, "handover")
+    assert served.wait_running() == standby
+
+
+@contextlib.contextmanager
+def stopped(pid):
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+@pytest.mark.disks("reserved")
+@pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+def test_reserved_disk_hangs_for_both_and_then_for_one(vm, record_property):
+    with stopped(base.pid_of("reserved")):
+        time.sleep(OUTAGE_S)
+        assert pair.status()["primary"]["health"] == "disk-stalled"
+        assert pair.status()["standby"]["health"] == "storage-unreachable"
+    vm.client.wait_for_answers()
+    assert_stays("the roles", lambda: pair.roles() == (vm.primary, vm.standby),
+                 12)
+
+    since_us = now_us()
+    net.cut(vm.primary, "storage")
+    wait_for("a takeover",
+             lambda: pair.primary(nodes=[vm.standby]) == vm.standby, 60)
+    vm.client.wait_for_answers()
+    record_property("gap_ms", vm.client.longest_gap_ms(since_us))
+    vm.assert_recovers(on=vm.standby)
+
+
+@pytest.mark.disks("shared")
+@pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+def test_no_handover_into_storage_that_was_just_lost(vm):
+    net.cut(vm.standby, "storage")
+    assert_kemarictl(vm.primary, "handover vm0", 1, "cannot reach nbd:")
+    vm.assert_recovers(on=vm.primary)
+
+
+def test_paused_guest_is_not_ok(guest):
+    guest.deploy()
+    pair.on("node1", "virsh", "suspend", guest.name)
+    guest.wait("to be paused", lambda: guest.status()["reason"])
+    assert_kemarictl("node3", f"status {guest.name}", 1, "virsh resume")
+    pair.on("node1", "virsh", "resume", guest.name)
+    guest.wait("to run", lambda: not guest.status()["reason"])
