@@ -8,7 +8,8 @@ from xml.etree.ElementTree import Element, SubElement
 import pytest
 
 from kmrtest.component import cases, kemarictl, mount_tmpfs
-from kmrtest.scheduler.cib import NODES, VMS, Cib, after, colocation, location
+from kmrtest.scheduler.cib import (KIND, NODES, VMS, Cib, after, colocation,
+                                   location)
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
@@ -141,6 +142,24 @@ def test_constraint_gets_the_promoted_role(cluster, constraint, count, role):
     assert [value for each in cib.root.iterfind(".//constraints//*")
             for value in each.attrib.values()].count(role) == count
     assert complete(20) == ""
+
+
+def test_vm_that_depends_on_another_can_be_protected(cluster):
+    cib = cluster(Element("primitive", KIND, id="new"),
+                  Element("rsc_order", {"first-action": "promote",
+                                        "then-action": "start"},
+                          id="later", first="db-clone", then="new"))
+    kemarictl("make-promotable", "new", "new")
+    cib.load()
+    assert cib.root.find(".//rsc_order").get("then-action") == "promote"
+
+
+def test_status_shows_a_broken_colocation(cluster):
+    cib = cluster(TOGETHER, db=(1, 2), app=(3, 1))
+    assert "app-with-db" not in kemarictl("status", "app", status=None)
+    cib.record("app", "node3", "demote")
+    cib.save()
+    assert "colocation app-with-db" in kemarictl("status", "app", status=1)
 
 
 def test_rebalance_moves_a_standby_to_its_colocation(cluster):

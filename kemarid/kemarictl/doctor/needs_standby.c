@@ -240,3 +240,30 @@ void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
         report_obstacle(facts, vm, obstacle);
     }
 }
+
+/* ---- Colocations ---- */
+
+void kmr_ctl_needs_standby_colocation(struct kmr_ctl_facts *facts)
+{
+    const json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
+        const char *id = resource_of(pair);
+        g_autofree char *constraint = kmr_xml_text(kmr_xml_findf(
+            facts->config,
+            "constraints/rsc_colocation[contains(@score, 'INFINITY')]"
+            "[.//@*[.='Promoted' or .='Master']]"
+            "[(@rsc|*/resource_ref/@id)=//clone[primitive/@id='%s']/@id]/@id",
+            id));
+
+        if (constraint && kmr_ctl_pair_status_is_fresh(pair, "protected") &&
+            kmr_xml_findf(kmr_ctl_pacemaker_section("resources"),
+                          "clone[resource/@id='%s']"
+                          "[not(*[@role='Promoted' or @role='Master'])]",
+                          id)) {
+            KMR_CTL_UNMET(facts, .vm = kmr_ctl_json_str(pair, "name"),
+                          .name = constraint);
+        }
+    }
+}

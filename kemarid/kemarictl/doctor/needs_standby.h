@@ -12,6 +12,9 @@ kmr_ctl_facts_check kmr_ctl_needs_standby_instance;
 kmr_ctl_facts_check kmr_ctl_needs_standby_replica;
 kmr_ctl_facts_check kmr_ctl_needs_standby_memory;
 
+/* Reports a guest that a colocation keeps from being promoted. */
+kmr_ctl_facts_check kmr_ctl_needs_standby_colocation;
+
 /* These two sum up the earlier rows that exclude a host. */
 kmr_ctl_facts_check kmr_ctl_needs_standby_first;
 kmr_ctl_facts_check kmr_ctl_needs_standby_next;

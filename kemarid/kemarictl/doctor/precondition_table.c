@@ -179,6 +179,15 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .remedy = "run: pcs property set stop-all-resources=false",
     },
     {
+        .id = "colocation-broken",
+        .topic = "pacemaker",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .check = kmr_ctl_needs_standby_colocation,
+        .cause = "Pacemaker does not promote {vm}, which has the colocation "
+                 "{name}",
+        .remedy = "run: kemarictl rebalance",
+    },
+    {
         .id = "two-nodes",
         .topic = "quorum",
         .severity = KMR_CTL_PRECONDITION_ERROR,

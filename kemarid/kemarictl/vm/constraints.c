@@ -20,6 +20,9 @@
     "[not(self::master or */nvpair[@name='promotable'][" KMR_CTL_CIB_TRUE \
     "]) or "                                                              \
     "*/nvpair[@name='promoted-max' or @name='master-max']/@value>1]/@id"
+#define VMS                       \
+    "//clone[" KMR_CTL_CIB_VM "]" \
+    "[*/nvpair[@name='promotable'][" KMR_CTL_CIB_TRUE "]]/@id"
 #define OPT_IN \
     "//crm_config//nvpair[@name='symmetric-cluster'][not(" KMR_CTL_CIB_TRUE ")]"
 #define IS_PIN                                                    \
@@ -78,12 +81,13 @@ static const struct obstacle unsafe[] = {
     { "resources/primitive[@id=$ID]/*/nvpair[@name='remote-node']", "option",
       "Pacemaker cannot clone a guest node; use an ocf:pacemaker:remote "
       "resource instead" },
-    { "constraints/" KMR_CTL_CIB_COLOCATION "[@rsc=$ID][not(@with-rsc=" SERVICES
-      ")]",
+    { "constraints/" KMR_CTL_CIB_COLOCATION "[@rsc=$ID]"
+      "[not(@with-rsc=" SERVICES " or @with-rsc=" VMS ")]",
       "colocation",
       "it would stop the guest after a takeover; run the other resource on "
       "each host, or use a finite score" },
-    { "constraints/" KMR_CTL_CIB_ORDER "[@then=$ID][not(@first=" SERVICES ")]",
+    { "constraints/" KMR_CTL_CIB_ORDER "[@then=$ID]"
+      "[not(@first=" SERVICES " or @first=" VMS ")]",
       "ordering",
       "it would restart the guest after a takeover; run the other resource "
       "on each host, or use kind=Optional" },
@@ -239,9 +243,6 @@ void kmr_ctl_constraints_move(xmlNode *config, const char *from, const char *to)
 
 /* ---- Constraints between VMs ---- */
 
-#define VMS                       \
-    "//clone[" KMR_CTL_CIB_VM "]" \
-    "[*/nvpair[@name='promotable'][" KMR_CTL_CIB_TRUE "]]/@id"
 #define PROTOCOL_0_2 19
 #define ONLY_VMS "[resource_set][not(*/resource_ref[not(@id=" VMS ")])]"
 #define NO_STANDBY "[not(.//@*[.='Unpromoted' or .='Slave' or .='Stopped'])]"
