@@ -3,6 +3,7 @@
 
 import pytest
 
+from kmrtest.hosts.install import code_blocks
 from kmrtest.lab import (admin, cluster, faults, pacemaker, pair, protected,
                          shutdowns)
 from kmrtest.wait import now_us, wait_for
@@ -55,6 +56,69 @@ def test_anti_colocation_survives_node_loss(lab):
         admin.assert_never_entered(began, "BOOTING", vm=name)
         moves = len(pair.transitions(began, "TAKING_OVER", vm=name))
         assert moves <= 2, f"{name} has moved back and forth"
+
+
+class TestRecipes:
+    """The manual's db is vm0, and its app is vm1."""
+
+    @pytest.fixture(autouse=True)
+    def vms(self, lab):
+        for name in VMS:
+            protected.ProtectedVM(name=name)
+        settle()
+
+    @staticmethod
+    def follow(number):
+        recipe = code_blocks("docs/operate/many-vms.md",
+                             "Constraints between VMs")[number]
+        print(admin.run("set -e\n" + recipe.replace("db-", "vm0-")
+                        .replace("app-", "vm1-")))
+        return settle()
+
+    @staticmethod
+    def assert_guests_ran_on(began):
+        for name in VMS:
+            admin.assert_never_entered(began, "SHUTTING_DOWN", "BOOTING",
+                                       vm=name)
+
+    def test_after(self):
+        (db, _), (app, _) = self.follow(0)
+        began = now_us()
+        admin.run(f"kemarictl handover {'vm1' if db == app else 'vm0'}")
+        (db, _), (app, _) = settle()
+        if db == app:
+            admin.run("kemarictl handover vm1")
+            (db, _), (app, _) = settle()
+        pacemaker.wait_promoted(app, "vm1-clone")
+        admin.run("kemarictl stop vm0")
+        admin.assert_never_entered(began, "SHUTTING_DOWN", vm="vm1")
+        admin.run("kemarictl stop vm1")
+        pair.assert_kemarictl(db, "start vm1", 1, "the constraint order-vm0")
+        admin.run("kemarictl start vm0")
+        (db, _), (app, _) = settle()
+        assert db != app
+
+    def test_together_and_apart(self):
+        began = now_us()
+        db, app = self.follow(1)
+        assert db == app
+        pair.assert_kemarictl(db[0], "handover vm1", 1, "handover vm0")
+        admin.run("kemarictl handover vm0")
+        pacemaker.wait_promoted(db[1], "vm1-clone")
+        assert settle() == [db[::-1]] * 2
+
+        admin.pcs("constraint delete colocation-vm1-clone-vm0-clone-INFINITY")
+        db, app = self.follow(2)
+        assert db[0] != app[0]
+        admin.pcs("constraint order promote vm0-clone then promote vm1-clone")
+        admin.run("kemarictl handover vm0")
+        pacemaker.wait_promoted(db[1], "vm0-clone")
+        db, app = settle()
+        assert db[0] != app[0]
+        self.assert_guests_ran_on(began)
+        admin.run("kemarictl stop vm1; kemarictl start vm1")
+        db, app = settle()
+        assert db[0] != app[0]
 
 
 def test_failed_group_member_spares_the_vm(vm1_on_image_file):

@@ -59,6 +59,13 @@ def configure_absent_devices(crm):
         crm(f"configure {start}", prefix=copy)
     shown = crm("configure show", prefix=copy)
     assert "node1: fence-kemari ipmi1" in shown and "group booth" in shown
+    for name in "db", "app":
+        admin.run(f"{copy} crm configure primitive {name} "
+                  "ocf:pacemaker:Stateful")
+        admin.run(f"{copy} crm configure clone {name}-clone {name} "
+                  "meta promotable=true")
+    crm("configure order", prefix=copy)
+    crm("configure colocation", prefix=copy)
     crm("configure modgroup", ("web", "booth"), ("vm0", "booth-ip"),
         prefix=copy)
     assert "group booth booth-site" in crm("configure show", prefix=copy)
