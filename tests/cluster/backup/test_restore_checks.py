@@ -233,7 +233,7 @@ def test_restore_is_refused_during_a_drain(guest):
     guest.deploy()
     Backup("node1", guest.name)
     intercept("node1", "drain node1", "crm_simulate", "--run",
-              f"env -u CIB_file kemarictl restore {guest.name} {SHARED} "
+              f"kemarictl restore {guest.name} {SHARED} "
               "--accept-data-loss >/run/restore.out 2>&1; kill -9 $KEMARICTL")
     assert "is being drained" in pair.on("node1", "cat", "/run/restore.out")
     guest.write()

@@ -266,9 +266,7 @@ def test_full_vm_table_evicts_a_stopped_vm(sides, lab):
 def test_drain_reports_a_guest_that_stops_meanwhile(sides):
     node = sides[0]
     pair.on(node, "kemarictl", "protect", "vm0")
-    # The simulation calls the same program, but on a copy of the CIB.
     done = intercept(node, f"drain {node} --accept-unprotected",
-                     "crm_attribute", "update=on",
-                     '[ "$CIB_file" ] || kemarictl stop vm0')
+                     "crm_attribute", "update=on", "kemarictl stop vm0")
     pair.shell(node, f"kemarictl drain {node} --cancel; kemarictl start vm0")
     assert done.returncode == 1 and "vm0 has stopped" in done.stderr, done
