@@ -21,6 +21,7 @@ kemari_core_sources = \
 	kemarid/core/health_verdict.h \
 	kemarid/core/heartbeat.c kemarid/core/heartbeat.h \
 	kemarid/core/kept_memory.c kemarid/core/kept_memory.h \
+	kemarid/core/lineage.c kemarid/core/lineage.h \
 	kemarid/core/liveness.c kemarid/core/liveness.h \
 	kemarid/core/load.h \
 	kemarid/core/message.c kemarid/core/message.h \

@@ -11,6 +11,7 @@
 
 #include <string.h>
 
+#include "core/lineage.h"
 #include "core/replica_boot.h"
 #include "core/step.h"
 #include "core/text.h"
@@ -360,7 +361,8 @@ enum kmr_blocker kmr_claim_blocker(const struct kmr_pair *pair,
     case KMR_CLAIM_VOTERS:
         break;
     case KMR_CLAIM_BOOT:
-        blocker = kmr_pair_may_boot(pair);
+        blocker = kmr_lineage_foreign_node(pair) ? KMR_BLOCKER_FOREIGN
+                                                 : kmr_pair_may_boot(pair);
         if (blocker == KMR_BLOCKER_NONE &&
             (!pair->synced || !all_peers_reported(pair))) {
             /* A peer may have a newer record. */
@@ -495,6 +497,22 @@ static void kill_superseded_standby(struct kmr_step *step)
     kmr_step_kill(step, "the primary continues without this standby");
 }
 
+/* R11: each node repeats its status, so the question is asked again. */
+static void yield_if_foreign(struct kmr_step *step,
+                             struct kmr_consensus_out *out)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_record *other = &step->event->record.value;
+
+    if (!kmr_record_is_related(&pair->consensus.record, other) &&
+        kmr_lineage_must_yield(pair, other)) {
+        kmr_step_log(step, "this node's ownership record is unrelated to the "
+                           "cluster's, and is set aside");
+        kmr_consensus_start_over(&pair->consensus, other, step->event->fresh,
+                                 out);
+    }
+}
+
 void kmr_claim_on_message(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -511,6 +529,7 @@ void kmr_claim_on_message(struct kmr_step *step)
         kmr_consensus_learn(&pair->consensus, event->record.node,
                             &event->record.value, event->record.voter,
                             event->fresh, &out);
+        yield_if_foreign(step, &out);
     }
     kmr_claim_apply_output(step, &out);
     if (out.decided && was_standby) {

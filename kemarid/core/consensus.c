@@ -124,12 +124,53 @@ void kmr_consensus_learn(struct kmr_consensus *self, const char *node,
                          const char *fresh, struct kmr_consensus_out *out)
 {
     struct kmr_consensus_peer *other = kmr_consensus_peers_get(self, node);
+    bool related = kmr_record_is_related(&self->record, record);
 
-    learn(self, record, fresh, out);
+    if (related) {
+        learn(self, record, fresh, out);
+    }
+    if (other) {
+        other->foreign = !related;
+    }
     kmr_consensus_peers_update(self, node, id, 0);
     if (other && id[0] == '\0') {
         other->id[0] = '\0'; /* The node has no vote, or is giving it up. */
     }
+}
+
+/*
+ * The old ID would relate `record` to the one that is given up. But a sole
+ * voter may already be admitting that ID, and would lose its majority. Keeping
+ * it is safe only for a higher generation, in which it has promised nothing.
+ */
+static bool keeps_id(const struct kmr_consensus *self,
+                     const struct kmr_record *record)
+{
+    const struct kmr_voter *voter = kmr_record_voter(record, self->node);
+
+    return record->generation > self->record.generation &&
+           (record->generation >= KMR_FORCED_GENERATIONS ||
+            (voter && kmr_text_equal(voter->id, self->id)));
+}
+
+void kmr_consensus_start_over(struct kmr_consensus *self,
+                              const struct kmr_record *record,
+                              const char *fresh, struct kmr_consensus_out *out)
+{
+    for (unsigned i = 0; i < KMR_TALLY_MAX; i++) {
+        struct kmr_consensus_peer *peer = &self->peers[i];
+
+        /* The next status of each node corrects this guess. */
+        peer->foreign = !peer->foreign && peer->id[0] != '\0';
+        peer->exchanged = false;
+    }
+    if (!keeps_id(self, record)) {
+        self->id[0] = '\0';
+        self->writes = 0;
+    }
+    memset(&self->record, 0, sizeof(self->record));
+    self->set_aside++;
+    learn(self, record, fresh, out);
 }
 
 /* ---- Acceptor ---- */
@@ -336,6 +377,7 @@ void kmr_consensus_force(struct kmr_consensus *self,
         kmr_text_set(self->id, sizeof(self->id), fresh);
     }
     record.generation = forced_generation(self->record.generation, override);
+    record.lineage = kmr_record_lineage(&self->record);
     memset(record.voters, 0, sizeof(record.voters));
     kmr_record_add_voter(&record, self->node, self->id);
     learn(self, &record, fresh, out);
@@ -527,6 +569,12 @@ void kmr_consensus_receive(struct kmr_consensus *self, const char *node,
                            const char *fresh, struct kmr_consensus_out *out)
 {
     if (is_duplicate(self, msg->checksum)) {
+        return;
+    }
+    /* R11: a message without a record only counts as a reply to our ballot. */
+    if (!kmr_record_is_related(&self->record, &msg->base) ||
+        !kmr_record_is_related(&self->record, &msg->value)) {
+        kmr_consensus_peers_update(self, node, "", 0);
         return;
     }
     if (msg->kind != KMR_PAXOS_PREPARE && msg->kind != KMR_PAXOS_ACCEPT) {

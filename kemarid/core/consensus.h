@@ -97,6 +97,7 @@ struct kmr_consensus_peer {
     uint64_t writes;       /* the last known number of writes to that file */
     bool exchanged;        /* condition 2 of the two-voter exception */
     bool fenced;           /* condition 1 of the two-voter exception */
+    bool foreign;          /* Its record is unrelated to ours (lineage.h). */
 };
 
 enum kmr_proposer {
@@ -116,6 +117,8 @@ struct kmr_consensus {
     bool lost;                /* A state file existed, but was unusable. */
     struct kmr_ballot promised, accepted; /* for the next generation */
     struct kmr_record value; /* the value of the ballot `accepted` */
+
+    unsigned set_aside; /* counts the calls of kmr_consensus_start_over() */
 
     /* The proposer's state is volatile. */
     enum kmr_proposer proposer;
@@ -218,11 +221,20 @@ void kmr_consensus_tick(struct kmr_consensus *self, uint64_t now_ms,
 /* Returns the time for the next kmr_consensus_tick(), or 0 for none. */
 uint64_t kmr_consensus_deadline(const struct kmr_consensus *self);
 
-/* Learns the decided record from `node`. `id` names that node's state file, or
- * is "". */
+/* Learns the decided record from `node`, unless it is unrelated to ours. `id`
+ * names that node's state file, or is "". */
 void kmr_consensus_learn(struct kmr_consensus *self, const char *node,
                          const struct kmr_record *record, const char *id,
                          const char *fresh, struct kmr_consensus_out *out);
+
+/*
+ * R11: forgets the record and the votes, and learns the unrelated `record`. The
+ * node takes a new ID, as after the loss of its state file, unless `record` may
+ * be a successor of its own.
+ */
+void kmr_consensus_start_over(struct kmr_consensus *self,
+                              const struct kmr_record *record,
+                              const char *fresh, struct kmr_consensus_out *out);
 
 /* Records that the last known boot of `node` is confirmed fenced. */
 void kmr_consensus_fenced(struct kmr_consensus *self, const char *node);
@@ -231,7 +243,8 @@ void kmr_consensus_fenced(struct kmr_consensus *self, const char *node);
 const struct kmr_voter *kmr_consensus_fenced_peer(
     const struct kmr_consensus *self);
 
-/* Returns the state file ID that `node` reported last, or "". */
+/* Returns the state file ID that `node` reported last. It is "" if that
+ * is unknown, or if the node is foreign. */
 const char *kmr_consensus_id_of(const struct kmr_consensus *self,
                                 const char *node);
 

@@ -84,7 +84,7 @@ const char *kmr_consensus_id_of(const struct kmr_consensus *self,
     if (kmr_consensus_is_local(self, node)) {
         return self->id;
     }
-    return other ? other->id : "";
+    return other && !other->foreign ? other->id : "";
 }
 
 void kmr_consensus_peers_set_exchanged(struct kmr_consensus *self,

@@ -80,6 +80,33 @@ void kmr_record_remove_voter(struct kmr_record *record, const char *node)
            (KMR_VOTERS_MAX - kept) * sizeof(record->voters[0]));
 }
 
+uint64_t kmr_record_lineage(const struct kmr_record *record)
+{
+    const char *id = record->voters[0].id;
+
+    return record->lineage != 0 || id[0] == '\0'
+               ? record->lineage
+               : kmr_fnv1a(KMR_FNV1A_INIT, id, strlen(id));
+}
+
+bool kmr_record_is_related(const struct kmr_record *record,
+                           const struct kmr_record *other)
+{
+    if (record->generation == 0 || other->generation == 0 ||
+        kmr_record_lineage(record) == kmr_record_lineage(other)) {
+        return true;
+    }
+    for (unsigned i = 0; i < kmr_record_voters(record); i++) {
+        const struct kmr_voter *voter = &record->voters[i];
+        const struct kmr_voter *same = kmr_record_voter(other, voter->node);
+
+        if (same && kmr_text_equal(same->id, voter->id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_gone(const struct kmr_inst *inst)
 {
     return inst->id[0] == '\0' || inst->dead;
@@ -252,6 +279,7 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
 {
     memset(ret_next, 0, sizeof(*ret_next));
     ret_next->generation = record->generation + 1;
+    ret_next->lineage = kmr_record_lineage(record);
     ret_next->replicated = record->replicated;
     ret_next->reserved = record->reserved;
     memcpy(ret_next->voters, record->voters, sizeof(ret_next->voters));

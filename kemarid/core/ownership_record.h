@@ -77,6 +77,7 @@ struct kmr_data_version {
 
 struct kmr_record {
     uint64_t generation;
+    uint64_t lineage; /* See kmr_record_lineage(). */
     enum kmr_mode mode;
     bool replicated; /* disks=replicated: each node has its own replica. */
     bool reserved;   /* disks=reserved: the storage accepts only one writer. */
@@ -97,6 +98,7 @@ struct kmr_record {
     X(NO_MAJORITY, "no majority of the voters is online")                 \
     X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")    \
     X(UNMANAGED, "an unmanaged domain of this name runs")                 \
+    X(FOREIGN, "the nodes have unrelated ownership records")              \
     X(OWNER_ALIVE, "the owner is not confirmed dead")                     \
     X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")            \
     X(STANDBY_ALIVE, "the standby is not confirmed dead")                 \
@@ -143,6 +145,20 @@ bool kmr_record_add_voter(struct kmr_record *record, const char *node,
 
 /* Removes the voter on `node`, if there is one. */
 void kmr_record_remove_voter(struct kmr_record *record, const char *node);
+
+/*
+ * R11: returns the ID that a record passes on to its successors, or 0 without a
+ * record. A first record has none yet, nor has one that has passed through
+ * release 0.2. Its first voter's random ID is then used, on which all agree.
+ */
+uint64_t kmr_record_lineage(const struct kmr_record *record);
+
+/*
+ * R11: returns true if the records have the same lineage or a common voter, or
+ * if one of them is no record yet.
+ */
+bool kmr_record_is_related(const struct kmr_record *record,
+                           const struct kmr_record *other);
 
 /* R6: returns true if a takeover need not wait for the old owner's death. */
 bool kmr_record_needs_no_fencing(const struct kmr_record *record);
@@ -200,9 +216,9 @@ void kmr_record_next(const struct kmr_record *record, const char *id,
                      struct kmr_record *ret_next);
 
 /*
- * Merges the decided record `other`: the higher generation wins, and the facts
- * of both are kept. Sets `ret_newer` if `other` won. Returns true if `record`
- * has changed.
+ * Merges the decided and related record `other`: the higher generation wins,
+ * and the facts of both are kept. Sets `ret_newer` if `other` won. Returns true
+ * if `record` has changed.
  */
 bool kmr_record_learn(struct kmr_record *record, const struct kmr_record *other,
                       bool *ret_newer);

@@ -4,6 +4,7 @@
  * which command helps. A text has each name at most twice, so that long names
  * leave room for the command in KMR_REASON_MAX bytes.
  */
+#include "core/lineage.h"
 #include "core/wait_reason.h"
 
 #include "core/step.h"
@@ -221,6 +222,12 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
         append(ret_text, unmanaged ? unmanaged : "another node",
                "; on that node, run: virsh shutdown ");
         append(ret_text, pair->vm, "");
+        break;
+    case KMR_BLOCKER_FOREIGN:
+        append(ret_text, kmr_lineage_foreign_node(pair),
+               " has an unrelated ownership record, as from another cluster; "
+               "on a node with the right data: ");
+        append(ret_text, "kemarictl force-boot ", pair->vm);
         break;
     case KMR_BLOCKER_STALE:
         explain_stale(pair, ret_text);

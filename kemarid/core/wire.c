@@ -113,6 +113,9 @@ static void walk_record(struct walk *walk, struct kmr_record *record)
     walk_inst(walk, &record->standby);
     walk_earlier(walk, record);
     walk_voters(walk, record);
+    if (walk->version >= 20) {
+        walk_u64(walk, &record->lineage);
+    }
     end_part(walk, part);
 }
 

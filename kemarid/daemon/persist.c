@@ -5,6 +5,7 @@
  * /var/lib/kemari/VM.state holds the ownership record, this node's Paxos
  * promises, and the identity of the local QEMU. An unusable file is renamed.
  * The node then has no vote until a committed record admits it again (R3).
+ * A record of another lineage is kept as VM.state.foreign (R11).
  *
  * /run/kemari/VM.pid describes the local QEMU. It remains writable when the
  * disk is full or has failed, and kemarictl reads it when kemarid is down.
@@ -54,7 +55,8 @@ struct kmr_persist {
     uint64_t id_ticket;           /* the first ticket with that ID */
     struct kmr_vote_queue votes;  /* messages that wait for a write */
     uint64_t writing_ms;          /* since when no write has ended, or 0 */
-    int error;                    /* of the last write: 0 or -errno */
+    unsigned set_aside; /* the value of kmr_consensus.set_aside last seen */
+    int error;          /* of the last write: 0 or -errno */
 
     bool pid_written;                 /* `pid_text` is valid. */
     char pid_text[KMR_STATEFILE_MAX]; /* the last text submitted for VM.pid */
@@ -160,6 +162,22 @@ void kmr_persist_send_when_saved(struct kmr_vm *vm, const struct kmr_msg *msg)
     }
 }
 
+/* Keeps the state file whose record the core has just given up. */
+static void set_aside(struct kmr_vm *vm)
+{
+    g_autofree char *file = g_strconcat(vm->pair.vm, ".state", NULL);
+    g_autofree char *copy = g_strconcat(file, ".foreign", NULL);
+    g_autofree char *text = g_strdup_printf(
+        "%s had an unrelated ownership record, as from another cluster; it is "
+        "kept as " KMR_STATE_DIR "/%s",
+        vm->pair.node, copy);
+
+    vm->persist->set_aside = vm->pair.consensus.set_aside;
+    kmr_statefile_write(vm->daemon->state_writer, copy,
+                        g_datalist_get_data(&vm->daemon->file_texts, file));
+    kmr_broadcast_event(vm->daemon, vm->pair.vm, "quorum", "set aside", text);
+}
+
 void kmr_persist_save(struct kmr_vm *vm)
 {
     struct kmr_persist *persist = vm->persist;
@@ -170,6 +188,9 @@ void kmr_persist_save(struct kmr_vm *vm)
 
     if (!persist->loaded) {
         return; /* The previous kemarid's state would be overwritten. */
+    }
+    if (persist->set_aside != consensus->set_aside) {
+        set_aside(vm);
     }
     kmr_stateformat_begin(text, pair->vm, consensus);
     kmr_stateformat_add(text, "boot=%016" PRIx64 "\nwant=%s\nalone=%d\n",
@@ -261,6 +282,9 @@ bool kmr_persist_on_written(struct kmr_daemon *daemon, const char *name,
     struct kmr_vm *vm;
     bool new_voter;
 
+    if (!g_str_has_suffix(name, ".state")) {
+        return false;
+    }
     snprintf(vm_name, sizeof(vm_name), "%.*s",
              (int)(strlen(name) - strlen(".state")), name);
     /* Find the VM, without creating it. */

@@ -81,6 +81,10 @@ static void add_record(char *text, const char *prefix,
                         : record->reserved ? RESERVED_PREFIX
                                            : "",
                         mode_names[record->mode]);
+    if (record->lineage != 0) {
+        kmr_stateformat_add(text, "%slineage=%" PRIu64 "\n", prefix,
+                            record->lineage);
+    }
     if (record->data.vm != 0) {
         kmr_stateformat_add(text,
                             "%sdata=%" PRIx64 " %" PRIx64 " %" PRIu64
@@ -235,6 +239,7 @@ static bool read_record(const char *text, const char *prefix,
             mode = true;
         }
     }
+    kmr_stateformat_number(text, prefix, "lineage", &record->lineage);
     valid = valid && mode && read_data(text, prefix, &record->data) &&
             read_instance(text, prefix, "owner", &record->owner) &&
             read_instance(text, prefix, "standby", &record->standby);

@@ -17,7 +17,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.component import STATE_DIRECTORY, TIMEOUT, kemarictl, program, run
-from kmrtest.formats import Stored, each_release
+from kmrtest.formats import Stored, each_release, edit_state_file
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel,
@@ -79,11 +79,8 @@ def test_state_file(stored, vm, start_kemarid):
 
 
 def test_state_file_of_a_later_version(start_kemarid):
-    text = Stored("0.2.0").read("vm0.state").decode().partition("sum=")[0]
-    text, total = text.replace("version=2", "version=9"), 14695981039346656037
-    for byte in text.encode():
-        total = (total ^ byte) * 1099511628211 % 2**64
-    text += f"sum={total:016x}\n"
+    text = edit_state_file(Stored("0.2.0").read("vm0.state").decode(),
+                           "version=2", "version=9")
     path = STATE_DIRECTORY / "vm0.state"
     path.write_text(text)
     start_kemarid().wait_output("format version that this release")

@@ -39,5 +39,15 @@ class Stored:
         return "" if found is None else ElementTree.tostring(found, "unicode")
 
 
+def edit_state_file(text, old, new):
+    """Replaces a part of a state file, and renews its checksum."""
+    assert old in text
+    text = text.partition("sum=")[0].replace(old, new)
+    total = 14695981039346656037
+    for byte in text.encode():
+        total = (total ^ byte) * 1099511628211 % 2**64
+    return f"{text}sum={total:016x}\n"
+
+
 each_release = pytest.mark.parametrize(
     "stored", list(map(Stored, build.RELEASES)), ids=list(build.RELEASES))

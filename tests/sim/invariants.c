@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/ocf.h"
+#include "core/text.h"
 #include "postcopy.h"
 #include "qemu.h"
 #include "replica.h"
@@ -304,7 +305,12 @@ void sim_invariants_check_step(struct sim *sim, unsigned n,
     }
     check_phase(sim, n);
     check_spare(sim, n);
-    if (record->generation != node->checked) {
+    if (kmr_text_has_prefix(record->voters[0].id, SIM_FOREIGN)) {
+        if (node->checked != 0) {
+            sim_world_fail(sim, "invariant 4: %s has adopted a foreign record",
+                           node->name);
+        }
+    } else if (record->generation != node->checked) {
         if (record->generation < node->checked) {
             sim_world_fail(sim,
                            "invariant 4: %s went back to generation %" PRIu64,

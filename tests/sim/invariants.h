@@ -18,6 +18,9 @@
 
 struct sim;
 
+/* The UUIDs in a record that another cluster has decided begin with this. */
+#define SIM_FOREIGN "ffffffff"
+
 /* The ownership record that was chosen for one generation. */
 struct sim_decided {
     uint64_t generation;

@@ -21,6 +21,7 @@ scenario_tests = \
 	tests/unit/test_handover \
 	tests/unit/test_heartbeat_loss \
 	tests/unit/test_kept_memory \
+	tests/unit/test_lineage \
 	tests/unit/test_network \
 	tests/unit/test_nonpromotable \
 	tests/unit/test_postcopy \
@@ -90,6 +91,7 @@ tests_unit_test_guest_fault_LDADD = $(scenario_libs)
 tests_unit_test_handover_LDADD = $(scenario_libs)
 tests_unit_test_heartbeat_loss_LDADD = $(scenario_libs)
 tests_unit_test_kept_memory_LDADD = $(scenario_libs)
+tests_unit_test_lineage_LDADD = $(scenario_libs)
 tests_unit_test_network_LDADD = $(scenario_libs) $(kemari_libs)
 tests_unit_test_nonpromotable_LDADD = $(scenario_libs)
 tests_unit_test_postcopy_LDADD = $(scenario_libs)

@@ -55,6 +55,14 @@ void kmr_broadcast_message(struct kmr_daemon *from G_GNUC_UNUSED,
     votes_sent++;
 }
 
+void kmr_broadcast_event(struct kmr_daemon *of G_GNUC_UNUSED,
+                         const char *name G_GNUC_UNUSED,
+                         const char *from G_GNUC_UNUSED,
+                         const char *to G_GNUC_UNUSED,
+                         const char *reason G_GNUC_UNUSED)
+{
+}
+
 struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *of G_GNUC_UNUSED,
                              const char *name G_GNUC_UNUSED,
                              bool create G_GNUC_UNUSED)
@@ -177,6 +185,7 @@ static void accepted_record_is_stored(void **state)
     vm.pair.consensus.accepted = (struct kmr_ballot){ .round = 2, .id = ID };
     vm.pair.consensus.value = (struct kmr_record){
         .generation = 7,
+        .lineage = UINT64_MAX,
         .mode = KMR_MODE_DEGRADED,
         .owner = { .node = "node2", .id = ID },
     };
@@ -184,6 +193,7 @@ static void accepted_record_is_stored(void **state)
     finish_write();
     assert_int_equal(stored().accepted.round, 2);
     assert_int_equal(stored().value.generation, 7);
+    assert_int_equal(stored().value.lineage, UINT64_MAX);
     assert_string_equal(stored().value.owner.node, "node2");
 }
 

@@ -8,7 +8,9 @@ import uuid
 
 import pytest
 
+from kmrtest.formats import Stored, edit_state_file
 from kmrtest.lab import admin, cluster, faults, pair
+from kmrtest.lab.disks import live_path
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
@@ -64,6 +66,20 @@ def test_state_file_rolled_back(vm):
     tamper(vm.third, f"cp /run/old.state {STATE}")
     admin.run("kemarictl handover vm0", vm.primary)
     wait_admitted(vm, vm.third, old)
+    vm.assert_recovers(on=vm.primary)
+
+
+def test_record_of_another_cluster(vm):
+    """Its vm0 has had more takeovers, on nodes of the same names."""
+    foreign = edit_state_file(Stored("0.2.0").read("vm0.state").decode(),
+                              "generation=2", "generation=1000")
+    live_path(vm.third, "/run/foreign").write_text(foreign)
+    old = wait_admitted(vm, vm.third)
+    tamper(vm.third, f"cp /run/foreign {STATE}")
+    wait_admitted(vm, vm.third, old)
+    assert "generation=1000" in pair.on(vm.third, "cat", f"{STATE}.foreign")
+    pair.wait_for_output(vm.primary, "kemarictl events vm0",
+                         f"{vm.third} had an unrelated ownership record")
     vm.assert_recovers(on=vm.primary)
 
 
