@@ -15,7 +15,7 @@ void kmr_side_watch_attach(struct kmr_vm *vm);
 void kmr_side_watch_detach(struct kmr_vm *vm);
 
 /*
- * Tests QEMU's main loop and all its storage anew, until each has answered.
+ * Tests QEMU's main loop and all its storage again, until each has answered.
  * KMR_EVENT_PROBED with `tag` then follows. It replaces an earlier probe.
  */
 void kmr_side_watch_probe(struct kmr_vm *vm, uint32_t tag);

@@ -28,7 +28,7 @@ void kmr_storage_watch_detach(struct kmr_vm *vm);
  */
 void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm);
 
-/* Tests all storage of the local QEMU anew, and calls `passed` once it works. */
+/* Tests the local QEMU's storage again, and calls `passed` once it works. */
 void kmr_storage_watch_probe(struct kmr_vm *vm,
                              void (*passed)(struct kmr_vm *vm));
 
