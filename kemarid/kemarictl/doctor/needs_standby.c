@@ -198,7 +198,7 @@ static void report_obstacle(struct kmr_ctl_facts *facts, const char *vm,
         KMR_CTL_UNMET(facts, .vm = vm,
                       .name = kmr_ctl_json_str(obstacle, "node"),
                       .value = kmr_ctl_json_str(obstacle, "cause"),
-                      .wanted = kmr_ctl_json_str(obstacle, "remedy"));
+                      .wanted = kmr_ctl_json_str(obstacle, "action"));
     }
 }
 

@@ -100,15 +100,15 @@ static json_t *describe(const struct kmr_ctl_precondition *row,
         [KMR_CTL_PRECONDITION_ERROR] = "error",
     };
     g_autofree char *cause = fill_in(row->cause, found);
-    g_autofree char *remedy = fill_in(row->remedy, found);
+    g_autofree char *action = fill_in(row->action, found);
     const char *node = kmr_ctl_json_str(found, "node");
 
     return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:o, s:b}", "id", row->id,
                      "severity", severities[row->severity], "node", node, "vm",
-                     kmr_ctl_json_str(found, "vm"), "cause", cause, "remedy",
-                     remedy, "text",
+                     kmr_ctl_json_str(found, "vm"), "cause", cause, "action",
+                     action, "text",
                      json_sprintf("%s%s%s; %s", node, *node ? ": " : "", cause,
-                                  remedy),
+                                  action),
                      "excludes_host",
                      (row->flags & KMR_CTL_PRECONDITION_EXCLUDES_HOST) != 0);
 }
@@ -306,7 +306,7 @@ static void diagnose(json_t *findings, const json_t *unmet, bool is_own)
     const struct kmr_ctl_precondition *row = row_of(unmet);
     g_autofree char *own =
         g_strdup_printf("%s; %s", kmr_ctl_json_str(unmet, "cause"),
-                        kmr_ctl_json_str(unmet, "remedy"));
+                        kmr_ctl_json_str(unmet, "action"));
 
     kmr_ctl_diagnosis_add(findings,
                           row->severity == KMR_CTL_PRECONDITION_ERROR

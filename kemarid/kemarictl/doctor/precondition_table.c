@@ -25,7 +25,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "Pacemaker relies on SBD's watchdog, but there is no "
                  "/etc/default/sbd or /etc/sysconfig/sbd, so a guest could "
                  "run twice",
-        .remedy = "run: pcs stonith sbd enable",
+        .action = "run: pcs stonith sbd enable",
     },
     {
         .id = "sbd-two-nodes",
@@ -35,7 +35,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_fencing_sbd_majority,
         .cause = "SBD's watchdog cannot choose between two nodes, so a guest "
                  "could run twice",
-        .remedy = "add a vote-only node or a quorum device, or unset "
+        .action = "add a vote-only node or a quorum device, or unset "
                   "stonith-watchdog-timeout",
     },
     {
@@ -47,7 +47,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "SBD ignores a quorum device whose sync_timeout ({wanted} s) "
                  "exceeds SBD_WATCHDOG_TIMEOUT ({value} s), so a guest could "
                  "run twice",
-        .remedy = "raise the latter in SBD's configuration file",
+        .action = "raise the latter in SBD's configuration file",
     },
     {
         .id = "sbd-timeout",
@@ -57,7 +57,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_fencing_sbd_timeout,
         .cause = "an isolated node can run for {value}, so a guest could run "
                  "twice",
-        .remedy = "run: {wanted}",
+        .action = "run: {wanted}",
     },
     {
         .id = "sbd-fencer-timeout",
@@ -68,7 +68,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_fencing_sbd_patience,
         .cause = "SBD's watchdog fences a node in {value} s, but Pacemaker "
                  "gives up earlier",
-        .remedy = "run: {wanted}",
+        .action = "run: {wanted}",
     },
     {
         .id = "sbd-four-nodes",
@@ -77,7 +77,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_fencing_sbd_fifth_node,
         .cause = "a failure while one node is off ends all guests, because "
                  "SBD resets a node without quorum",
-        .remedy = "add a fifth node",
+        .action = "add a fifth node",
     },
 
     /* ---- Fence devices ---- */
@@ -89,7 +89,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_STALLS_FENCING,
         .check = kmr_ctl_needs_fencing_enabled,
         .cause = "a lost node needs fencing, but {name} is {value}",
-        .remedy = "run: {wanted}",
+        .action = "run: {wanted}",
     },
     {
         .id = "fence-device-missing",
@@ -99,7 +99,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_STALLS_FENCING,
         .check = kmr_ctl_needs_fencing_device,
         .cause = "no fence device is enabled for {name}",
-        .remedy = "enable one with `pcs stonith enable`, or run: pcs stonith "
+        .action = "enable one with `pcs stonith enable`, or run: pcs stonith "
                   "create ID AGENT pcmk_host_list={name} OPTIONS",
     },
     {
@@ -110,7 +110,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_STALLS_FENCING,
         .check = kmr_ctl_needs_fencing_working_device,
         .cause = "the fence device for {name} has failed to start",
-        .remedy = "correct its address and password, and run: pcs stonith "
+        .action = "correct its address and password, and run: pcs stonith "
                   "cleanup",
     },
     {
@@ -119,7 +119,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .check = kmr_ctl_needs_fencing_started_device,
         .cause = "no fence device for {name} is started",
-        .remedy = "see why with: pcs stonith status",
+        .action = "see why with: pcs stonith status",
     },
     {
         .id = "fabric-fencing",
@@ -131,7 +131,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_fencing_power,
         .cause = "the fence device {value} leaves {name} running, but a "
                  "takeover of shared disks needs its power cut",
-        .remedy = "use replicated or reserved disks, or put a power device "
+        .action = "use replicated or reserved disks, or put a power device "
                   "into each fencing level, as with: pcs stonith level add 1 "
                   "{name} {value} POWER_DEVICE",
     },
@@ -144,7 +144,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_policy_set,
         .cause = "no-quorum-policy is not set, so Pacemaker stops the "
                  "resources of a node without quorum",
-        .remedy = "run: pcs property set no-quorum-policy=freeze",
+        .action = "run: pcs property set no-quorum-policy=freeze",
         .set = kmr_ctl_needs_cluster_set_policy,
         .setting = "no-quorum-policy=freeze",
     },
@@ -156,7 +156,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_policy,
         .cause = "with no-quorum-policy={value}, a partition without quorum "
                  "stops or fences what a guest needs",
-        .remedy = "run: {wanted}",
+        .action = "run: {wanted}",
     },
     {
         .id = "maintenance-mode",
@@ -166,7 +166,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_managed,
         .cause = "with maintenance-mode=true, Pacemaker neither starts a VM "
                  "nor recovers a node",
-        .remedy = "run: pcs property set maintenance-mode=false",
+        .action = "run: pcs property set maintenance-mode=false",
     },
     {
         .id = "stop-all-resources",
@@ -176,7 +176,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                    KMR_CTL_OCCASION_START,
         .check = kmr_ctl_needs_cluster_running,
         .cause = "with stop-all-resources=true, Pacemaker runs no VM",
-        .remedy = "run: pcs property set stop-all-resources=false",
+        .action = "run: pcs property set stop-all-resources=false",
     },
     {
         .id = "colocation-broken",
@@ -185,7 +185,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_standby_colocation,
         .cause = "Pacemaker does not promote {vm}, which has the colocation "
                  "{name}",
-        .remedy = "run: kemarictl rebalance",
+        .action = "run: kemarictl rebalance",
     },
     {
         .id = "two-nodes",
@@ -195,7 +195,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_third_vote,
         .cause = "no guest would continue if a node failed, because the other "
                  "would lose quorum",
-        .remedy = "add a vote-only node or a quorum device",
+        .action = "add a vote-only node or a quorum device",
     },
     {
         .id = "quorum-device",
@@ -204,7 +204,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_qdevice,
         .cause = "no guest would continue if a node failed, because the "
                  "quorum device does not vote",
-        .remedy = "run: pcs quorum device status",
+        .action = "run: pcs quorum device status",
     },
     {
         .id = "voter-not-banned",
@@ -213,7 +213,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .refuses = KMR_CTL_OCCASION_ADOPT,
         .check = kmr_ctl_needs_cluster_voter_ban,
         .cause = "only votes, but Pacemaker takes it for a host",
-        .remedy = "run: pcs constraint location add vote-only-{node} "
+        .action = "run: pcs constraint location add vote-only-{node} "
                   "'regexp%.*' {node} -- -INFINITY resource-discovery=never",
     },
 
@@ -225,7 +225,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_kemarid,
         .cause = "{name} has no kemarid, or one with another "
                  "/etc/corosync/authkey",
-        .remedy = "compare that file, and run there: systemctl enable --now "
+        .action = "compare that file, and run there: systemctl enable --now "
                   "kemarid",
     },
     {
@@ -236,7 +236,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_key,
         .cause = "Corosync has no key file, from which tls = auto would "
                  "encrypt a guest's memory, so no VM gets a standby",
-        .remedy = "run corosync-keygen and copy /etc/corosync/authkey to all "
+        .action = "run corosync-keygen and copy /etc/corosync/authkey to all "
                   "nodes, or allow clear text with tls = no in kemari.conf",
     },
     {
@@ -246,7 +246,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_same_key,
         .cause = "its /etc/corosync/authkey differs from another node's, so "
                  "it could not rejoin the cluster",
-        .remedy = "copy one key to all nodes",
+        .action = "copy one key to all nodes",
     },
     {
         .id = "tls-differs",
@@ -256,7 +256,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_same_tls,
         .cause = "the hosts differ in tls ({value}), so they cannot all "
                  "replicate to each other",
-        .remedy = "make it equal in kemari.conf, and run: systemctl reload "
+        .action = "make it equal in kemari.conf, and run: systemctl reload "
                   "kemarid",
     },
     {
@@ -267,7 +267,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_same_heartbeat,
         .cause = "the nodes differ in their heartbeats ({value}), so a "
                  "takeover can be late or needless",
-        .remedy = "make [cluster] equal in kemari.conf, and run: systemctl "
+        .action = "make [cluster] equal in kemari.conf, and run: systemctl "
                   "restart kemarid",
     },
     {
@@ -278,7 +278,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_state_space,
         .cause = KMR_LOCALSTATEDIR "/lib/kemari is full or read-only, but a "
                                    "takeover needs the votes there",
-        .remedy = "free some space",
+        .action = "free some space",
     },
     {
         .id = "lock-manager",
@@ -288,7 +288,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_no_lock_manager,
         .cause = "libvirt has a lock_manager, which does not lock a guest's "
                  "disks after a takeover",
-        .remedy = "remove that setting from /etc/libvirt/qemu.conf, and run: "
+        .action = "remove that setting from /etc/libvirt/qemu.conf, and run: "
                   "systemctl restart libvirtd",
     },
     {
@@ -297,7 +297,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .check = kmr_ctl_needs_hosts_resolved_names,
         .cause = "cannot resolve {name}, which replication or a disk needs",
-        .remedy = "add it to /etc/hosts",
+        .action = "add it to /etc/hosts",
     },
     {
         .id = "name-needs-dns",
@@ -306,7 +306,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_static_names,
         .cause = "only DNS resolves {name}, so no VM gets a standby while DNS "
                  "is down",
-        .remedy = "add it to /etc/hosts",
+        .action = "add it to /etc/hosts",
     },
 
     /* ---- What keeps a QEMU off a host ---- */
@@ -317,7 +317,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_online,
         .cause = "it is offline, or its kemarid does not answer",
-        .remedy = "start it, or run there: pcs cluster start; systemctl "
+        .action = "start it, or run there: pcs cluster start; systemctl "
                   "restart kemarid",
     },
     {
@@ -327,7 +327,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_in_service,
         .cause = "it is in {value} mode",
-        .remedy = "run: {wanted}",
+        .action = "run: {wanted}",
     },
     {
         .id = "host-without-libvirt",
@@ -336,7 +336,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_libvirt,
         .cause = "libvirtd does not respond",
-        .remedy = "run there: systemctl restart libvirtd",
+        .action = "run there: systemctl restart libvirtd",
     },
     {
         .id = "host-link-down",
@@ -345,7 +345,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_link,
         .cause = "no replication address is on a working link",
-        .remedy = "check its cable, and replication_address in kemari.conf",
+        .action = "check its cable, and replication_address in kemari.conf",
     },
     {
         .id = "host-storage-hangs",
@@ -354,7 +354,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_answering_storage,
         .cause = "the storage of a VM's files does not answer",
-        .remedy = "check its mounts",
+        .action = "check its mounts",
     },
     {
         .id = "image-missing",
@@ -363,7 +363,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_images,
         .cause = "{vm} cannot run here without {name}",
-        .remedy = "run: kemarictl provision {vm}",
+        .action = "run: kemarictl provision {vm}",
     },
     {
         .id = "file-missing",
@@ -372,7 +372,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_files,
         .cause = "{vm} cannot run here without {name}",
-        .remedy = "provide it on this node",
+        .action = "provide it on this node",
     },
     {
         .id = "config-missing",
@@ -381,7 +381,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_configs,
         .cause = "{vm} cannot boot here",
-        .remedy = "provide a valid {name} that only root can write",
+        .action = "provide a valid {name} that only root can write",
     },
     {
         .id = "bridge-missing",
@@ -390,7 +390,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_bridges,
         .cause = "it has no bridge {name}, which {vm} uses",
-        .remedy = "create it",
+        .action = "create it",
     },
     {
         .id = "instance-missing",
@@ -399,7 +399,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_instance,
         .cause = "Pacemaker does not run {name} here",
-        .remedy = "see `pcs status` and `pcs constraint`; a ban that is meant "
+        .action = "see `pcs status` and `pcs constraint`; a ban that is meant "
                   "to last needs resource-discovery=never",
     },
     {
@@ -409,7 +409,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_replica,
         .cause = "{value}",
-        .remedy = "see: kemarictl status {vm}",
+        .action = "see: kemarictl status {vm}",
     },
     {
         .id = "memory-short",
@@ -418,7 +418,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_memory,
         .cause = "it lacks {value} MiB for a standby of {vm}",
-        .remedy = "add memory or a host, or stop a VM",
+        .action = "add memory or a host, or stop a VM",
     },
     {
         .id = "no-first-standby",
@@ -428,7 +428,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_SUM,
         .check = kmr_ctl_needs_standby_first,
         .cause = "a VM needs this host and another one; {name}: {value}",
-        .remedy = "{wanted}",
+        .action = "{wanted}",
     },
     {
         .id = "no-next-standby",
@@ -437,7 +437,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_SUM,
         .check = kmr_ctl_needs_standby_next,
         .cause = "no new standby could follow a takeover; {name}: {value}",
-        .remedy = "{wanted}",
+        .action = "{wanted}",
     },
     { 0 },
 };

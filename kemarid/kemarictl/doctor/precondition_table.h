@@ -31,7 +31,7 @@ struct kmr_ctl_precondition {
     unsigned flags;   /* of enum kmr_ctl_precondition_flag */
     kmr_ctl_facts_check *check;
     /* Words in braces stand for the members of struct kmr_ctl_case. */
-    const char *cause, *remedy;
+    const char *cause, *action;
     /* If Kemari may meet the row itself, `set` makes this `setting`. */
     int (*set)(char **ret_error);
     const char *setting;

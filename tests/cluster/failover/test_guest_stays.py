@@ -21,15 +21,15 @@ def stops(node):
 
 @pytest.fixture
 def outlives(vm):
-    """Runs `cause`, awaits the primary's stop, and then runs `remedy`."""
-    def check(cause, remedy=lambda: None):
+    """Runs `cause`, awaits the primary's stop, and then runs `relief`."""
+    def check(cause, relief=lambda: None):
         pacemaker.settle()
         primary = pair.primary()
         began, before = now_us(), stops(primary)
         cause()
         wait_for("Pacemaker to stop the primary's instance",
                  lambda: stops(primary) > before, 120, 1)
-        remedy()
+        relief()
         pair.wait_protected()
         pacemaker.settle()
         pacemaker.wait_promoted(pair.primary())
