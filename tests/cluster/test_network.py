@@ -36,7 +36,8 @@ class NetworkVM(ProtectedVM):
 
     def create(self, command):
         super().create([*command, "--disabled"])
-        pacemaker.ban("vm0-clone", VOTER)
+        pair.shell(VOTER, f"pcs constraint location add two-hosts vm0-clone "
+                   f"{VOTER} -- -INFINITY resource-discovery=never")
         pacemaker.enable()
 
     def start_client(self):
