@@ -118,6 +118,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/new_uuid.c kemarid/daemon/new_uuid.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
 	kemarid/daemon/node_load.c kemarid/daemon/node_load.h \
+	kemarid/daemon/nvram_watch.c kemarid/daemon/nvram_watch.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
 	kemarid/daemon/overdue_fencing.c kemarid/daemon/overdue_fencing.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \

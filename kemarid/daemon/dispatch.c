@@ -42,6 +42,7 @@
 #include "daemon/network_watch.h"
 #include "daemon/new_uuid.h"
 #include "daemon/node_attrs.h"
+#include "daemon/nvram_watch.h"
 #include "daemon/online_verify.h"
 #include "daemon/pending_request.h"
 #include "daemon/persist.h"
@@ -332,6 +333,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
                        TICK_MIN_MS, on_tick, vm);
     kmr_engine_driver_ensure_polling(vm);
     kmr_memory_keeper_update(vm);
+    kmr_nvram_watch_update(vm);
     check_phase(vm);
     report_postcopy(vm, code, fallback_ms);
     report_spare(vm, feed_state, spare_failures);
@@ -407,6 +409,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_mismatch_attach(vm);
     kmr_network_watch_attach(vm);
     kmr_node_attrs_attach(vm);
+    kmr_nvram_watch_attach(vm);
     kmr_online_verify_attach(vm);
     kmr_persist_attach(vm);
     kmr_qemu_attach(vm);
@@ -433,6 +436,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_mismatch_detach(vm);
     kmr_network_watch_detach(vm);
     kmr_node_attrs_detach(vm);
+    kmr_nvram_watch_detach(vm);
     kmr_online_verify_detach(vm);
     kmr_persist_detach(vm);
     kmr_qemu_binary_detach(vm);

@@ -6,7 +6,8 @@
  * 1. Get the operator's XML, unless this is a standby with shared disks.
  * 2. Derive the XML for this QEMU instance (domain_config.h).
  * 3. Check the files that the XML names (`kemarictl check-files`).
- * 4. Provide the state of a TPM (`kemarictl prepare-tpm`).
+ * 4. Provide the UEFI variables for a boot (nvram_watch.h), and the state of a
+ *    TPM (`kemarictl prepare-tpm`).
  * 5. With disks=reserved, take or test the reservation (storage_fence.h).
  *
  * Before that, `kemarictl prepare-boot` must approve the start of a primary.
@@ -23,6 +24,7 @@
 #include "common/child.h"
 #include "daemon/domain_config.h"
 #include "daemon/local_replica.h"
+#include "daemon/nvram_watch.h"
 #include "daemon/storage_fence.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
@@ -133,20 +135,40 @@ static bool has_tpm(const char *xml)
     return found;
 }
 
+static void prepare_tpm(struct kmr_vm *vm)
+{
+    const char *argv[] = { "kemarictl", "prepare-tpm", vm->pair.node, NULL };
+
+    if (has_tpm(vm->prepare->xml)) {
+        start_check(vm, argv, vm->prepare->xml, on_tpm_prepared);
+    } else {
+        reserve_disks(vm);
+    }
+}
+
+static void on_nvram_prepared(const struct kmr_child_result *result, void *user)
+{
+    if (passed(user, result)) {
+        prepare_tpm(user);
+    }
+}
+
 /* Takes the final XML from the output of step 3, and runs step 4. */
 static void on_files_checked(const struct kmr_child_result *result, void *user)
 {
     struct kmr_vm *vm = user;
-    const char *argv[] = { "kemarictl", "prepare-tpm", vm->pair.node, NULL };
+    const char *argv[] = { "kemarictl", "node-task", vm->pair.node, NULL };
+    g_autofree char *task = NULL;
 
     if (!passed(vm, result)) {
         return;
     }
     vm->prepare->xml = g_strdup(result->out);
-    if (has_tpm(result->out)) {
-        start_check(vm, argv, vm->prepare->xml, on_tpm_prepared);
+    if (vm->lifecycle.guest &&
+        (task = kmr_nvram_watch_boot_task(vm, result->out))) {
+        start_check(vm, argv, task, on_nvram_prepared);
     } else {
-        reserve_disks(vm);
+        prepare_tpm(vm);
     }
 }
 

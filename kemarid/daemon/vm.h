@@ -72,6 +72,7 @@ struct kmr_vm {
     struct kmr_mismatch *mismatch;
     struct kmr_network_watch *network;
     struct kmr_node_attrs *attrs;
+    struct kmr_nvram_watch *nvram;
     struct kmr_online_verify *verifier;
     struct kmr_persist *persist;
     struct kmr_qemu *qemu;

@@ -21,6 +21,7 @@ kemarictl_SOURCES = \
 	%D%/disk/image_size.c %D%/disk/image_size.h \
 	%D%/disk/image_tool.c %D%/disk/image_tool.h \
 	%D%/disk/lvm.c %D%/disk/lvm.h \
+	%D%/disk/nvram_file.c %D%/disk/nvram_file.h \
 	%D%/disk/rbd_source.c %D%/disk/rbd_source.h \
 	%D%/disk/replica_images.c %D%/disk/replica_images.h \
 	%D%/disk/reservation.c %D%/disk/reservation.h \
@@ -43,6 +44,8 @@ kemarictl_SOURCES = \
 	%D%/vm/lock.c %D%/vm/lock.h \
 	%D%/vm/move.c %D%/vm/move.h \
 	%D%/vm/nodes.c %D%/vm/nodes.h \
+	%D%/vm/nvram.c %D%/vm/nvram.h \
+	%D%/vm/nvram_copy.c %D%/vm/nvram_copy.h \
 	%D%/vm/operation.c %D%/vm/operation.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \
 	%D%/vm/pair_status.c %D%/vm/pair_status.h \

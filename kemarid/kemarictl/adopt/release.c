@@ -23,6 +23,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
@@ -242,6 +243,12 @@ static int check_cluster(struct kmr_ctl_vm *vm, char **ret_former,
             ret_error, -EBUSY,
             "%s is neither running nor disabled; run: kemarictl stop %s",
             vm->name, vm->name);
+    }
+    /* Under libvirt, the guest would read old data in place of an error. */
+    if (kmr_ctl_pair_status_has_lost(vm->pair)) {
+        return kmr_ctl_error_set(ret_error, -EIO, "%s is not released: %s",
+                                 vm->name,
+                                 kmr_ctl_pair_status_mismatch(vm->pair));
     }
     err = kmr_ctl_vm_check_images(vm, ret_error);
     err = err ? err : kmr_ctl_virtual_domain_check(vm, ret_former, ret_error);
@@ -557,6 +564,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         err = vm->has_resource
                   ? kmr_ctl_transfer_pin(transfer, vm->node, ret_error)
                   : 0;
+        err = err ? err : kmr_ctl_nvram_fetch(vm, ret_error);
         err = err ? err : outdate_others(vm, ret_error);
     }
     /* Unless the guest is saved, the cluster may protect it again. */

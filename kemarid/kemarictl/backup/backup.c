@@ -27,6 +27,7 @@
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
@@ -249,6 +250,7 @@ static int copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
     if ((err = kmr_ctl_vm_refresh(&before, ret_error)) ||
         (err = kmr_ctl_vm_check_images(&before, ret_error)) ||
         (err = kmr_ctl_vm_refresh(&before, ret_error)) ||
+        (err = kmr_ctl_nvram_fetch(vm, ret_error)) ||
         (err = kmr_ctl_program_run(
              KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
              vm->definition->xml, TOOL_TIMEOUT_MS, &xml, ret_error)) ||

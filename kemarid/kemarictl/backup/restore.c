@@ -22,6 +22,7 @@
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/last_backup.h"
+#include "kemarictl/vm/nvram.h"
 
 #define FOR_EACH_DISK(disk, dom)                                          \
     for (const xmlNode *disk = kmr_domxml_next_writable(dom, NULL); disk; \
@@ -387,6 +388,19 @@ int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
     return kmr_ctl_error_prefix(ret_error, err, "no disk was changed: ");
 }
 
+static bool replaces_nvram(const struct kmr_ctl_restore *restore)
+{
+    g_autofree char *nvram = kmr_ctl_replica_images_nvram(restore->dom);
+
+    for (unsigned i = 0; i < restore->images->len; i++) {
+        if (g_strcmp0(kmr_ctl_restore_image_path(restore->images->pdata[i]),
+                      nvram) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
                             const struct kmr_ctl_restore *restore,
                             char **ret_error)
@@ -401,6 +415,8 @@ int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
     }
     if (err ||
         (vm->replicated && (err = check_again(vm, restore, ret_error))) ||
+        (replaces_nvram(restore) &&
+         (err = kmr_ctl_nvram_replaced(vm, ret_error))) ||
         (err = kmr_ctl_restore_replicas_select(vm, ret_error))) {
         return err;
     }

@@ -17,9 +17,12 @@
 #include "kemarictl/operate/move_disk_node.h"
 #include "kemarictl/operate/upgrade_node.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/nvram.h"
+#include "kemarictl/vm/nvram_copy.h"
 
 #define VIRSH_TIMEOUT_MS 55000u /* kemarid kills a task after a minute. */
 
@@ -108,6 +111,7 @@ static const struct {
 } tasks[] = {
     { "measure", measure },
     { "move-disk", move_disk },
+    { "nvram", kmr_ctl_nvram_copy_node },
     { "provision", kmr_ctl_provision_node },
     { "probe-emulator", kmr_ctl_upgrade_node_probe },
     { "qualify", kmr_ctl_qualify_node },
@@ -119,6 +123,15 @@ static const struct {
     { "streams", kmr_ctl_streams_node },
     { "survey", kmr_ctl_survey_node },
     { "virsh", virsh },
+};
+
+/* kemarid runs these on its own node, and reads only the exit status. */
+static const struct {
+    const char *name;
+    int (*run)(const char *node, const json_t *request, char **ret_error);
+} local_tasks[] = {
+    { "boot-nvram", kmr_ctl_nvram_boot },
+    { "publish-nvram", kmr_ctl_nvram_publish },
 };
 
 static int node_task_main(const struct kmr_ctl_args *args)
@@ -134,6 +147,17 @@ static int node_task_main(const struct kmr_ctl_args *args)
             return json_dumpf(result, stdout, JSON_COMPACT) == 0
                        ? KMR_CTL_SUCCESS
                        : KMR_CTL_FAILED;
+        }
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(local_tasks); i++) {
+        if (kmr_ctl_json_is(message, "task", local_tasks[i].name)) {
+            g_autofree char *error = NULL;
+            int err =
+                local_tasks[i].run(args->operands[0],
+                                   json_object_get(message, "request"), &error);
+
+            return err ? kmr_ctl_error_exit_status(error ? error : "failed")
+                       : KMR_CTL_SUCCESS;
         }
     }
     fputs("kemarictl node-task: expected a known task as JSON on stdin\n",
