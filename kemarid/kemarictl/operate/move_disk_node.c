@@ -60,6 +60,14 @@ static bool links_to_old(const struct task *task, const char *name)
     return g_strcmp0(target, task->old) == 0;
 }
 
+static int refuse_used(const struct task *task, char **ret_error)
+{
+    return kmr_ctl_error_set(ret_error, -EEXIST,
+                             "%s exists; choose an unused path, on storage "
+                             "that the hosts do not share",
+                             task->new);
+}
+
 /* Makes a change durable. `result` is that of its system call. */
 static int commit(const struct task *task, int result, char **ret_error)
 {
@@ -67,10 +75,7 @@ static int commit(const struct task *task, int result, char **ret_error)
         return 0;
     }
     return errno == EEXIST
-               ? kmr_ctl_error_set(ret_error, -EEXIST,
-                                   "%s exists; choose an unused path, on "
-                                   "storage that the hosts do not share",
-                                   task->new)
+               ? refuse_used(task, ret_error)
                : kmr_ctl_error_file("create", task->new, -errno, ret_error);
 }
 
@@ -148,9 +153,8 @@ static bool has_used_link(struct task *task)
 
 static int check(struct task *task, char **ret_error)
 {
-    errno = EEXIST;
     return has_entry(task, task->name) && !links_to_old(task, task->name)
-               ? commit(task, -1, ret_error)
+               ? refuse_used(task, ret_error)
                : 0;
 }
 
