@@ -21,29 +21,49 @@ static const char ignored[] =
     "//graphics[@autoport='yes']/@port | //graphics/@listen | "
     "//disk[target/@dev='" KMR_DOMXML_TPM_TARGET "']";
 
-/* Adds a line to `list` for each device and each other part of the domain. */
-static int list_parts(const char *vm, const char *option, bool *host_model,
-                      GPtrArray *list, char **ret_error)
+/* If the next boot leaves a choice to libvirt, the live XML has the result. */
+static const struct {
+    const char *next, *live, *chosen;
+} choices[] = {
+    { "cpu[@mode='host-model']", "cpu",
+      "cpu/@* | cpu/model | cpu/vendor | cpu/feature" },
+    { "os[@firmware='efi']", "os/loader[@type='pflash']",
+      "os/@firmware | os/firmware | os/loader | os/nvram | features/smm" },
+};
+
+static int read_xml(const char *vm, const char *option, xmlDoc **ret_doc,
+                    char **ret_error)
 {
     g_autofree char *xml = NULL;
-    xmlNode *root, *part;
-    xmlDoc *doc;
     int err =
         kmr_ctl_program_virsh(KMR_ARGV("dumpxml", "--migratable", vm, option),
                               NULL, TIMEOUT_MS, &xml, ret_error);
 
-    if (err) {
-        return err;
+    if (!err) {
+        *ret_doc = kmr_xml_parse(xml, strlen(xml));
     }
-    doc = kmr_xml_parse(xml, strlen(xml));
-    root = xmlDocGetRootElement(doc);
+    return err;
+}
+
+static void drop_choices(xmlNode *live, xmlNode *next)
+{
+    for (size_t i = 0; i < G_N_ELEMENTS(choices); i++) {
+        if (kmr_xml_find(next, choices[i].next) &&
+            kmr_xml_find(live, choices[i].live)) {
+            kmr_xml_drop_all(live, choices[i].chosen);
+            kmr_xml_drop_all(next, choices[i].chosen);
+        }
+    }
+}
+
+/* Returns a line for each device and each other part, which it removes. */
+static GPtrArray *take_parts(xmlDoc *doc)
+{
+    GPtrArray *list = g_ptr_array_new_with_free_func(g_free);
+    xmlNode *root = xmlDocGetRootElement(doc), *part;
+
     kmr_xml_drop_all(root, ignored);
-    /* libvirt replaces this CPU by the host's model at each start. */
-    *host_model |= kmr_xml_find(root, "cpu[@mode='host-model']") != NULL;
-    if (*host_model) {
-        kmr_xml_drop_all(root, "cpu/@* | cpu/model | cpu/vendor | cpu/feature");
-    }
-    kmr_xml_drop_all(root, "//@passwd | //cookies");
+    kmr_xml_drop_all(root, "//@passwd | //cookies | features[not(*)]");
     while ((part = kmr_xml_find(root, "*[not(self::devices)] | devices/*"))) {
         xmlBuffer *buffer = xmlBufferCreate();
 
@@ -52,8 +72,7 @@ static int list_parts(const char *vm, const char *option, bool *host_model,
         xmlBufferFree(buffer);
         kmr_xml_drop(part);
     }
-    xmlFreeDoc(doc);
-    return 0;
+    return list;
 }
 
 static void add_missing(GString *text, char sign, const GPtrArray *list,
@@ -72,16 +91,19 @@ int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
                                   char **ret_error)
 {
     const char *vm = op->vm.name;
-    g_autoptr(GPtrArray) live = g_ptr_array_new_with_free_func(g_free);
-    g_autoptr(GPtrArray) next = g_ptr_array_new_with_free_func(g_free);
+    g_autoptr(xmlDoc) live_xml = NULL, next_xml = NULL;
+    g_autoptr(GPtrArray) live = NULL, next = NULL;
     g_autoptr(GString) text = g_string_new(NULL);
-    bool host_model = false;
     int err;
 
-    if ((err = list_parts(vm, "--inactive", &host_model, next, ret_error)) ||
-        (err = list_parts(vm, NULL, &host_model, live, ret_error))) {
+    if ((err = read_xml(vm, NULL, &live_xml, ret_error)) ||
+        (err = read_xml(vm, "--inactive", &next_xml, ret_error))) {
         return err;
     }
+    drop_choices(xmlDocGetRootElement(live_xml),
+                 xmlDocGetRootElement(next_xml));
+    live = take_parts(live_xml);
+    next = take_parts(next_xml);
     add_missing(text, '-', live, next);
     add_missing(text, '+', next, live);
     if (text->len == 0) {

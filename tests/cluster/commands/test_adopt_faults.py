@@ -138,10 +138,11 @@ def test_pending_changes_need_consent(domain):
     domain.assert_runs()
 
 
-def test_host_model_is_no_pending_change(domain, guest):
+def test_choices_of_libvirt_are_no_pending_changes(domain, guest):
+    """At each start, libvirt selects the firmware and the CPU's model."""
     domain.virsh("destroy")
-    pair.on("node1", "sed", "-i", "s|<devices>|<cpu mode='host-model'/>&|",
-            guest.xml)
+    pair.on("node1", "sed", "-i", "s|<devices>|<cpu mode='host-model'/>&|; "
+            "s|<os>|<os firmware='efi'>|", guest.xml)
     domain.boot()
     assert "pending" not in domain.run("adopt --dry-run", 0, "Plan")
     domain.virsh("destroy")
