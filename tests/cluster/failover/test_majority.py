@@ -118,7 +118,7 @@ def test_force_quorum_keeps_diverged_replica(vm, pinned, role):
     wait_stable()
     assert pair.qemu_pid(survivor) == pid
     assert not disks.difference(vm.client, pair.sides())
-    # Only the ban of the third host is left.
+    # Fencing is still disabled, and the third host is still banned.
     assert_kemarictl(survivor, "status", 1,
                      "1 of 1 VMs protected, 1 with an unmet precondition;")
 
