@@ -7,13 +7,13 @@
 
 #define SETTLE_MS 30000
 
-struct stranger {
+struct newcomer {
     uint64_t generation, lineage;
     unsigned voters;
     enum kmr_mode mode;
 };
 
-static const struct stranger strangers[] = {
+static const struct newcomer newcomers[] = {
     { 1000, 77, 3, KMR_MODE_DOWN },
     { 1000, 0, 3, KMR_MODE_DOWN }, /* Release 0.2 has written it. */
     { 1, 77, 3, KMR_MODE_DOWN },
@@ -21,7 +21,7 @@ static const struct stranger strangers[] = {
     { 1000, 77, 1, KMR_MODE_DOWN }, /* It could decide alone. */
     { 5 * KMR_FORCED_GENERATIONS, 77, 3, KMR_MODE_DOWN }, /* This is last. */
 };
-#define STRANGERS (sizeof(strangers) / sizeof(strangers[0]))
+#define NEWCOMERS (sizeof(newcomers) / sizeof(newcomers[0]))
 
 static const struct kmr_record *record_of(unsigned n)
 {
@@ -34,20 +34,20 @@ static void foreign_uuid(unsigned number, char *ret_id)
 }
 
 /* node3 comes back from a cluster whose nodes have the same names. */
-static void join(const struct stranger *stranger)
+static void join(const struct newcomer *newcomer)
 {
     struct kmr_record *record = &sim.node[2].disk.record;
     char id[KMR_UUID_MAX];
 
     scenario_power_off(2);
     memset(&sim.node[2].disk, 0, sizeof(sim.node[2].disk));
-    *record = (struct kmr_record){ .generation = stranger->generation,
-                                   .lineage = stranger->lineage,
-                                   .mode = stranger->mode,
+    *record = (struct kmr_record){ .generation = newcomer->generation,
+                                   .lineage = newcomer->lineage,
+                                   .mode = newcomer->mode,
                                    .owner = { .node = "node1", .boot = 999 } };
-    record->owner.dead = stranger->mode == KMR_MODE_DOWN;
+    record->owner.dead = newcomer->mode == KMR_MODE_DOWN;
     foreign_uuid(9, record->owner.id);
-    for (unsigned i = 0; i < stranger->voters; i++) {
+    for (unsigned i = 0; i < newcomer->voters; i++) {
         foreign_uuid(i, id);
         kmr_record_add_voter(record, sim.node[2 - i].name, id);
     }
@@ -85,10 +85,10 @@ static void promote(unsigned n)
 static void test_running_guest_keeps_its_record(void **state)
 {
     (void)state;
-    for (unsigned i = 0; i < STRANGERS; i++) {
+    for (unsigned i = 0; i < NEWCOMERS; i++) {
         scenario_init(3);
         scenario_protect();
-        join(&strangers[i]);
+        join(&newcomers[i]);
         scenario_run(SETTLE_MS);
         assert_null(strstr(scenario_log(), "node1 "));
         assert_null(strstr(scenario_log(), "node2 "));
@@ -106,14 +106,14 @@ static void test_running_guest_keeps_its_record(void **state)
 static void test_stopped_vm_keeps_its_record(void **state)
 {
     (void)state;
-    for (unsigned i = 0; i < STRANGERS - 1; i++) {
+    for (unsigned i = 0; i < NEWCOMERS - 1; i++) {
         uint64_t lineage;
 
         scenario_init(3);
         scenario_protect();
         stop_vm();
         lineage = kmr_record_lineage(record_of(0));
-        join(&strangers[i]);
+        join(&newcomers[i]);
         promote(2);
         assert_true(kmr_pair_owns(scenario_pair(2)));
         assert_int_equal(kmr_record_lineage(record_of(2)), lineage);
@@ -128,7 +128,7 @@ static void test_operator_decides_on_a_later_override(void **state)
     scenario_init(3);
     scenario_protect();
     stop_vm();
-    join(&strangers[STRANGERS - 1]);
+    join(&newcomers[NEWCOMERS - 1]);
     scenario_run(SETTLE_MS);
     promote(0);
     assert_int_equal(sim.node[0].qemu, -1);
@@ -150,7 +150,7 @@ static void test_unseen_guest_is_not_booted_again(void **state)
     scenario_event(1, KMR_EVENT_STOP);
     scenario_run(SETTLE_MS);
     scenario_kill_daemon(0);
-    join(&(struct stranger){ 1000, 77, 1, KMR_MODE_DOWN });
+    join(&(struct newcomer){ 1000, 77, 1, KMR_MODE_DOWN });
     promote(2);
     assert_int_equal(sim.node[2].qemu, -1);
     assert_int_equal(scenario_pair(1)->consensus.set_aside, 0);

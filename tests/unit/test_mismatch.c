@@ -4,6 +4,7 @@
  * tests replace the file writer, and deliver its results by hand.
  */
 #include <errno.h>
+#include <stdlib.h>
 
 #include "daemon/broadcast.h"
 #include "daemon/qemu_monitor.h"
@@ -56,6 +57,7 @@ static int teardown(void **state)
 {
     (void)state;
     kmr_mismatch_detach(&vm);
+    g_datalist_clear(&context.file_texts);
     return 0;
 }
 
@@ -114,6 +116,56 @@ static void lost_sectors_are_named_and_outlast_a_forced_boot(void **state)
     assert_int_equal(status.mismatch_bytes, 1024);
 }
 
+/* Begins again, as if kemarid had read this file at its start. */
+static void load(char *text)
+{
+    teardown(NULL);
+    setup(NULL);
+    vm.pair.consensus.record.replicated = true;
+    g_datalist_set_data_full(&context.file_texts, "unit-test.mismatches", text,
+                             g_free);
+}
+
+static void list_of_each_release_is_read(void **state)
+{
+    const char *top = getenv("top_srcdir");
+    g_autofree char *formats =
+        g_build_filename(top ? top : ".", "tests/formats", NULL);
+    g_autoptr(GDir) releases = g_dir_open(formats, 0, NULL);
+    const char *release;
+    unsigned count = 0;
+
+    (void)state;
+    assert_non_null(releases);
+    while ((release = g_dir_read_name(releases))) {
+        g_autofree char *path =
+            g_build_filename(formats, release, "vm0.mismatches", NULL);
+        struct kmr_verify_status status;
+        char *text;
+
+        if (g_file_get_contents(path, &text, NULL, NULL)) {
+            load(text);
+            kmr_mismatch_status(&vm, &status);
+            assert_int_equal(status.mismatch_bytes, 65536);
+            assert_string_equal(status.first, "byte 34603008 of virtio-disk0");
+            assert_int_not_equal(status.verified_s, 0);
+            count++;
+        }
+    }
+    assert_true(count >= 2);
+}
+
+static void later_version_prevents_replication_and_stays(void **state)
+{
+    uint64_t before = last_ticket;
+
+    (void)state;
+    load(g_strdup("{\"format\": 9}"));
+    assert_int_equal(kmr_mismatch_restore(&vm), -EPROTONOSUPPORT);
+    kmr_mismatch_reset(&vm);
+    assert_int_equal(last_ticket, before);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -122,6 +174,8 @@ int main(void)
         TEST(list_is_dirty_until_the_last_write_ends),
         TEST(list_is_dirty_after_a_failed_write),
         TEST(lost_sectors_are_named_and_outlast_a_forced_boot),
+        TEST(list_of_each_release_is_read),
+        TEST(later_version_prevents_replication_and_stays),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
