@@ -322,7 +322,14 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
         }
         break;
     case KMR_COMMAND_SHUTDOWN:
-        strcpy(sequence->text[0], KMR_QMP("system_powerdown"));
+        /* A guest that sleeps would not notice the power button. */
+        if (vm->pair.fault.run == KMR_RUN_SUSPENDED) {
+            strcpy(sequence->text[0], KMR_QMP("system_wakeup"));
+            sequence->may_fail = 1;
+            sequence->count = 2;
+        }
+        strcpy(sequence->text[sequence->count - 1],
+               KMR_QMP("system_powerdown"));
         break;
     case KMR_COMMAND_QUERY:
         err = kmr_qemu_monitor_send(vm, KMR_QMP("query-kemari"), on_queried);

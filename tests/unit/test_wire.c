@@ -167,6 +167,29 @@ static void test_spare_in_the_oldest_version(void **state)
     assert_int_equal(got.pairs[0].phase, KMR_PHASE_KILLING);
 }
 
+/* Kemari 0.2 answers no request for a probe, but it tells two faults. */
+static void test_health_in_version_19(void **state)
+{
+    struct kmr_msg msg, got = { .pairs = decoded_pairs };
+
+    (void)state;
+    fill(&msg, KMR_MSG_STATUS);
+    pairs[0].side = (struct kmr_side_report){ KMR_SIDE_DISK, true, 5, 6 };
+    pairs[0].reason_code = KMR_REASON_STORAGE;
+    pairs[1].abstains = true;
+    assert_true(
+        kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
+    assert_int_equal(got.pairs[0].side.fault, KMR_SIDE_DISK);
+    assert_int_equal(got.pairs[0].side.request, 5);
+    assert_int_equal(got.pairs[0].side.answered, 6);
+    msg.version = 19;
+    assert_true(
+        kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
+    assert_false(got.pairs[0].side.probes);
+    assert_int_equal(got.pairs[0].side.fault, KMR_SIDE_STORAGE);
+    assert_int_equal(got.pairs[1].side.fault, KMR_SIDE_NO_VOTE);
+}
+
 static void test_round_trip(void **state)
 {
     (void)state;
@@ -494,6 +517,7 @@ static void test_qemu_releases_need_version_18(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_health_in_version_19),
         cmocka_unit_test(test_round_trip),
         cmocka_unit_test(test_spare_in_the_oldest_version),
         cmocka_unit_test(test_paxos),

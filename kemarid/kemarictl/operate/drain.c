@@ -104,6 +104,10 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
         return "has a standby that cannot reach its storage; see kemarictl "
                "status";
     }
+    if (kmr_ctl_json_is(json_object_get(pair, "standby"), "health",
+                        "no-vote")) {
+        return "has a standby whose node cannot vote; see kemarictl status";
+    }
     return is_in_service(overview, pair, "standby")
                ? NULL
                : "has its standby on a node that is out of service";

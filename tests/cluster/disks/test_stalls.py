@@ -77,6 +77,7 @@ def test_slow_disk_stays_and_hung_disk_gives_way(served, record_property):
     assert served.ledger_on(standby) == served.ledger
 
 
+@pytest.mark.ci
 def test_handover_from_a_hung_disk(served):
     _, standby = served.wait_protected()
     pair.shell("node1", "touch /run/hang")
