@@ -47,3 +47,11 @@ def test_no_healthy_guest_ends(hosts, seed, runs, workdir):
         decisions += trial.pacemaker.agent_runs
     print(f"The agent has decided {decisions} demotes and stops.")
     assert not failures, "\n".join(failures)
+
+
+def test_guest_rests_between_two_banned_nodes(hosts):
+    trial = Trial(1, hosts, Path(os.environ["CIB_file"]), "replicated")
+    trial.boot()
+    for _ in range(2):
+        trial.ban_primary("db", role="Promoted")
+        trial.check()

@@ -15,6 +15,7 @@
 
 #include "common/ipc.h"
 #include "core/guest_end.h"
+#include "core/ocf.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
@@ -171,6 +172,25 @@ static bool is_sent_away(const struct question *q)
            (!q->promotable && kmr_ctl_intent_moves_from(q->primitive, q->node));
 }
 
+static bool has_score(const struct question *q, const xmlNode *node, int score)
+{
+    return kmr_xml_findf(kmr_ctl_intent_node_state(node),
+                         ".//nvpair[@name='master-%s'][@value=%d]",
+                         prop(q->primitive, "id"), score) != NULL;
+}
+
+/* Returns true if a node that may run the guest has the standby. */
+static bool has_welcome_standby(const struct question *q)
+{
+    KMR_CTL_EACH_CHILD(node, q->node->parent) {
+        if (has_score(q, node, KMR_SCORE_SYNCHRONIZED) &&
+            !kmr_ctl_intent_excludes(q->primitive, true, node)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Whoever asks for a live migration has not asked for a reboot. */
 static bool migration_has_failed(const struct question *q)
 {
@@ -292,6 +312,11 @@ static const char *decide_promotable(const struct question *q)
     }
     /* Without quorum no guest can move, and a standby may be its last copy. */
     if (!q->quorate || (restarts && !demotes)) {
+        return "stay";
+    }
+    /* Between two banned nodes, a guest would be handed over forever. */
+    if (!q->is_action && has_score(q, q->node, KMR_SCORE_OWNER) &&
+        !has_welcome_standby(q)) {
         return "stay";
     }
     return is_sent_away(q) || (is_listed(q, "stop-nodes", q->node) &&

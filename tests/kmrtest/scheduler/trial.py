@@ -23,12 +23,13 @@ COLORS = "green", "yellow", "red", "red"
 class Trial:
     """`excused` has the VMs whose guests may end, and `stopped` must end."""
 
-    def __init__(self, seed: int, hosts: Hosts, path: Path) -> None:
+    def __init__(self, seed: int, hosts: Hosts, path: Path,
+                 disks: str = "") -> None:
         self.rng = random.Random(seed)
         self.hosts = hosts
         self.cib = Cib(path)
         self.cib.root.set("validate-with", "none")  # That halves the time.
-        disks = self.rng.choice(("shared", "replicated"))
+        disks = disks or self.rng.choice(("shared", "replicated"))
         self.pacemaker = Controller(self.cib, hosts, disks, self.rng)
         self.excused: set[str] = set()
         self.stopped: set[str] = set()
@@ -50,16 +51,19 @@ class Trial:
         early = self.pacemaker.disks == "shared" and self.rng.random() < 0.7
         if early:
             self.add_constraints(satisfiable=True)
-        self.pacemaker.settle()
-        for vm in VMS:
-            assert self.hosts.primary(vm), f"{vm} does not boot"
-            self.boots[vm] = self.hosts.states[vm]["boots"]
+        self.boot()
         if not early:
             self.add_constraints(satisfiable=False)
             self.check()
         for event in self.rng.choices(EVENTS, k=self.rng.randint(1, 2)):
             event(self)
             self.check()
+
+    def boot(self) -> None:
+        self.pacemaker.settle()
+        for vm in VMS:
+            assert self.hosts.primary(vm), f"{vm} does not boot"
+            self.boots[vm] = self.hosts.states[vm]["boots"]
 
     def check(self) -> None:
         """Asserts that just those guests have ended that had to."""
@@ -184,11 +188,13 @@ class Trial:
         self.cib.set_standby(node, True)
 
     def ban(self) -> None:
-        vm = self.rng.choice(VMS)
+        self.ban_primary(self.rng.choice(VMS),
+                         **self.rng.choice(({}, {"role": "Promoted"})))
+
+    def ban_primary(self, vm: str, **options: str) -> None:
         node = self.hosts.primary(vm)
         if node and node not in self.banned[vm]:
-            constraint = location(vm, node, "-INFINITY", **self.rng.choice(
-                ({}, {"role": "Promoted"})))
+            constraint = location(vm, node, "-INFINITY", **options)
             constraint.set("id", f"cli-ban-{vm}-clone-on-{node}")
             self.add(constraint)
             self.banned[vm].add(node)
