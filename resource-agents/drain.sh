@@ -84,20 +84,19 @@ would_stay_promoted()
             >/dev/null 2>&1
 }
 
-# Succeeds if another node is to be promoted only for a missing promotion score.
-# When a node joins, the CIB can briefly lack the attributes of the other nodes.
-# The score may be back by now, so only the scheduler can tell whether that was
-# the cause.
+# Succeeds if the demote has no cause but a missing promotion score, which this
+# restores. When a node joins, the CIB can lack the other nodes' attributes. The
+# score may be back by now, so only the scheduler can tell whether that was the
+# cause.
 demote_is_spurious()
 {
-    [ -n "$(normalize_list "${OCF_RESKEY_CRM_meta_notify_promote_uname:-}")" ] &&
-        ! names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-}" || return
+    ! names_this_node "${OCF_RESKEY_CRM_meta_notify_stop_uname:-}" || return
     case $(timeout 5 attrd_updater --query --name "master-$RESOURCE" \
         --node "$NODE" 2>/dev/null) in
     *"value=\"$SCORE_OWNER\""*) ;;
     *value=\"[-0-9]*) return 1 ;; # The guest has already moved.
     esac
-    ! timed await_score || timed would_stay_promoted
+    ! timed await_score || [ "$verdict" = stay ] || timed would_stay_promoted
 }
 
 # ---- on-fail=block ----
@@ -216,10 +215,9 @@ get_verdict()
 drain()
 {
     timed get_verdict
-    if [ "$__OCF_ACTION:$verdict" = demote:leave ] && demote_is_spurious; then
-        ocf_log warn "ignoring a demote: the guest has no reason to leave"
-        verdict=stay
-    fi
+    case $__OCF_ACTION:$verdict in
+    demote:leave | demote:stay) demote_is_spurious && verdict=stay ;;
+    esac
     timed call_kemarid_with_nodes "$__OCF_ACTION" "verdict=$verdict" \
         if-stuck=report
     rc=$?

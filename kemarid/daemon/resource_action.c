@@ -21,6 +21,7 @@
 #include "core/disks.h"
 #include "core/ocf.h"
 #include "core/text.h"
+#include "core/verdict.h"
 #include "daemon/demote_stop_intent.h"
 #include "daemon/domain_config.h"
 #include "daemon/pending_request.h"
@@ -60,7 +61,8 @@ static bool reject_other_resource(struct kmr_ipc_client *client,
      * stopped on this node, or if the IDs are equal.
      */
     if (len == 0 || vm->resource[0] == '\0' ||
-        vm->pair.want == KMR_WANT_STOPPED ||
+        (vm->pair.want == KMR_WANT_STOPPED &&
+         !kmr_verdict_is_needed(&vm->pair)) ||
         (strlen(vm->resource) == len &&
          memcmp(vm->resource, resource, len) == 0)) {
         return false;

@@ -170,6 +170,9 @@ def test_guest_stays(verdict, plan, cib):
        standby=(STOP_HERE, {"permanent": {"node1": STANDBY}}),
        standby_with_others_off=(STOP_ALL, {"permanent": {"node1": STANDBY},
                                            "offline": NODES[1:]}),
+       last_host=(STOP_ALL, {"permanent": {"node1": STANDBY},
+                             "transient": {"node2": STANDBY},
+                             "constraints": ban("node3")}),
        role_banned=({}, {"constraints": ban("node1", more="role='Promoted'")}),
        ban_with_lifetime=({}, {"constraints": ban_rule(
            attribute("#uname", "eq", "node1"),
@@ -196,8 +199,8 @@ def test_guest_leaves(verdict, plan, cib):
        lapsed=("ticket", {"constraints": TICKET, "quorum": 0,
                           "ticket": "granted='true' expires='1'"}),
        standby=("nowhere", {"permanent": everywhere(STANDBY)}),
-       bans=("nowhere", {"constraints": ban("node1") + ban("node2", "vm0"),
-                         "transient": {"node3": STANDBY}}),
+       bans=("nowhere", {"constraints": ban("node1") + ban("node2", "vm0")
+                         + ban("node3", more="role='Promoted'")}),
        rule=("nowhere", {"constraints": ban_rule(attribute("rack", "ne", "b")),
                          "permanent": {"node1": {"rack": "a"}}}),
        opt_in=("nowhere", {"properties": {"symmetric-cluster": "false"}}),

@@ -192,11 +192,15 @@ static void apply_location(const xmlNode *scored, const char *role,
     }
 }
 
-bool kmr_ctl_intent_excludes(const xmlNode *primitive, bool promoted,
-                             const xmlNode *node)
+static bool is_in_standby(const xmlNode *node)
+{
+    return kmr_ctl_cib_is_true(node_attribute(node, "standby"));
+}
+
+static bool is_banned(const xmlNode *primitive, bool promoted,
+                      const xmlNode *node)
 {
     struct verdict verdict = {
-        .banned = kmr_ctl_cib_is_true(node_attribute(node, "standby")),
         .allowed = !kmr_ctl_cib_is_false(property(node, "symmetric-cluster")),
     };
 
@@ -219,6 +223,12 @@ bool kmr_ctl_intent_excludes(const xmlNode *primitive, bool promoted,
         }
     }
     return verdict.banned || !verdict.allowed;
+}
+
+bool kmr_ctl_intent_excludes(const xmlNode *primitive, bool promoted,
+                             const xmlNode *node)
+{
+    return is_in_standby(node) || is_banned(primitive, promoted, node);
 }
 
 bool kmr_ctl_intent_moves_from(const xmlNode *primitive, const xmlNode *node)
@@ -286,6 +296,7 @@ gint64 kmr_ctl_intent_ticket_expiry(const xmlNode *primitive)
 enum kmr_end kmr_ctl_intent_end(const xmlNode *primitive, bool promoted)
 {
     const char *role = meta(primitive, "target-role");
+    bool all_in_standby = true, all_banned = true;
 
     if (g_ascii_strcasecmp(role, "Stopped") == 0 ||
         kmr_ctl_cib_is_true(property(primitive, "stop-all-resources")) ||
@@ -303,12 +314,15 @@ enum kmr_end kmr_ctl_intent_end(const xmlNode *primitive, bool promoted)
             return KMR_END_TICKET;
         }
     }
+    /*
+     * A mixture is no request: whoever drains the last host beside a node that
+     * only votes expects the guest to wait for another host's return.
+     */
     KMR_CTL_EACH_CHILD(node, section(primitive, "nodes")) {
-        if (!kmr_ctl_intent_excludes(primitive, promoted, node)) {
-            return KMR_END_NONE;
-        }
+        all_in_standby &= is_in_standby(node);
+        all_banned &= is_banned(primitive, promoted, node);
     }
-    return KMR_END_NOWHERE;
+    return all_in_standby || all_banned ? KMR_END_NOWHERE : KMR_END_NONE;
 }
 
 /* ---- Requirements ---- */
