@@ -66,6 +66,17 @@ void kmr_broadcast_message(struct kmr_daemon *to, struct kmr_msg *msg)
     abort();
 }
 
+void kmr_broadcast_event(struct kmr_daemon *daemon, const char *name,
+                         const char *from, const char *to, const char *reason)
+{
+    (void)daemon;
+    (void)name;
+    (void)from;
+    (void)to;
+    (void)reason;
+    abort();
+}
+
 struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *of, const char *name,
                              bool create)
 {
