@@ -24,7 +24,7 @@ STEPS = int(os.environ.get("KEMARI_STOCK_STEPS", 100))
 def test_status_keeps_its_word(lab, seed, record_property):
     with contextlib.ExitStack() as stack:
         session = Session(seed, stack)
-        for _ in range(STEPS):
+        while session.counts["steps"] < STEPS:
             session.take_step()
     for name, count in sorted(session.counts.items()):
         record_property(name, count)

@@ -10,7 +10,7 @@ from kmrtest.administrator import terminal
 from kmrtest.administrator.step import Step
 from kmrtest.administrator.stock import storage
 from kmrtest.administrator.stock.guest import Guest
-from kmrtest.lab import faults, ledger, pair
+from kmrtest.lab import cluster, faults, ledger, pair
 from kmrtest.lab.ledger import NODES
 from kmrtest.wait import wait_for
 
@@ -42,6 +42,8 @@ class Session:
         # This maps what is wrong with the cluster to the function that ends it.
         self.problems = {}
         self.noticed_at = 0
+        self.has_acted = False  # A step that does not apply is not counted.
+        self.was_ok = set()  # The last check has found these VMs OK.
         ledger.assemble()
         for node in NODES:
             storage.separate_state(node, stack)
@@ -59,17 +61,19 @@ class Session:
             self.step_hang_disk: 1.5 * may_add,
             self.step_fill: 1.5 * may_add,
             self.step_repair: 5 * len(self.problems),
-            self.step_kill: 1.5,
-            self.step_cut_power: 1.5,
+            self.step_kill: 2 * bool(self.was_ok),
+            self.step_cut_power: 3 * bool(self.was_ok),
         }
         step, = self.random.choices(*zip(*weights.items()))
-        self.counts["steps"] += 1
-        self.counts[step.__name__.removeprefix("step_")] += 1
+        self.has_acted = False
         step()
+        self.counts["steps"] += self.has_acted
+        self.counts[step.__name__.removeprefix("step_")] += self.has_acted
         self.check()
 
     def say(self, text):
-        print(f"{time.strftime('%T')} step {self.counts['steps']}: {text}")
+        self.has_acted = True
+        print(f"{time.strftime('%T')} step {self.counts['steps'] + 1}: {text}")
 
     def node(self):
         return self.random.choice(pair.powered_nodes())
@@ -158,7 +162,6 @@ class Session:
         if not promised:
             return
         self.say(f"power cut of {node}; OK: {[vm.name for vm in promised]}")
-        self.counts["power cuts while OK"] += 1
         for guest in self.guests:
             guest.may_boot |= guest not in promised
         # A process of this kernel cannot exit while it waits for a disk.
@@ -170,9 +173,7 @@ class Session:
         for guest in promised:
             self.assert_goes_on(guest)
         faults.power_on(node)
-        wait_for(f"{node} to join", lambda: pair.output(
-            node, "crm_mon -1 --output-as=xml").count('online="true"')
-            == len(NODES), REPAIR_S, 1)
+        wait_for(f"{node} to join", lambda: has_joined(node), REPAIR_S, 1)
 
     # The invariants
 
@@ -194,6 +195,7 @@ class Session:
                  ANSWER_S, 0.2)
 
     def check(self):
+        self.was_ok.clear()
         for guest in self.guests:
             self.check_guest(guest)
 
@@ -205,7 +207,10 @@ class Session:
             primary, standby = sides_in(status)
             now = time.monotonic()
             ok_since = ok_since if ok else now
-            if ok and primary and guest.advance(primary, standby):
+            # A hung disk matters only to a guest that writes.
+            if (primary in pair.powered_nodes()
+                    and guest.advance(primary, standby) and ok):
+                self.was_ok.add(guest)
                 self.counts["answers while OK"] += 1
                 guest.may_boot = False
                 return
@@ -218,6 +223,12 @@ class Session:
                 f"stuck: nothing is wrong any more, but {guest.name} has:\n"
                 + pair.output(self.node(), f"kemarictl status {guest.name}"))
             time.sleep(0.1 if ok else 1)
+
+
+def has_joined(node):
+    view = cluster.view(node)
+    return view is not None and len(
+        view.findall("nodes/node[@online='true']")) == len(NODES)
 
 
 def sides_in(status):
