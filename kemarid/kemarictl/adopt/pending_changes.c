@@ -29,6 +29,10 @@ static const struct {
       "cpu/@* | cpu/model | cpu/vendor | cpu/feature" },
     { "os[@firmware='efi']", "os/loader[@type='pflash']",
       "os/@firmware | os/firmware | os/loader | os/nvram | features/smm" },
+    /* A released guest keeps what kemarid has chosen, until its next boot. */
+    { "devices", "devices/emulator[contains(., '/kemari/')]",
+      "devices/emulator | devices/*/driver | devices/*/alias | on_crash | "
+      "on_reboot | on_poweroff | metadata | *[local-name()='commandline']" },
 };
 
 static int read_xml(const char *vm, const char *option, xmlDoc **ret_doc,
@@ -112,7 +116,8 @@ int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
     printf("These changes are pending for the next boot, and would be "
            "dropped:\n%s",
            text->str);
-    if (op->dry_run ||
+    /* An adoption that undoes a release has no other way back. */
+    if (op->dry_run || (op->vm.unfinished.kind && op->vm.generation > 0) ||
         kmr_ctl_command_flag(op->args, KMR_CTL_PENDING_CHANGES_DROP) ||
         kmr_ctl_command_confirm("Drop the pending changes of", vm)) {
         return 0;
