@@ -123,7 +123,8 @@ static void on_reply(const struct kmr_qmp_client_reply *reply, void *user)
     };
     if (disk) {
         kmr_text_set(watch->sample.disk, sizeof(watch->sample.disk), disk);
-        kmr_storage_watch_on_slow_disk(vm);
+        watch->sample.disk_ms =
+            kmr_storage_watch_on_slow_disk(vm, disk, watch->sample.disk_ms);
     }
     report(vm);
     if (watch->needs_query) {

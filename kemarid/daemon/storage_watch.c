@@ -314,9 +314,18 @@ void kmr_storage_watch_probe(struct kmr_vm *vm,
     update(vm);
 }
 
-void kmr_storage_watch_on_slow_disk(struct kmr_vm *vm)
+uint32_t kmr_storage_watch_on_slow_disk(struct kmr_vm *vm, const char *disk,
+                                        uint32_t stalled_ms)
 {
-    vm->storage->slow_ms = kmr_now_ms();
+    g_autofree char *path = kmr_live_domain_disk_source(vm->pair.vm, disk);
+    struct kmr_pathprobe *probe =
+        path ? g_hash_table_lookup(vm->storage->probes, path) : NULL;
+    uint64_t progress_ms = probe ? kmr_pathprobe_progress_ms(probe) : 0;
+    uint64_t now_ms = kmr_now_ms();
+
+    vm->storage->slow_ms = now_ms;
+    return progress_ms != 0 ? (uint32_t)MIN(now_ms - progress_ms, stalled_ms)
+                            : stalled_ms;
 }
 
 const char *kmr_storage_watch_fault(const struct kmr_vm *vm)

@@ -32,8 +32,14 @@ void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm);
 void kmr_storage_watch_probe(struct kmr_vm *vm,
                              void (*passed)(struct kmr_vm *vm));
 
-/* Notes that QEMU has requests that take long, behind which a probe may wait. */
-void kmr_storage_watch_on_slow_disk(struct kmr_vm *vm);
+/*
+ * Notes that QEMU has completed no request to `disk` for `stalled_ms`, so that
+ * a probe may be waiting behind them. Returns that time, but at most the time
+ * since the kernel has seen progress. A synchronous write ends only with its
+ * flush, which waits behind all other writes in the device's queue.
+ */
+uint32_t kmr_storage_watch_on_slow_disk(struct kmr_vm *vm, const char *disk,
+                                        uint32_t stalled_ms);
 
 /* Says which storage of the local QEMU is unreachable, or returns "". */
 const char *kmr_storage_watch_fault(const struct kmr_vm *vm);

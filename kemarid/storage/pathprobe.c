@@ -11,11 +11,13 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <glib.h>
 
 #include "common/clock.h"
+#include "common/file.h"
 #include "common/job.h"
 #include "storage/filepoll.h"
 #include "storage/nbdprobe.h"
@@ -23,6 +25,11 @@
 #define PATH_INTERVAL_MS 2000u
 #define SERVER_INTERVAL_MS 5000u
 #define RETRY_MS 1000u /* after a failure, while a result is awaited */
+/* Tests get at most a fifth of the time of a slow disk. */
+#define SLOW_MS 3000u
+#define SLOW_FACTOR 5u
+#define SLOW_INTERVAL_MAX_MS 30000u
+#define COUNT_VALID_MS 2000u
 #define CONNECT_TIMEOUT_S 5
 #define GREETING_MS 1000
 #define FAILURES_MAX 2u /* A server may restart between two tests. */
@@ -31,7 +38,9 @@
 struct test {
     bool reads_nbd;
     unsigned failures; /* consecutive ones */
-    unsigned server;   /* the index of the one that has answered last */
+    uint64_t took_ms, ended_ms;
+    dev_t device;    /* that holds the path, or 0 */
+    unsigned server; /* the index of the one that has answered last */
     int socket; /* a connection that its server has not served yet, or -1 */
     char target[];
 };
@@ -40,6 +49,9 @@ struct kmr_pathprobe {
     struct kmr_job *job;
     uint64_t began_us;  /* of the last test */
     uint64_t passed_us; /* when the last test that has passed began */
+    uint64_t progress_ms;
+    dev_t device;
+    uint64_t written, counted_ms; /* its sectors, and when they were counted */
     bool may_hang;
     enum kmr_pathprobe_state state;
 };
@@ -68,8 +80,9 @@ static int read_block(const char *path, bool is_file)
     return err;
 }
 
-static bool reach_path(const char *path)
+static bool reach_path(struct test *test)
 {
+    const char *path = test->target;
     struct statfs fs;
     struct stat file;
     int err;
@@ -81,6 +94,7 @@ static bool reach_path(const char *path)
     if (statfs(path, &fs) != 0 || stat(path, &file) != 0) {
         return !is_path_error(errno) && !g_str_has_prefix(path, "/dev/");
     }
+    test->device = S_ISBLK(file.st_mode) ? file.st_rdev : file.st_dev;
     if (!S_ISBLK(file.st_mode)) {
         /* root may lack the permission, and a file system O_DIRECT. */
         return !S_ISREG(file.st_mode) ||
@@ -191,9 +205,11 @@ static bool reach_server(struct test *test)
 static void run_test(void *data)
 {
     struct test *test = data;
-    bool ok =
-        test->target[0] == '/' ? reach_path(test->target) : reach_server(test);
+    uint64_t began_ms = kmr_now_ms();
+    bool ok = test->target[0] == '/' ? reach_path(test) : reach_server(test);
 
+    test->ended_ms = kmr_now_ms();
+    test->took_ms = test->ended_ms - began_ms;
     test->failures = ok ? 0 : test->failures + 1;
 }
 
@@ -236,6 +252,9 @@ static uint64_t interval_ms(const struct test *test, bool awaited)
     if (awaited || test->failures >= FAILURES_MAX) {
         return test->failures != 0 ? RETRY_MS : 0;
     }
+    if (test->failures == 0 && test->took_ms >= SLOW_MS) {
+        return MIN(SLOW_FACTOR * test->took_ms, SLOW_INTERVAL_MAX_MS);
+    }
     return test->target[0] == '/' ? PATH_INTERVAL_MS : SERVER_INTERVAL_MS;
 }
 
@@ -255,6 +274,10 @@ bool kmr_pathprobe_poll(struct kmr_pathprobe *probe, uint64_t since_us)
     if (test->failures == 0) {
         probe->state = KMR_PATHPROBE_WORKS;
         probe->passed_us = probe->began_us;
+        probe->device = test->device;
+        if (test->took_ms >= SLOW_MS) {
+            probe->progress_ms = MAX(probe->progress_ms, test->ended_ms);
+        }
     } else if (test->failures >= FAILURES_MAX) {
         probe->state = KMR_PATHPROBE_FAILS;
     }
@@ -270,4 +293,34 @@ bool kmr_pathprobe_poll(struct kmr_pathprobe *probe, uint64_t since_us)
 enum kmr_pathprobe_state kmr_pathprobe_state(const struct kmr_pathprobe *probe)
 {
     return probe->state;
+}
+
+/* Returns the sectors that the kernel has written to `device`, or 0. */
+static uint64_t count_written(dev_t device)
+{
+    char text[512] = "";
+    char *at = text;
+    uint64_t number = 0;
+
+    kmr_file_read(text, sizeof(text), "/sys/dev/block/%u:%u/stat",
+                  major(device), minor(device));
+    /* It is the seventh field; see Linux's Documentation/block/stat.rst. */
+    for (unsigned field = 0; field < 7; field++) {
+        number = g_ascii_strtoull(at, &at, 10);
+    }
+    return number;
+}
+
+uint64_t kmr_pathprobe_progress_ms(struct kmr_pathprobe *probe)
+{
+    uint64_t written = probe->device ? count_written(probe->device) : 0;
+    uint64_t now_ms = kmr_now_ms();
+
+    if (written != probe->written &&
+        now_ms < probe->counted_ms + COUNT_VALID_MS) {
+        probe->progress_ms = now_ms;
+    }
+    probe->written = written;
+    probe->counted_ms = now_ms;
+    return probe->progress_ms;
 }

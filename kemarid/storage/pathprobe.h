@@ -44,4 +44,11 @@ bool kmr_pathprobe_poll(struct kmr_pathprobe *probe, uint64_t since_us);
 /* Returns the state at the last poll. */
 enum kmr_pathprobe_state kmr_pathprobe_state(const struct kmr_pathprobe *probe);
 
+/*
+ * Returns when the target was last seen to work off a queue, or 0 for never:
+ * its block device has completed a write since the previous call, or a test
+ * has passed that took seconds. Call it at least every second while it matters.
+ */
+uint64_t kmr_pathprobe_progress_ms(struct kmr_pathprobe *probe);
+
 #endif
