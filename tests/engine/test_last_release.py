@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""This build forms a pair with the last release's emulator, in both roles."""
+"""This build forms a pair with each release's emulator, in both roles."""
 
 import pytest
 
@@ -12,11 +12,13 @@ from kmrtest.engine.replicated import (BLOCK, MIB, OUT, REGION, Vm, fill,
 pytestmark = pytest.mark.timeout(1800)  # The first run builds that emulator.
 
 
-def test_guest_moves_to_the_last_release_and_back(qemu):
+@pytest.mark.parametrize("release", build.RELEASES)
+def test_guest_moves_to_a_release_and_back(qemu, release):
+    old = build.release_emulator(release)
     a, b = two_nodes(qemu, 32 * REGION)
     fill(a, 0, MIB)
     vm = Vm(a)
-    for standby, emulator in (b, build.release_emulator()), (a, qemu.emulator):
+    for standby, emulator in (b, old), (a, qemu.emulator):
         qemu.emulator = emulator
         vm.prepare(standby, clean_ms=300)
         if standby is b:

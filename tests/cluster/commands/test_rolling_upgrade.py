@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Kemari is upgraded from its last release, while a guest runs."""
+"""Kemari is upgraded from each release, while a guest runs."""
+
+import json
 
 import pytest
 
-from kmrtest import build
+from kmrtest import build, schema
 from kmrtest.lab import base, emulators, faults, intruder, pacemaker, pair
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.lab.protected import ProtectedVM
@@ -14,23 +16,26 @@ pytestmark = [pytest.mark.parallel, pytest.mark.timeout(3600),
               pytest.mark.lab(**emulators.LAB_OPTIONS)]
 
 
-class ReleaseVM(ProtectedVM):
-    def create(self, command):
-        emulators.install(build.release_emulator())
-        super().create(command)
-
-
 @pytest.fixture
-def vm_class():
+def vm_class(release):
+    class ReleaseVM(ProtectedVM):
+        def create(self, command):
+            emulators.install(build.release_emulator(release))
+            # The release's manual asks for this.
+            pair.shell("node1", "pcs property set no-quorum-policy=freeze")
+            super().create(command)
+
     return ReleaseVM
 
 
 @pytest.fixture(autouse=True)
-def new_stage(monkeypatch):
+def new_stage(release, monkeypatch):
     """Starts the lab with the release, and returns the build under test."""
     stage = build.stage()
-    build.release_emulator()
-    monkeypatch.setenv("KEMARI_STAGE", str(build.release_stage()))
+    build.release_emulator(release)
+    monkeypatch.setenv("KEMARI_STAGE", str(build.release_stage(release)))
+    # Today's schema does not apply to the output of a release.
+    monkeypatch.setattr(schema, "parse", lambda _, text: json.loads(text))
     return stage
 
 
@@ -38,11 +43,11 @@ def qemus():
     return [(node, pair.qemu_pid(node)) for node in pair.sides()]
 
 
-def upgrade(node, stage):
+def upgrade(node, release, stage):
     before = qemus()
-    assert build.RELEASE in pair.on(node, "kemarid", "-V")
+    assert release in pair.on(node, "kemarid", "-V")
     pair.on(node, "cp", "-a", "--remove-destination", f"{stage}/usr", "/")
-    assert build.RELEASE not in pair.on(node, "kemarid", "-V")
+    assert release not in pair.on(node, "kemarid", "-V")
     emulators.install(build.emulator(), nodes=[node])
     # The new agent and kemarictl meet the old kemarid at first.
     pair.on(node, "crm_resource", "--refresh", "--node", node)
@@ -60,7 +65,8 @@ def run_tasks():
         assert_kemarictl(node, "define /run/vm0.xml", 0)
 
 
-def test_upgrade_from_last_release(new_stage, vm):
+@pytest.mark.parametrize("release", build.RELEASES)
+def test_upgrade_from_release(release, new_stage, vm):
     def fail_over(fault):
         primary, standby = pair.sides()
         since_us = now_us()
@@ -76,16 +82,17 @@ def test_upgrade_from_last_release(new_stage, vm):
         vm.assert_recovers()
 
     first, second, third = vm.primary, vm.standby, vm.third
-    upgrade(second, new_stage)
-    assert_kemarictl(second, f"drain {second}", 1, "too old for a spare")
+    upgrade(second, release, new_stage)
+    if release == "0.1.0":
+        assert_kemarictl(second, f"drain {second}", 1, "too old for a spare")
     run_tasks()
     # The new kemarid needs the vote of an old one.
     pacemaker.ban("vm0-clone", third)
     fail_over(faults.power_off)
     pacemaker.clear("vm0-clone")
 
-    upgrade(third, new_stage)
-    # The old node lacks this task. Waiting for it would take 62 s.
+    upgrade(third, release, new_stage)
+    # A node with 0.1.0 lacks this task. Waiting for it would take 62 s.
     pair.on(third, "timeout", "50", "kemarictl", "resync", "vm0")
     # The guest moves to the old node, to a new emulator, and back.
     for node in second, first, second:
@@ -93,7 +100,7 @@ def test_upgrade_from_last_release(new_stage, vm):
     assert tuple(pair.sides()) == (third, first)
     fail_over(faults.signal_qemu)
 
-    upgrade(first, new_stage)
+    upgrade(first, release, new_stage)
     pair.wait_for_output(first, "kemarictl status", "1 on an old emulator")
     with intruder.listen(third) as messages:
         run_tasks()
