@@ -87,7 +87,7 @@ def test_unknown_block_device():
             "set type='block' in <disk> and specify "
             "<source dev=" in findings())
     define(OTHER, kind="block")
-    assert (f"error: {XML}:6: disk vda: {OTHER} has no WWID or serial number"
+    assert (f"error: {XML}:8: disk vda: {OTHER} has no WWID or serial number"
             in findings())
 
 
