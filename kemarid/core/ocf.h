@@ -68,8 +68,8 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason);
 /*
  * Pacemaker promotes the node with the highest of these scores. For a negative
  * colocation, it subtracts the other VM's score on the same node. So the scores
- * for a boot exceed those of four standbys, and are at most half of the owner's.
- * A VM never has a standby while it may boot.
+ * for a boot exceed those of four standbys, and are at most half of the
+ * owner's. A VM never has a standby while it may boot.
  */
 #define KMR_SCORE_NONE INT32_MIN    /* not started, or non-promotable */
 #define KMR_SCORE_OWNER 10000       /* This node runs the guest. */

@@ -321,7 +321,7 @@ const char *kmr_side_health_primary_stalls(struct kmr_step *step)
     /*
      * The stream shows a blocked main loop even without the owner's kemarid,
      * and not a monitor that is merely busy. With plain shared disks, a write
-     * that hangs keeps the old QEMU alive, and so would block the takeover (R6).
+     * that hangs keeps the old QEMU alive, and would block the takeover (R6).
      */
     if (exceeds(pair, pair->side.sample.peer_busy_ms, KMR_MAIN_LOOP_STALL_MS)) {
         reason = "the primary's main loop is blocked";

@@ -82,7 +82,7 @@ void kmr_step_command(struct kmr_step *step, enum kmr_command command,
  */
 void kmr_step_kill(struct kmr_step *step, const char *reason);
 
-/* Does the same for a primary. `end` is the row of guest_end.h that allows it. */
+/* Does the same for a primary. The row `end` of guest_end.h allows it. */
 void kmr_step_end(struct kmr_step *step, enum kmr_end end, const char *reason);
 
 /*

@@ -60,7 +60,7 @@ void kmr_pending_request_check(struct kmr_vm *vm);
 /* Returns the guest's shutdown timeout: 75 % of the action's `timeout_ms`. */
 uint32_t kmr_pending_request_shutdown_ms(uint64_t timeout_ms);
 
-/* Returns the time until a pending demote or stop would fail, or 0 for never. */
+/* Returns the time until a pending demote or stop fails, or 0 for never. */
 uint64_t kmr_pending_request_left_ms(const struct kmr_vm *vm);
 
 /* Returns true if a request for the VM waits for its reply. */

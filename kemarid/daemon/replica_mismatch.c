@@ -236,7 +236,7 @@ int kmr_mismatch_restore(struct kmr_vm *vm)
     return text ? kmr_qemu_monitor_send(vm, text, on_restored) : -ENOMEM;
 }
 
-/* Returns the size of the entry's sectors, and advances `offset` to the first. */
+/* Returns the size of the entry's sectors, and moves `offset` to the first. */
 static json_int_t measure_sectors(const json_t *entry, json_int_t *offset)
 {
     const char *text = json_string_value(json_object_get(entry, "sectors"));

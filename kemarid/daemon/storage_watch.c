@@ -243,7 +243,7 @@ static void poll_targets(struct kmr_vm *vm)
             g_hash_table_lookup(watch->probes, target);
 
         if (!probe) {
-            /* Only the server of reserved disks surely serves another client. */
+            /* Only a reserved disk's server surely serves another client. */
             probe =
                 kmr_pathprobe_new(target, vm->pair.consensus.record.reserved,
                                   &listener);

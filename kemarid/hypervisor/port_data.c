@@ -18,7 +18,7 @@ static const char *data_of(const struct kmr_live_nic *nic)
     return nic->ovs_bridge[0] ? kmr_ovs_port_data(nic->tap) : NULL;
 }
 
-/* The nodes name their TAP devices differently, so the guest's MAC is the key. */
+/* The TAP devices have other names on each node, so the MAC is the key. */
 static char *key_of(const struct kmr_live_nic *nic)
 {
     const uint8_t *mac = nic->mac;

@@ -23,7 +23,7 @@ struct kmr_shareddisk {
      * UUID, plus any partition number. It is "" if the device has none. */
     char id[KMR_SHAREDDISK_ID];
     /* A clone of a host has the same UUIDs on other hardware. So this is a
-     * digest of the identifiers of the lowest devices, or "" if one has none. */
+     * digest of the lowest devices' identifiers, or "" if one has none. */
     char media[KMR_SHAREDDISK_DIGEST];
     uint64_t sectors; /* of 512 bytes */
 };

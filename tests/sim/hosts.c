@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Simulates the hosts of three VMs for component/test_scheduler.py, in which Pacemaker's
- * real scheduler decides. This program answers on kemarid's socket, so that the
- * real resource agent can run a demote or a stop.
+ * Simulates the hosts of three VMs for component/test_scheduler.py, in which
+ * Pacemaker's real scheduler decides. This program answers on kemarid's socket,
+ * so that the real resource agent can run a demote or a stop.
  *
  * Each line on stdin is a command for execute(). The answer is the log
  * of the VMs, and then one line of JSON with a result code and the state.

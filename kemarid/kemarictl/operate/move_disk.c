@@ -400,7 +400,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     op->unfinished = op->await_protection = true;
     if ((err = swap_all(move, ret_error)) ||
         (err = await_standby(vm, ret_error))) {
-        /* With a standby, there is time to ask before hours of work are lost. */
+        /* With a standby, there is time to ask before a long copy is lost. */
         op->wants_undo = kmr_ctl_vm_refresh(vm, NULL) == 0 && vm->primary[0] &&
                          !vm->is_protected;
         return err;

@@ -48,7 +48,7 @@ static int refresh_plan(const struct rebalance *state, json_t **plan,
     return kmr_ctl_error_prefix(ret_error, err, "cannot rebalance: ");
 }
 
-/* Leaves out the first VM whose handover is refused. Returns false if none is. */
+/* Leaves out the first VM whose handover is refused. Returns false if none. */
 static bool bind_refused(struct rebalance *state, const json_t *plan)
 {
     const json_t *move;

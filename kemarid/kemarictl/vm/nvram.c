@@ -162,7 +162,7 @@ static int begin(struct session *session, char **ret_error)
         }
         session->reused |=
             label && !kmr_ctl_json_is(label, "uuid", nvram->uuid);
-        /* A boot has the newest generation, so that label is of a lost record. */
+        /* A boot has the newest generation, so that label's record is lost. */
         if (!kmr_ctl_json_is(label, "uuid", nvram->uuid) ||
             (session->boots &&
              kmr_ctl_json_int(label, "generation") > nvram->generation)) {

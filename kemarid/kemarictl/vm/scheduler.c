@@ -131,9 +131,10 @@ static void apply(xmlNode *cib, const json_t *pairs,
             set_scores(n, pair, what_if);
         }
         if (what_if->drain && kmr_xml_prop_is(n, "uname", what_if->drain)) {
-            g_autofree char *permanent = g_strdup_printf(
-                "configuration/nodes/node[@uname='%s']//nvpair[@name='standby']",
-                what_if->drain);
+            g_autofree char *permanent =
+                g_strdup_printf("configuration/nodes/node[@uname='%s']"
+                                "//nvpair[@name='standby']",
+                                what_if->drain);
 
             kmr_xml_drop_all(cib, permanent);
             set_attribute(n, "standby", "on");
@@ -197,8 +198,9 @@ int kmr_ctl_scheduler_plan(const struct kmr_ctl_scheduler *scheduler,
     "[not(@blocked='true')]"
 #define IS_PROMOTED "(@role='Promoted' or @role='Master')"
 /* Unlike "migrate", a "move" reboots a guest. */
-#define STOPS \
-    "(@action='stop' or @action='restart' or @action='recover' or @action='move')"
+#define STOPS                                                       \
+    "(@action='stop' or @action='restart' or @action='recover' or " \
+    "@action='move')"
 
 bool kmr_ctl_scheduler_keeps(const xmlDoc *plan, const char *id)
 {

@@ -294,7 +294,7 @@ static xmlNode *add_clone(xmlNode *primitive, const char *id, const char *vm)
     return clone;
 }
 
-/* Sets the options in `list` that have no value, and notes them in `changes`. */
+/* Sets the options in `list` that are unset, and notes them in `changes`. */
 static void add_options(xmlNode *primitive, xmlNode *resource, const char *list,
                         GString *changes)
 {
@@ -302,7 +302,7 @@ static void add_options(xmlNode *primitive, xmlNode *resource, const char *list,
 
     for (char **option = options; *option; option++) {
         g_auto(GStrv) pair = g_strsplit(*option, "=", 2);
-        /* The defaults are not meant for VMs, but any failure-timeout will do. */
+        /* The defaults are not meant for VMs, but any failure-timeout does. */
         const xmlNode *defaults =
             strcmp(pair[0], "failure-timeout") == 0
                 ? kmr_xml_find(primitive, "/*/configuration/rsc_defaults")
