@@ -92,10 +92,12 @@ def join_lines(text):
 
 
 def code_blocks(page, heading):
-    """Returns the code blocks under a heading of the manual."""
-    section = (build.TOP / page).read_text().split(f"\n## {heading}\n")[1]
+    """Returns the code blocks of a section or a subsection of the manual."""
+    _, level, rest = re.split(rf"\n(##+) {re.escape(heading)}\n",
+                              (build.TOP / page).read_text())
+    section = re.split(rf"\n#{{2,{len(level)}}} ", rest)[0]
     return [textwrap.dedent(block) for block in re.findall(
-        r"```\w+\n(.*?) *```", section.split("\n## ")[0], re.S)]
+        r"```\w+\n(.*?) *```", section, re.S)]
 
 
 def documented_commands(page, heading):
