@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -113,6 +114,67 @@ bool kmr_proc_is_stopped(pid_t pid)
 
     return read_stat(pid, &state, &start) == 0 &&
            (state == 'T' || state == 't');
+}
+
+bool kmr_proc_hangs(const struct kmr_proc *proc)
+{
+    g_auto(GStrv) threads = kmr_file_list("/proc/%d/task", (int)proc->pid);
+    bool hangs = false;
+
+    for (char **thread = threads; *thread; thread++) {
+        uint64_t start;
+        char state;
+
+        if (read_stat(atoi(*thread), &state, &start) != 0 ||
+            (state != 'D' && state != 'Z')) {
+            return false;
+        }
+        hangs |= state == 'D';
+    }
+    return hangs && kmr_proc_alive(proc) == 1;
+}
+
+static int shut_down_socket(int pidfd, int number)
+{
+    int fd = (int)syscall(SYS_pidfd_getfd, pidfd, number, 0u);
+    socklen_t size = sizeof(int);
+    int domain, err = 0;
+
+    if (fd < 0) {
+        return -errno;
+    }
+    if (getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &size) < 0 ||
+        (domain != AF_UNIX && shutdown(fd, SHUT_RDWR) < 0 &&
+         errno != ENOTCONN && errno != EOPNOTSUPP)) {
+        err = -errno;
+    }
+    close(fd);
+    return err;
+}
+
+int kmr_proc_disconnect(const struct kmr_proc *proc)
+{
+    int pidfd = kmr_proc_open(proc);
+    g_auto(GStrv) fds = kmr_file_list("/proc/%d/fd", (int)proc->pid);
+    int err = fds[0] ? 0 : -EBADF;
+
+    if (pidfd < 0) {
+        return pidfd;
+    }
+    for (char **fd = fds; *fd && err == 0; fd++) {
+        g_autofree char *path =
+            g_strdup_printf("/proc/%d/fd/%s", (int)proc->pid, *fd);
+        g_autofree char *target = g_file_read_link(path, NULL);
+
+        /* Closing the duplicate of a file could wait for its file system. */
+        if (!target) {
+            err = -EBADF;
+        } else if (g_str_has_prefix(target, "socket:")) {
+            err = shut_down_socket(pidfd, atoi(*fd));
+        }
+    }
+    close(pidfd);
+    return err;
 }
 
 /* Checks for `-name guest=NAME`, and for an argument that contains `marker`. */

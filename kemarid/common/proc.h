@@ -70,6 +70,18 @@ int kmr_proc_open(const struct kmr_proc *proc);
  */
 int kmr_proc_kill(const struct kmr_proc *proc);
 
+/*
+ * Returns true if all threads that the process has left sleep uninterruptibly.
+ * If it was killed before, none of them returns to user mode.
+ */
+bool kmr_proc_hangs(const struct kmr_proc *proc);
+
+/*
+ * Shuts down the process's sockets, as its exit would, except for those of the
+ * Unix domain. Returns 0 or -errno. It fails once the main thread has exited.
+ */
+int kmr_proc_disconnect(const struct kmr_proc *proc);
+
 /* Returns how much of the huge page pool the process has mapped, in KiB. */
 long long kmr_proc_huge_pages_kib(const struct kmr_proc *proc);
 

@@ -103,7 +103,9 @@
     /* The operator asks the owner to reset the guest. */                  \
     X(RESET, "reset")                                                      \
     /* The local QEMU process has exited. */                               \
-    X(REAPED, "reaped")
+    X(REAPED, "reaped")                                                    \
+    /* The killed QEMU cannot exit, but has lost its way to the disks. */  \
+    X(DISCONNECTED, "disconnected")
 /* clang-format on */
 
 enum kmr_event_type {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Tracks the other nodes, and establishes which QEMU instances are dead or
- * frozen. An instance is dead only if its own kemarid finds no process, its
- * node was fenced, or its node has rebooted. A timeout never proves a death.
+ * frozen. An instance is dead only if its own kemarid finds no process or has
+ * killed and disconnected it, if its node was fenced, or if its node has
+ * rebooted. A timeout never proves a death.
  */
 #include "core/liveness.h"
 
@@ -74,6 +75,20 @@ void kmr_liveness_on_fenced(struct kmr_step *step)
         /* Our pending proposal for the record may no longer need that vote. */
         kmr_claim_propose(step, pair->claim);
         kmr_consensus_retry_now(&pair->consensus, event->now_ms);
+    }
+}
+
+void kmr_liveness_on_disconnected(struct kmr_step *step)
+{
+    const struct kmr_pair *pair = step->pair;
+
+    /* The death of an owner that was stopped would make its standby run. */
+    for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
+        const struct kmr_inst *inst = &pair->consensus.record.earlier[i];
+
+        if (kmr_inst_is(inst, pair->instance) && !inst->dead) {
+            announce_death(step, inst->id, "killed and disconnected");
+        }
     }
 }
 

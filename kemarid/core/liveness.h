@@ -29,6 +29,9 @@ void kmr_liveness_on_dead(struct kmr_step *step);
 /* Handles FROZEN: marks the instance in the record. */
 void kmr_liveness_on_frozen(struct kmr_step *step);
 
+/* Handles DISCONNECTED: a takeover need not wait for that QEMU's exit. */
+void kmr_liveness_on_disconnected(struct kmr_step *step);
+
 /*
  * Announces the death of each recorded instance that no longer exists on this
  * node, or whose node was fenced. Call it in every step.

@@ -554,6 +554,9 @@ static void apply_event(struct kmr_step *step)
     case KMR_EVENT_REAPED:
         on_reaped(step);
         break;
+    case KMR_EVENT_DISCONNECTED:
+        kmr_liveness_on_disconnected(step);
+        break;
     }
 }
 

@@ -6,8 +6,8 @@
  * Pacemaker schedules no fencing while any action is pending, such as another
  * VM's shutdown. While a guest waits for a lost node, this module therefore
  * runs `kemarictl request-fencing`. It does the same while a takeover waits for
- * a QEMU that cannot exit, because its disk requests hang in the kernel. The
- * result decides nothing: only the fencer's notification confirms a fencing.
+ * a QEMU that cannot exit, because it hangs in the kernel. The result decides
+ * nothing: only the fencer's notification confirms a fencing.
  */
 
 #include "daemon/context.h"

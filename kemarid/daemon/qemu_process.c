@@ -31,9 +31,13 @@
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
 #include "daemon/storage_fence.h"
+#include "daemon/storage_watch.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/saved_state.h"
+
+/* Before a killed QEMU is examined, it has this long to exit. */
+#define EXIT_CHECK_MS 200u
 
 struct kmr_qemu {
     struct kmr_virt_worker *worker; /* makes the blocking libvirt calls */
@@ -42,6 +46,7 @@ struct kmr_qemu {
     uint32_t tag;                   /* the tag of that command */
     struct kmr_timer deadline;      /* expires at vm->lifecycle.due_ms */
     struct kmr_timer exit_timer;    /* see queue_exit() */
+    struct kmr_timer kill_timer;    /* see check_killed() */
     bool powered_off;               /* The guest has shut itself down. */
     char exit_reason[KMR_REASON_MAX];
 };
@@ -88,6 +93,7 @@ void kmr_qemu_disconnect(struct kmr_vm *vm)
 {
     struct kmr_qemu *qemu = vm->qemu;
 
+    kmr_timer_stop(&qemu->kill_timer);
     kmr_proc_watch_stop(qemu->watch);
     qemu->watch = NULL;
     kmr_virt_worker_free(qemu->worker);
@@ -189,6 +195,19 @@ static void find_process(struct kmr_vm *vm)
     }
 }
 
+/* Lets a takeover go on without the exit of the old primary, if it can. */
+static void check_killed(void *data)
+{
+    struct kmr_vm *vm = data;
+
+    kmr_timer_start(&vm->qemu->kill_timer, EXIT_CHECK_MS, check_killed, vm);
+    if (kmr_record_was_owner(&vm->pair.consensus.record, vm->pair.instance) &&
+        kmr_storage_watch_disconnect_killed(vm)) {
+        kmr_frame_relay_on_qemu_exit(vm);
+        kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_DISCONNECTED });
+    }
+}
+
 static void kill_process(struct kmr_vm *vm)
 {
     int err = kmr_proc_kill(&vm->proc);
@@ -198,6 +217,8 @@ static void kill_process(struct kmr_vm *vm)
     } else if (err) {
         qb_log(LOG_CRIT, "pair %s: cannot kill QEMU (pid %d): %s", vm->pair.vm,
                (int)vm->proc.pid, strerror(-err));
+    } else {
+        kmr_timer_start(&vm->qemu->kill_timer, EXIT_CHECK_MS, check_killed, vm);
     }
 }
 

@@ -32,6 +32,7 @@ struct kmr_storage_watch {
     void (*passed)(struct kmr_vm *vm);
     char fault[KMR_REASON_MAX];
     unsigned swtpm_stopped_ms;
+    unsigned killed_hangs_ms;
     struct kmr_proc orphan; /* the swtpm of the last QEMU */
     struct kmr_timer orphan_timer;
     bool abstains;
@@ -121,6 +122,11 @@ static void report(struct kmr_vm *vm, const char *path)
         snprintf(fault, sizeof(fault),
                  "swtpm on %.63s is stopped; there, run: kill -CONT %d",
                  vm->pair.node, (int)vm->storage->live.swtpm.pid);
+    } else if (vm->storage->killed_hangs_ms >= KMR_FILEPOLL_TIMEOUT_MS) {
+        snprintf(fault, sizeof(fault),
+                 "the killed QEMU on %.63s hangs in the kernel; there, run: "
+                 "cat /proc/%d/task/*/stack",
+                 vm->pair.node, (int)vm->proc.pid);
     }
     if (strcmp(vm->storage->fault, fault) != 0) {
         strcpy(vm->storage->fault, fault);
@@ -222,11 +228,20 @@ void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm)
         kmr_timer_start(&watch->orphan_timer, SWTPM_EXIT_MS, on_orphan_timer,
                         vm);
     }
-    /* The next QEMU gets another swtpm. */
-    if (watch->swtpm_stopped_ms != 0) {
-        watch->swtpm_stopped_ms = 0;
+    /* The next QEMU is another process, and gets another swtpm. */
+    if (watch->swtpm_stopped_ms != 0 || watch->killed_hangs_ms != 0) {
+        watch->swtpm_stopped_ms = watch->killed_hangs_ms = 0;
         watch->fault[0] = '\0';
     }
+}
+
+bool kmr_storage_watch_disconnect_killed(struct kmr_vm *vm)
+{
+    struct kmr_live_domain *live = &vm->storage->live;
+
+    kmr_live_domain_update(live, vm->pair.vm);
+    return live->qemu == vm->proc.pid && live->network_disks &&
+           kmr_proc_hangs(&vm->proc) && kmr_proc_disconnect(&vm->proc) == 0;
 }
 
 static void poll_targets(struct kmr_vm *vm)
@@ -298,6 +313,10 @@ static void on_timer(void *data)
 
     kmr_timer_start(&watch->timer, INTERVAL_MS, on_timer, vm);
     if (kmr_phase_has_qemu(vm->pair.phase)) {
+        watch->killed_hangs_ms =
+            vm->lifecycle.killed && kmr_proc_hangs(&vm->proc)
+                ? watch->killed_hangs_ms + INTERVAL_MS
+                : 0;
         update(vm);
         poll_swtpm(vm);
     } else {

@@ -28,6 +28,13 @@ void kmr_storage_watch_detach(struct kmr_vm *vm);
  */
 void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm);
 
+/*
+ * A killed QEMU cannot exit while a system call hangs, on whatever file system.
+ * This cuts it off from its disks, if they are network disks, and then returns
+ * true. Otherwise the hang becomes a fault, for which the node can be fenced.
+ */
+bool kmr_storage_watch_disconnect_killed(struct kmr_vm *vm);
+
 /* Tests the local QEMU's storage again, and calls `passed` once it works. */
 void kmr_storage_watch_probe(struct kmr_vm *vm,
                              void (*passed)(struct kmr_vm *vm));

@@ -171,6 +171,10 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
         .settings = hash_settings(domain),
         .host_only = kmr_xml_find(domain, "devices/interface[@type='user' or "
                                           "actual/@type='network']"),
+        .network_disks =
+            !kmr_xml_find(domain,
+                          "devices/disk[not(readonly)][@type!='network' or "
+                          "source/host[@transport!='tcp']]"),
         .files = list_sources(domain, "@file"),
         .volumes = list_sources(domain, "not(@file)"),
         .file = file,

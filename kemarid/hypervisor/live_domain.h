@@ -26,7 +26,8 @@ struct kmr_live_nic {
 struct kmr_live_domain {
     /* a hash of what libvirt can change but no checkpoint carries, or 0 */
     uint64_t settings;
-    bool host_only; /* A NIC's network ends at this host, as with NAT. */
+    bool host_only;     /* A NIC's network ends at this host, as with NAT. */
+    bool network_disks; /* QEMU writes to its disks only through TCP. */
     unsigned nic_count;
     struct kmr_live_nic nics[KMR_NICS_MAX];
     /* The images of its hard disks with their bases, and swtpm's directory. */

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "core/pair_timing.h"
 #include "rng.h"
 #include "scheduler.h"
 #include "stream.h"
@@ -57,6 +58,14 @@ void sim_qemu_exit(struct sim *sim, int index, bool observed)
             .subject = index,
         };
 
+        if (node->process.killed &&
+            (node->script.exit_hangs ||
+             (!sim->faults.quiet && sim_rng_chance(sim, 10)))) {
+            entry.kind = SIM_DEFERRED_HANGS;
+            sim_scheduler_defer(sim, inst->node, &entry);
+            entry.kind = SIM_DEFERRED_EXITED;
+            entry.at_ms += KMR_KILL_MS;
+        }
         sim_scheduler_defer(sim, inst->node, &entry);
     }
 }

@@ -196,6 +196,12 @@ static void run_deferred(struct sim *sim, unsigned n, int index)
             sim_libvirt_process_event(sim, n, KMR_PROCESS_EVENT_EXITED);
         }
         break;
+    case SIM_DEFERRED_HANGS:
+        if (sim->node[n].kemarid &&
+            sim_qemu_find(sim, sim->node[n].pair.instance) == item.subject) {
+            sim_daemon_event(sim, n, KMR_EVENT_DISCONNECTED);
+        }
+        break;
     case SIM_DEFERRED_RESUME:
         sim_libvirt_resume(sim, item.subject);
         break;

@@ -24,6 +24,7 @@ enum sim_deferred_kind {
     SIM_DEFERRED_DATAGRAM,  /* Message `subject` arrives as a datagram. */
     SIM_DEFERRED_HEARTBEAT, /* Node `subject` is reachable if `peer` is 1. */
     SIM_DEFERRED_EXITED,    /* kemarid sees instance `subject` exit. */
+    SIM_DEFERRED_HANGS,     /* It disconnects the killed instance `subject`. */
     SIM_DEFERRED_RESUME,    /* libvirtd resumes instance `subject`. */
     SIM_DEFERRED_COMMAND    /* A hung command reaches instance `subject`. */
 };

@@ -8,6 +8,7 @@
 
 struct sim_script {
     bool hung;            /* QEMU ignores commands, polls and kills. */
+    bool exit_hangs;      /* A killed QEMU is disconnected, and exits late. */
     bool create_fails;    /* libvirt refuses to create a QEMU. */
     bool sync_fails;      /* The primary cannot connect to its standby. */
     bool sync_stalls;     /* The primary never completes the initial sync. */

@@ -100,6 +100,22 @@ static void test_memory_lost(void **state)
     assert_int_equal(sim.max_running, 1);
 }
 
+static void test_takeover_goes_on_once_disconnected(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(0, KMR_EVENT_DISCONNECTED);
+    scenario_run(100);
+    scenario_expect("");
+    sim.node[0].script.exit_hangs = true;
+    scenario_engine(0, KMR_ENGINE_MEMORY_LOST, "a page is lost");
+    scenario_run(100);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_KILLING);
+    assert_true(scenario_qemu(1)->running);
+    assert_int_equal(sim.max_running, 1);
+}
+
 /* Checks that a standby with a memory failure in `phase` is replaced. */
 static void drop_standby_in(enum kmr_phase phase)
 {
@@ -318,6 +334,7 @@ int main(void)
         cmocka_unit_test(test_adopts_a_hanging_owner),
         cmocka_unit_test(test_adopts_a_hanging_standby),
         cmocka_unit_test(test_memory_lost),
+        cmocka_unit_test(test_takeover_goes_on_once_disconnected),
         cmocka_unit_test(test_wait_is_explained),
         cmocka_unit_test(test_blocked_port_is_explained),
         cmocka_unit_test(test_standby_memory_lost),

@@ -123,6 +123,35 @@ def test_no_handover_into_storage_that_was_just_lost(vm):
     vm.assert_recovers(on=vm.primary)
 
 
+@contextlib.contextmanager
+def frozen_file_system(node, directory):
+    pair.shell(node, f"mkdir {directory}; mkfs.ext4 -q {directory}.img 8M; "
+               f"mount -o loop {directory}.img {directory}; "
+               f"chmod 777 {directory}; findmnt -M {directory}")
+    path = live_path(node, directory)
+    base.run(["fsfreeze", "--freeze", path])
+    try:
+        yield
+    finally:
+        base.run(["fsfreeze", "--unfreeze", path])
+
+
+@pytest.mark.disks("shared")
+@pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+def test_primary_that_cannot_exit_gives_way(vm, record_property):
+    with frozen_file_system(vm.primary, "/var/dumps"):
+        since_us = now_us()
+        dump = cluster.spawn(vm.primary, "virsh", "qemu-monitor-command", "vm0",
+                             "--hmp", 'pmemsave 0 4096 "/var/dumps/memory"')
+        vm.wait_for_failover(60)
+        vm.client.wait_for_answers()
+        record_property("gap_ms", vm.client.longest_gap_ms(since_us))
+        wait_for("the hang to be reported", lambda: "hangs in the kernel"
+                 in pair.on(vm.third, "kemarictl", "events", "vm0"), 60, 1)
+    dump.wait(60)
+    vm.assert_recovers(on=vm.standby)
+
+
 def test_paused_guest_is_not_ok(guest):
     guest.deploy()
     pair.on("node1", "virsh", "suspend", guest.name)
