@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # /etc/drbd.d/vm0.res on node1 and node2: the disk of vm0, /dev/drbd0.
-# Change the disk and the addresses. See docs/install/drbd.md.
+# Change the disk and the addresses. See docs/storage.md.
 resource vm0 {
     device /dev/drbd0;
     disk /dev/vdb;

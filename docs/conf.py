@@ -108,7 +108,7 @@ def schema_to_markdown(path):
 def on_source_read(app, docname, source):
     if docname == root_doc:
         source[0] += toctrees(source[0])
-    elif docname == "docs/reference/json":
+    elif docname == "docs/interfaces":
         source[0] += schema_to_markdown(
             Path(app.srcdir, "kemarid/kemarictl/kemarictl.schema.json"))
     elif re.search(r"\.\d$", docname):

@@ -29,8 +29,8 @@ def number(value):
 def table(head, rows):
     if not rows:
         return "Not measured in this run.\n\n"
-    return "".join("| " + " | ".join(row) + " |\n"
-                   for row in (head, ["---"] * len(head), *rows)) + "\n"
+    first, *rest = ("| " + " | ".join(row) + " |\n" for row in (head, *rows))
+    return first + "|---" * len(head) + "|\n" + "".join(rest) + "\n"
 
 
 class Report:
@@ -106,6 +106,12 @@ class Report:
                           in ("op_bytes", "op_checkpoints", "op_us"))
                for mode in self.modes)]
             for workload in self.workloads("op_us")])
+
+    def traffic(self, workloads):
+        return table(["workload", *self.others], [
+            [WORKLOADS[workload].title,
+             *(self.median(workload, mode, "op_bytes") for mode in self.others)]
+            for workload in workloads])
 
     def packets(self):
         return table(["mode", "bytes"], [

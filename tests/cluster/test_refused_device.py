@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A VM with a device that Kemari can't protect: docs/reference/devices.md."""
+"""A VM with a device that Kemari can't protect: docs/limits.md."""
 
 import pytest
 

@@ -53,8 +53,8 @@ def test_lint_finds_broken_links_and_long_lines(tmp_path):
 def test_guide_has_the_commands_of_the_readme():
     """tests/system runs only the README's copy of these commands."""
     guide = install.join_lines("".join(
-        (build.TOP / f"docs/install/{page}.md").read_text()
-        for page in ("packages", "cluster", "first-vm"))).splitlines()
+        (build.TOP / f"docs/{page}.md").read_text()
+        for page in ("install", "protect"))).splitlines()
     steps = list(install.documented_commands("README.md", "Install"))
     assert steps
     for _, command in steps:

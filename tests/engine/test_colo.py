@@ -3,7 +3,7 @@
 
 R1 lets no output leave that the standby could not continue from. COLO breaks
 it for IPv6. If a later QEMU fixes that, these tests fail: then update them,
-and docs/performance/colo.md.
+and docs/performance.md.
 """
 
 import socket

@@ -81,7 +81,7 @@ def test_result_is_valid_until_an_input_changes(run, pytester):
     ("qemu-patches/series", "engine cluster system"),
     ("tests/model/test_a.py", "model system"),
     ("tests/kmrtest/hosts/ssh.py", "system"),
-    ("docs/index.md", "system"), ("docs/performance/overhead.md", "")])
+    ("docs/index.md", "system"), ("docs/performance.md", "")])
 def test_inputs_of_each_area(path, areas):
     assert areas.split() == [
         area for area in ("model", "sim", "engine", "cluster", "system")
@@ -229,22 +229,21 @@ def test_partial_run_keeps_the_coverage_of_a_larger_one(run, pytester):
         assert (old in report.read_text()) == kept
 
 
-def test_only_passed_tests_update_the_manual(run, pytester, monkeypatch):
-    monkeypatch.setenv("KEMARI_REVISION", "abc")
+def test_only_passed_tests_update_the_manual(run, pytester):
     source = "".join(f"def test_{name}(record_property):\n"
-                     f"    record_property('tables', {{'{name}': 'new '}})\n"
+                     f"    record_property('tables', {{'{name}': 'new'}})\n"
                      f"    assert '{name}' == 'good'\n"
                      for name in ("good", "bad"))
-    block = "<!-- generated table: {} -->\n\n{}\n\n<!-- end of table -->".format
+    block = "<!-- generated table: {} -->\n\n{}<!-- end of table -->".format
     assert_ends(run(source), passed=1, failed=1)
     options = "--report=report.md", "--manual=."
-    run(source, *options).stderr.fnmatch_lines("*no page*good")
+    page = pytester.path / "performance.md"
+    page.write_text(block("bad", "old"))
+    run(source, *options).stderr.fnmatch_lines("*lacks*good")
 
-    page = pytester.mkdir("performance") / "page.md"
     page.write_text(block("good", "old") + block("bad", "old"))
     run(source, *options)
-    assert page.read_text() == (block("good", "new Measured on revision abc.")
-                                + block("bad", "old"))
+    assert page.read_text() == block("good", "new") + block("bad", "old")
 
 
 def test_file_without_the_parallel_marker_runs_alone(run, pytester):

@@ -12,8 +12,8 @@ from kmrtest.hosts.machines import HOSTS
 from kmrtest.hosts.suite import BOOT_ID, VM, Suite
 from kmrtest.lab import base
 
-TWO_HOSTS = "docs/install/two-hosts.md"
-CLUSTER = "docs/install/cluster.md"
+TWO_HOSTS = "docs/two-hosts.md"
+CLUSTER = "docs/install.md"
 # The real daemon does this if its idle timeout expires during a reload.
 EXITING_LIBVIRTD = """[Service]
 NotifyAccess=all

@@ -40,6 +40,8 @@ EVENTS = {
 }
 WORKLOADS = ("cpu,remote8,osync,fsync,in,out,dirty16,dirty64,dirty128,echo,"
              "web,beside")
+# The link is sized by these.
+TRAFFIC = "remote8", "osync", "fsync", "in", "out", "echo"
 
 
 def benchmark(*arguments):
@@ -69,10 +71,9 @@ def test_reprotection(tmp_path, record_property):
         return statistics.median(each[figure] for each in samples[event])
 
     record_property("tables", {"reprotection": table(
-        ["Event", "Time", "Of a full copy", "Memory sent", "Runs"],
+        ["Event", "Time", "Memory sent"],
         [[title, f"{median(event, 'seconds'):.1f} s",
-          f"{median(event, 'seconds') / median('full copy', 'seconds'):.2f}",
-          f"{median(event, 'sent'):.2%}", str(len(samples[event]))]
+          f"{median(event, 'sent'):.2%}"]
          for event, title in EVENTS.items()])})
 
 
@@ -83,5 +84,5 @@ def test_overhead(tmp_path, record_property):
     report = Report(json.loads((tmp_path / "overhead.json").read_text()))
     record_property("tables", {"throughput": report.rates(),
                                "latency": report.waits(),
-                               "operations": report.operations(),
+                               "traffic": report.traffic(TRAFFIC),
                                "freeze": report.freezes()})

@@ -174,7 +174,7 @@ class TestConfinedFeatures(Suite):
                 -a {ssh.address("node3")}
             udevadm wait {LUN}"""))
         ssh.on_each(HOSTS, manual.run, code_blocks(
-            "docs/install/reserved-disks.md", "Preparing SCSI")[0])
+            "docs/storage.md", "Preparing SCSI")[0])
         create(with_block_device(LUN), "reserved")
         vm = VM(None)
         holder = f"cat {iscsi.STORE}/pr/res_holder"
@@ -233,7 +233,7 @@ class TestConfinedFeatures(Suite):
         """With a shared NBD disk, the agent would add a standby."""
         mirror.install(HOSTS, "libnbd-bin")
         mirror.install(["node3"], "nbdkit")
-        serve, = code_blocks("docs/install/reserved-disks.md", "Preparing NBD")
+        serve, = code_blocks("docs/storage.md", "Preparing NBD")
         manual.run("node3", f"""
             mkdir -p /srv/disks
             truncate --size=64M /srv/disks/vm0
@@ -247,7 +247,7 @@ class TestConfinedFeatures(Suite):
 
     def test_sbd_with_crmsh(self, hosts):
         mirror.install(HOSTS, "sbd", "crmsh")
-        block, = code_blocks("docs/reference/crmsh.md", "Corosync and SBD")
+        block, = code_blocks("docs/crmsh.md", "Corosync and SBD")
         *on_all_nodes, timeout, doctor = install.join_lines(block).splitlines()
         for command in on_all_nodes:
             ssh.on_each(HOSTS, manual.run, command)
@@ -278,6 +278,6 @@ class TestConfinedFeatures(Suite):
         manual.run("node1", """
             crm_attribute --name stonith-watchdog-timeout --delete
             cibadmin --replace --xml-text '<resources/>'""")
-        manual.run("node1", *code_blocks("docs/install/two-hosts.md", "SBD"))
+        manual.run("node1", *code_blocks("docs/two-hosts.md", "SBD"))
         assert_sbd_works()
         ssh.on_each(HOSTS, ssh.run, install.STOP_PCSD)

@@ -124,7 +124,7 @@ def test_release_installs_as_the_manual_says(checkout, tmp_path):
     run("sh", "-ec", "gpg --verify SHA256SUMS.asc; sha256sum -c SHA256SUMS",
         cwd=tmp_path / "apt/source")
     commands = re.search(r"## Using an apt repository.*?```sh(.*?)```",
-                         (build.TOP / "docs/install/packages.md").read_text(),
+                         (build.TOP / "docs/install.md").read_text(),
                          re.S)[1]
     for suite in "bookworm", "trixie":
         root = debian.Root(tmp_path / suite)

@@ -13,9 +13,8 @@ from kmrtest.wait import now_us, wait_for
 
 pytestmark = pytest.mark.parallel
 
-REFERENCE = build.TOP / "docs/reference/crmsh.md"
-PAGES = [page for part in ("install", "operate", "reference")
-         for page in (build.TOP / "docs" / part).glob("*.md")]
+REFERENCE = build.TOP / "docs/crmsh.md"
+PAGES = list(build.TOP.glob("docs/*.md"))
 COMMAND = re.compile(r"(?s:crm configure <<END.*?\nEND)|(?<=[ `])crm [^`\n]*")
 CREATE = "configure <<END"
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs a VM on an RBD image: docs/install/ceph.md."""
+"""Runs a VM on an RBD image: docs/storage.md."""
 
 import re
 

@@ -16,7 +16,7 @@ from kmrtest.wait import assert_stays, wait_for
 
 pytestmark = [
     pytest.mark.reuse_lab, pytest.mark.disks("replicated"),
-    pytest.mark.lab(why="docs/install/planning.md asks for it",
+    pytest.mark.lab(why="docs/install.md asks for it",
                     two_links=True)]
 
 either_side = pytest.mark.parametrize("side", ["primary", "standby"])

@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Compares DRBD, set up as in cluster-configs/, with replicated disks.
-
-The recorded properties are the figures of docs/performance/failover.md.
-"""
+"""Compares DRBD, set up as in cluster-configs/, with replicated disks."""
 
 import re
 import shlex
@@ -33,7 +30,7 @@ def quoted_config(name):
 
 
 def create_drbd_vm():
-    """Runs the commands of docs/install/drbd.md."""
+    """Runs the commands of "DRBD" in docs/storage.md."""
     nested.on_hosts(f"""
         echo '{DRBD_SETTINGS}' >/etc/drbd.d/global_common.conf
         echo {quoted_config('drbd-vm0.res')} >/etc/drbd.d/vm0.res

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Two hosts with corosync-qdevice; see docs/install/two-hosts.md."""
+"""Two hosts with corosync-qdevice; see docs/two-hosts.md."""
 
 import pytest
 

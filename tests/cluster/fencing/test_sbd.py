@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Two hosts, a quorum device and SBD; see docs/install/two-hosts.md.
+"""Two hosts, a quorum device and SBD; see docs/two-hosts.md.
 
 SBD resets its machine, so it runs only on node1, which is a VM node.
 """

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Two hosts and a vote-only node; see docs/install/two-hosts.md."""
+"""Two hosts and a vote-only node; see docs/two-hosts.md."""
 
 import re
 

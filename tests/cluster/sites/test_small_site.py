@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Two hosts with SBD, thin LVM and two direct links, and a vote-only node.
 
-See docs/install/two-hosts.md. node3 has no kernel of its own, and so no
+See docs/two-hosts.md. node3 has no kernel of its own, and so no
 watchdog. It is the only node that the lab's PDU fences.
 """
 

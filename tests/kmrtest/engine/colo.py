@@ -2,7 +2,7 @@
 """Runs QEMU's COLO, with packet comparison and disk replication.
 
 The configuration and the commands follow QEMU's docs/COLO-FT.txt. See
-docs/performance/colo.md for the results.
+docs/performance.md for the comparison.
 """
 
 import contextlib

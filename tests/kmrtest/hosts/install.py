@@ -123,8 +123,8 @@ def vm_commands(disks):
     """Returns the rest of the installation, for "shared" or "replicated"."""
     if disks == "replicated":
         return list(documented_commands("README.md", "Install"))[-1:]
-    return list(documented_commands("docs/install/shared-disks.md",
-                                    "Creating the resource"))
+    return list(documented_commands("docs/storage.md",
+                                    "Creating the resource by hand"))
 
 
 def domain_xml(disks):

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The smallest recommended cluster with replicated disks.
 
-See docs/install/two-hosts.md.
+See docs/two-hosts.md.
 """
 
 from kmrtest.lab import disks, pacemaker, pair

@@ -28,7 +28,7 @@ IF_MENTIONED = {
 }
 TEST_FILE = re.compile(r"tests/.*test_\w+\.py$")
 # A run changes these itself.
-RESULTS = re.compile(r"docs/performance/")
+RESULTS = re.compile(r"docs/performance\.md")
 
 
 def is_input(path, test_file, source=""):

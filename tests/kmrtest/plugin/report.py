@@ -71,7 +71,7 @@ def figures_of(record):
 
 def update_tables(manual, records):
     """Copies each test's property "tables", {name: text}, into the manual."""
-    tables = {name: f"\n{text}Measured on revision {record['revision']}.\n\n"
+    tables = {name: f"\n{text}"
               for record in records if record["result"] == "passed"
               for name, text in record["properties"].get("tables", {}).items()}
 
@@ -79,11 +79,11 @@ def update_tables(manual, records):
         start, name, end = match.groups()
         return start + tables.pop(name) + end if name in tables else match[0]
 
-    for page in manual.glob("performance/*.md"):
-        page.write_text(GENERATED_TABLE.sub(replace, page.read_text()))
+    page = manual / "performance.md"
+    page.write_text(GENERATED_TABLE.sub(replace, page.read_text()))
     if tables:
-        raise pytest.UsageError(f"no page in {manual}/performance has the "
-                                f"generated table {', '.join(tables)}")
+        raise pytest.UsageError(f"{page} lacks the generated table "
+                                f"{', '.join(tables)}")
 
 
 def write_report(config, items):
