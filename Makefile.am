@@ -26,8 +26,8 @@ dist_man_MANS =
 man_MANS =
 
 EXTRA_DIST = .ci .clang-format .flake8 CHANGELOG.md CONTRIBUTING.md COPYING \
-	README.md SECURITY.md autogen.sh docs mce-monitor/README.md \
-	packages.list packaging qemu-patches quickstart
+	README.md SECURITY.md autogen.sh docs kemarid/README.md \
+	mce-monitor/README.md packages.list packaging qemu-patches quickstart
 
 # The page needs npm, so cockpit/build builds it, and not make.
 EXTRA_DIST += cockpit

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs the commands of docs/develop/two-qemus.md."""
+"""Runs the commands for two QEMUs of docs/develop/testing.md."""
 
 import contextlib
 import os
@@ -14,7 +14,8 @@ from kmrtest.component import unpacked_program
 from kmrtest.engine.qtest import TIMEOUT_S
 from kmrtest.wait import wait_for
 
-PAGE = build.TOP / "docs/develop/two-qemus.md"
+PAGE = build.TOP / "docs/develop/testing.md"
+HEADING = "\n## The engine without a cluster\n"
 GUEST = "/boot/memtest86+x64.bin"
 
 
@@ -53,7 +54,8 @@ def test_two_qemus(enter, workdir):
         return [int(minute) * 60 + int(second) for minute, second in
                 re.findall(r" 0:(\d\d):(\d\d)", text)]
 
-    blocks = re.findall(r"(?s)```sh\n(.*?)```", PAGE.read_text())
+    section = PAGE.read_text().split(HEADING)[1].split("\n## ")[0]
+    blocks = re.findall(r"(?s)```sh\n(.*?)```", section)
     assert len(re.findall(r"(?m)^\S", "".join(blocks))) <= 10
     start, protect, fail_over, end = blocks
 
