@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A macvtap device is up where the guest runs. See docs/design/network.md."""
+"""A macvtap device is up where the guest runs. See docs/design/failover.md."""
 
 import re
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Faults of the guest's network and of the nodes' MTU.
 
-See docs/design/network.md.
+See docs/design/failover.md.
 """
 
 import signal

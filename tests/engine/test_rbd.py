@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""QEMU fences an RBD image's last writer: docs/design/storage-fencing.md."""
+"""QEMU fences an RBD image's last writer: docs/design/ownership.md."""
 
 import contextlib
 import ctypes

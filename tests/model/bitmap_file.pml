@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A Promela model of the bitmap files, which let a resync after a crash skip
- * what was not written (docs/design/replicated-disks.md).
+ * what was not written (docs/design/disks.md).
  *
  * EQUAL: if the files let a resync skip the extent, both replicas have the same
  * data there, in the cache and on the disk.

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A Promela model of one replicated disk that is attached and detached under a
- * running guest (docs/design/changes.md). It checks when a resync may rely on
- * the write-intent bitmap (kemarid/core/replica_lifecycle.c).
+ * running guest (docs/design/operations.md). It checks when a resync may rely
+ * on the write-intent bitmap (kemarid/core/replica_lifecycle.c).
  *
  * EQUAL: after each resync, both images of the disk have the same data.
  *

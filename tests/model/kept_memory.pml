@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A Promela model of one page in a synchronization with kept memory
- * (docs/design/kept-memory.md). Digests are assumed not to collide, and the
+ * (docs/design/checkpoints.md). Digests are assumed not to collide, and the
  * page is never one of the samples.
  *
  * EQUAL: a standby that has joined has the page of its last checkpoint, unless

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A Promela model of the rule that decides whether a resync may overwrite a
- * replica (R9 of docs/design/replicas.md; kemarid/core/replica.c).
+ * replica (R9 of docs/design/disks.md; kemarid/core/replica.c).
  *
  * NO LOSS: a resync overwrites only data that its source also has.
  *

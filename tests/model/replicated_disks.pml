@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A Promela model of replicated disks: the journal, the write-intent bitmap and
- * the resync (docs/design/replicated-disks.md).
+ * the resync (docs/design/disks.md).
  *
  * Each of two nodes has a replica, and neither is fenced. The model follows one
  * block of one bitmap region. The ownership record is reduced to what pair.pml

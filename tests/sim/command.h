@@ -5,8 +5,8 @@
 /*
  * The model of the commands to the engine and to the storage.
  *
- * The engine accepts and refuses them as docs/reference/qmp.md specifies. A
- * command can also fail, lose its reply, or hang and be executed much later.
+ * The engine accepts and refuses them as its QAPI schema specifies. A command
+ * can also fail, lose its reply, or hang and be executed much later.
  */
 
 #include <stdbool.h>

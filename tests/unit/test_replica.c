@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* R9: which replica may be overwritten. See docs/design/replicas.md. */
+/* R9: which replica may be overwritten. See docs/design/disks.md. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

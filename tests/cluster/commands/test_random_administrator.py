@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""All commands in any order; see docs/develop/random-administrator.md."""
+"""All commands in any order; see tests/kmrtest/administrator/README.md."""
 
 import os
 from pathlib import Path

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The status keeps its word; see docs/develop/random-administrator.md."""
+"""The status keeps its word; see tests/kmrtest/administrator/README.md."""
 
 import contextlib
 import os

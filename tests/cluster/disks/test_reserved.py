@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The storage preempts the old primary: docs/design/storage-fencing.md."""
+"""The storage preempts the old primary: docs/design/ownership.md."""
 
 import subprocess
 import sys

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A replica is copied, runs out of space, or is lost.
 
-See docs/design/replicated-disks.md.
+See docs/design/disks.md.
 """
 
 import re

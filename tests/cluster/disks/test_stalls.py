@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Storage hangs or is slow: "Progress" in docs/design/kemarid.md."""
+"""Storage hangs or is slow: "Progress" in docs/design/failover.md."""
 
 import contextlib
 import os

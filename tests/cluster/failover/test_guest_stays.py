@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A guest outlives the stops that nobody has asked for.
 
-See "Demote and stop" in docs/design/pacemaker.md.
+See "Demote and stop" in docs/design/failover.md.
 """
 
 import pytest

@@ -2,7 +2,7 @@
 """Fences nodes with fence_kemari as level 1 and the PDU as level 2.
 
 Level 1 succeeds only if the node confirms and goes down.
-See docs/design/node-fencing.md.
+See docs/design/ownership.md.
 """
 
 import re

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """An I/O error, a panic, a watchdog or QEMU stops the guest.
 
-See docs/design/kemarid.md.
+See docs/design/failover.md.
 
 Each node has its own path to the shared disk: a local nbdkit with the error
 filter, which fails all requests while a file exists.

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The random administrator; see docs/develop/random-administrator.md."""
+"""The random administrator; see README.md."""

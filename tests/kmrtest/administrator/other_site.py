@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Plays the second site by its directories; see docs/design/sites.md.
+"""Plays the second site by its directories; see docs/design/operations.md.
 
 booth needs that site's cluster, so a script answers in its place. The real one
 runs in cluster/backup/test_second_site.py.

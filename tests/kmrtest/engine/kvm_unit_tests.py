@@ -2,7 +2,7 @@
 """Runs programs of kvm-unit-tests unprotected, and then through takeovers.
 
 Both runs must have the same exit status and summary.
-See docs/develop/kvm-unit-tests.md.
+See tests/engine/README.md.
 """
 
 import argparse

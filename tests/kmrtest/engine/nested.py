@@ -3,7 +3,7 @@
 
 The L1 host is an emulated machine with its own kernel and a working /dev/kvm.
 It has this machine's files below an overlay, and no network.
-See docs/develop/nested-kvm.md.
+See tests/engine/README.md.
 """
 
 import argparse
@@ -201,8 +201,7 @@ class Host:
 
     def _heartbeat(self):
         # A heartbeat is an interrupt, too. It should wake a host whose timer
-        # interrupt TCG has lost: see "The AMD host" in
-        # docs/develop/nested-kvm.md.
+        # interrupt TCG has lost: see "The hosts" in tests/engine/README.md.
         self._missed_heartbeats += 1
         if self._is_up:
             self._serial.write(b".")

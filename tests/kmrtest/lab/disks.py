@@ -55,7 +55,7 @@ def add_replica(node, vm="vm0", form="qcow2", size=SIZE):
 def serve_reserved():
     """Serves the disks "vm0" and "added" with storage fencing.
 
-    See docs/design/storage-fencing.md.
+    See docs/design/ownership.md.
     """
     directory = base.DATA + "/reserved"
     os.mkdir(directory)
