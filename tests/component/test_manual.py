@@ -61,14 +61,15 @@ def test_guide_has_the_commands_of_the_readme():
         assert command in guide
 
 
-def test_rfc_page_names_existing_tests():
+def test_table_of_origins_names_existing_tests():
     known = set()
     for path in build.TESTS.rglob("test_*.py"):
         file = normalize(str(path.relative_to(build.TESTS)))
         functions = re.findall(r"(?m)^def test_(\w+)", path.read_text())
         known.update([file], (f"{file}/{name}" for name in functions))
-    page = (build.TOP / "docs/overview/rfc.md").read_text()
-    last_column = " ".join(re.findall(r"(?m)([^|]*)\|$", page))
+    page = (build.TOP / "docs/develop/architecture.md").read_text()
+    table = page.split("\n## Origins\n")[1]
+    last_column = " ".join(re.findall(r"(?m)([^|]*)\|$", table))
     named = set(re.findall(r"`(.+?)`", last_column))
     assert named
     assert sorted(named - known) == []
