@@ -63,7 +63,7 @@ def test_man_page_has_all_commands_and_options():
     page = (build.TOP / "docs/man/kemarictl.8.in").read_text()
     sections = {re.match(r"[a-z-]+( [a-z]+)?", text)[0]: text
                 for text in page.replace("\\-", "-").split("\n.SS ")[1:]}
-    assert sorted(commands("--help-all")) == sorted(sections)
+    assert sorted(commands("--help")) == sorted(sections)
     for command, section in sections.items():
         text = kemarictl(*command.split(), "--help")
         for option in set(re.findall(r"--[a-z-]+", text)) - {"--dry-run"}:
