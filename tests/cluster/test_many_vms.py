@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Several VMs share the nodes; see docs/operate/many-vms.md.
+"""Several VMs share the nodes; see docs/maintenance.md.
 
 The guests are boot sectors. KEMARI_VMS sets their number, a multiple of 3.
 """

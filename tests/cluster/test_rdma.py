@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Replicates over SMC-R on soft-RoCE; see docs/install/rdma.md."""
+"""Replicates over SMC-R on soft-RoCE; see docs/experimental.md."""
 
 import pytest
 

@@ -202,7 +202,7 @@ class TestSecondSite(Suite):
                    manual.create_cluster)
         state.once("adoption", manual.adopt, self.nodes)
         configuration, resources, definition, setup = code_blocks(
-            "docs/operate/second-site.md", "Setting up")
+            "docs/experimental.md", "Setting up the sites")
         state.once("booth", self.start_booth, configuration, resources)
         state.once("setting up the sites", self.set_up, definition + setup)
 

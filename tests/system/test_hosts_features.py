@@ -70,7 +70,7 @@ def loop_device(host, name):
 def move_by_postcopy(xml, disks):
     """Creates a VM without a standby, and returns the host that it moved to."""
     ssh.on_each(HOSTS, manual.run,
-                *code_blocks("docs/operate/migration.md", "Requirements"))
+                *code_blocks("docs/experimental.md", "Allowing post-copy"))
     create(xml, disks, "meta allow-migrate=true "
            "kemari-migration=postcopy resource-stickiness=1")
     client = start_client()
@@ -124,7 +124,7 @@ class TestConfinedFeatures(Suite):
         mirror.install([primary], "virtnbdbackup")
         rule, path = re.search(
             r"virtnbdbackup needs the line `(.*)` in\s`(.*)`",
-            (build.TOP / "docs/operate/backup.md").read_text()).groups()
+            (build.TOP / "docs/backup.md").read_text()).groups()
         manual.run(primary, f"""
             echo '{rule}' >>{path}
             virtnbdbackup -d vm0 -l auto -o chain

@@ -1,25 +1,22 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Runs the recipe of docs/operate/hung-guests.md in a Debian guest.
+"""Runs the recipe of docs/vms.md in a Debian guest.
 
 The devices and the commands are read from that page.
 """
 
-import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from kmrtest import build
+from kmrtest.hosts.install import code_blocks
 from kmrtest.lab import base, faults, kemarid, pair, postgres, protected, vm
 from kmrtest.wait import assert_stays, wait_for
 
 pytestmark = pytest.mark.timeout(1800)
 
-_, DEVICES, RECIPE, HANG = re.findall(
-    r"(?s)```\w+\n(.*?)```",
-    (build.TOP / "docs/operate/hung-guests.md").read_text())
+DEVICES, RECIPE, HANG = code_blocks("docs/vms.md", "Hung guests")
 RESET = "the guest's watchdog expired: restarting the guest"
 WATCHDOG_S = 30
 INIT = """#!/bin/busybox sh

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """PostgreSQL loses nothing while its hosts are maintained, and lose power.
 
-The commands are those of docs/operate/maintenance.md.
+The commands are those of docs/maintenance.md.
 """
 
 import functools

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Devices change under a Linux guest and its client.
 
-See docs/operate/changes.md.
+See docs/vms.md.
 """
 
 import json

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """No button of cockpit-machines damages a pair.
 
-docs/operate/cockpit-machines.md has the expected result of each.
+docs/monitoring.md summarizes the results.
 """
 
 import pytest

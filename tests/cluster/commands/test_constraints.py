@@ -69,7 +69,7 @@ class TestRecipes:
 
     @staticmethod
     def follow(number):
-        recipe = code_blocks("docs/operate/many-vms.md",
+        recipe = code_blocks("docs/maintenance.md",
                              "Constraints between VMs")[number]
         print(admin.run("set -e\n" + recipe.replace("db-", "vm0-")
                         .replace("app-", "vm1-")))

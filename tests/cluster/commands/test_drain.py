@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """No ordinary command stops or moves a healthy guest.
 
-See docs/operate/maintenance.md.
+See docs/maintenance.md.
 
 Most tests drain a node whose guest cannot be handed over yet. The action must
 fail visibly, and the guest must run on.

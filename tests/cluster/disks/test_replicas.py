@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """An administrator's mistakes with replicas lose no data.
 
-See docs/operate/replicas.md.
+See docs/recovery.md.
 
 guest.write() is the usual last step. It asserts that the VM is protected, has
 all acknowledged writes, and replicates a new one.

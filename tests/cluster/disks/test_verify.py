@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""kemarictl verify finds a damaged block: docs/operate/verify.md.
+"""kemarictl verify finds a damaged block: docs/recovery.md.
 
 Both versions of the block stay, whatever happens to the pair, until the
 administrator chooses one.

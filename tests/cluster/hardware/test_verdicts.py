@@ -49,7 +49,7 @@ class Stubs(dict):
 
 
 def use_health_strategy():
-    """Follows docs/operate/monitoring.md.
+    """Follows docs/monitoring.md.
 
     The third instance is a place for the standby.
     """

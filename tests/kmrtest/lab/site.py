@@ -146,7 +146,7 @@ class Site:
                                 node=observer)
 
     def update(self, node):
-        """Drains and reboots a node, as docs/operate/maintenance.md says."""
+        """Drains and reboots a node, as docs/maintenance.md says."""
         observer = pair.others(node)[0]
         since_us = now_us()
         pair.on(observer, "crm_standby", f"--node={node}", "--update=on")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Two labs, joined by booth as in docs/operate/second-site.md.
+"""Two labs, joined by booth as in docs/experimental.md.
 
 A router connects their storage links, and runs booth's arbitrator. The copies
 are in directories that all nodes see. An unreachable one hangs, as NFS would.
