@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What kemarid does with verdicts about the hardware.
 
-See docs/design/hardware-health.md.
+See docs/design/failover.md.
 
 Most tests send the verdicts through a stub. tests/mced checks how kemari-mced
 derives them from the kernel's records.
