@@ -20,6 +20,7 @@ lint_tests = \
 	tests/lint/spdx \
 	tests/lint/words
 TESTS += $(lint_tests)
-EXTRA_DIST += $(lint_tests) tests/lint/check_markdown.py \
-	tests/lint/check_terms.py tests/lint/cycles.py tests/lint/lib.sh \
+EXTRA_DIST += $(lint_tests) tests/lint/check_manual.py \
+	tests/lint/check_markdown.py tests/lint/check_terms.py \
+	tests/lint/cycles.py tests/lint/lib.sh \
 	tests/lint/exempt.list .clang-tidy .mypy.ini tests/.clang-tidy
