@@ -2,6 +2,7 @@
 # Builds kemarictl. Automake replaces %D% with this directory.
 bin_PROGRAMS += kemarictl
 kemarictl_SOURCES = \
+	%D%/util/cleanup.c %D%/util/cleanup.h \
 	%D%/util/command.c %D%/util/command.h \
 	%D%/util/error.c %D%/util/error.h \
 	%D%/util/fd.h \

@@ -13,6 +13,7 @@
 
 #include "common/format.h"
 #include "common/loop.h"
+#include "kemarictl/util/cleanup.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
@@ -53,8 +54,6 @@ struct watch {
     char directory[];
 };
 
-static GSList *watches;
-
 static void *run_watch(void *data)
 {
     g_autofree struct watch *watch = data;
@@ -82,24 +81,19 @@ static void *run_watch(void *data)
     return NULL;
 }
 
+static void end_watch(void *watch)
+{
+    ((struct watch *)watch)->ended = true;
+}
+
 void kmr_ctl_backup_store_watch(const char *store)
 {
     g_autofree char *directory = g_path_get_dirname(store);
     struct watch *watch = g_malloc0(sizeof(*watch) + strlen(directory) + 1);
 
     strcpy(watch->directory, directory);
-    watches = g_slist_prepend(watches, watch);
+    kmr_ctl_cleanup_add(end_watch, watch);
     kmr_loop_thread(run_watch, watch);
-}
-
-static void end_watch(void *watch)
-{
-    ((struct watch *)watch)->ended = true;
-}
-
-void kmr_ctl_backup_store_end_watches(void)
-{
-    g_clear_slist(&watches, end_watch);
 }
 
 static GStrv list_matching(const char *directory, const char *pattern)

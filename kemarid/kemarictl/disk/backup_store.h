@@ -35,13 +35,11 @@
 char *kmr_ctl_backup_store_path(const char *directory, const char *vm);
 
 /*
- * From now on, tells the user whenever the store's file server hangs. After
- * three minutes, the process fails, and leaves what a kill would leave.
+ * Until the operation ends (cleanup.h), tells the user whenever the store's
+ * file server hangs. After three minutes, the process fails, and leaves what a
+ * kill would leave.
  */
 void kmr_ctl_backup_store_watch(const char *store);
-
-/* Ends that for all stores. */
-void kmr_ctl_backup_store_end_watches(void);
 
 /*
  * Opens the disk `target` of the backup `path`, with its images in the earlier

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "core/text.h"
-#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/cleanup.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
@@ -366,7 +366,7 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
     setlinebuf(stdout);
     g_strlcpy(op.record.finish, line, sizeof(op.record.finish));
     status = run_phases(&op, &error);
-    kmr_ctl_backup_store_end_watches();
+    kmr_ctl_cleanup_run();
     /* If no standby comes, another command may have to undo the change. */
     kmr_ctl_operation_unlock(&op);
     if (status == KMR_CTL_SUCCESS && op.await_protection) {

@@ -15,8 +15,8 @@
  * 6. records the operation if it `leaves` something, and calls `run`, or
  *    `resume` if the command has that phase and finishes earlier work;
  *    after a failure that `wants_undo`, it calls `undo`;
- * 7. deletes the record and the reserved space (undo_space.h), unlocks, and
- *    waits for the protection if asked to;
+ * 7. deletes the record and the reserved space (undo_space.h), runs the cleanup
+ *    list (cleanup.h), unlocks, and waits for the protection if asked to;
  * 8. fails a command that `moves_guests` if its VM has stopped meanwhile, or
  *    any VM if the command names none.
  *
