@@ -84,14 +84,13 @@ json_t *kmr_ctl_checksum_node(const char *node, const json_t *request)
 static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
                          json_int_t *ret_bytes, char **ret_error)
 {
-    /* Release 0.1 would not answer a new task, but ignores this request. */
-    json_auto_t *request = json_pack("{s:{s:s, s:I, s:O}}", "checksum", "path",
-                                     path, "offset", offset, "hosts", hosts);
+    json_auto_t *request = json_pack("{s:s, s:I, s:O}", "path", path, "offset",
+                                     offset, "hosts", hosts);
     json_auto_t *results = NULL;
     const char *node, *first = NULL;
     json_t *unused;
     void *next;
-    int err = kmr_ctl_nodes_run("provision", request, &results, ret_error);
+    int err = kmr_ctl_nodes_run("checksum", request, &results, ret_error);
 
     if (err) {
         return err;
@@ -111,7 +110,7 @@ static int compare_chunk(const char *path, json_int_t offset, json_t *hosts,
             return kmr_ctl_error_set(ret_error, -EIO, "%s cannot check %s: %s",
                                      node, path,
                                      code ? strerror(code)
-                                          : "start or upgrade its kemarid");
+                                          : "start its kemarid");
         } else if (!first) {
             first = node;
             *ret_bytes = kmr_ctl_json_int(result, "bytes");
@@ -160,9 +159,9 @@ static int check_shared(const char *vm, const xmlNode *disk, char **ret_error)
     if ((err = kmr_ctl_nodes_hosts(vm, &hosts, ret_error))) {
         return err;
     }
-    request = json_pack("{s:{s:s, s:b, s:O}}", "checksum", "path", path,
-                        "identify", true, "hosts", hosts);
-    err = kmr_ctl_nodes_run("provision", request, &results, ret_error);
+    request = json_pack("{s:s, s:b, s:O}", "path", path, "identify", true,
+                        "hosts", hosts);
+    err = kmr_ctl_nodes_run("checksum", request, &results, ret_error);
     json_object_foreach(results, node, result) {
         if (!json_object_get(result, "identity")) {
             continue;

@@ -23,10 +23,8 @@ static const json_t *collect(json_t *copy, const char *role,
 {
     const char *node = kmr_ctl_json_str(copy, role);
     json_t *result = json_object_get(results, node);
-    const char *error = !result ? "it is offline"
-                        : json_object_get(result, "errors")
-                            ? "upgrade its kemarid, or copy the file yourself"
-                            : kmr_ctl_json_str(result, "error");
+    const char *error =
+        result ? kmr_ctl_json_str(result, "error") : "it is offline";
 
     if (*error) {
         g_string_append_printf(errors, "\n%s: %s", node, error);
@@ -38,14 +36,13 @@ static const json_t *collect(json_t *copy, const char *role,
 /* Runs a step of file_copy_node.h. */
 static int run_step(json_t *copy, const char *step, char **ret_error)
 {
-    /* Release 0.1 would not answer a new task, but ignores this request. */
-    json_auto_t *request = json_pack("{s:O}", "copy", copy), *results = NULL;
+    json_auto_t *results = NULL;
     g_autoptr(GString) errors = g_string_new(NULL);
     const json_t *sent, *received;
     int err;
 
     json_object_set_new(copy, "step", json_string(step));
-    if ((err = kmr_ctl_nodes_run("provision", request, &results, ret_error))) {
+    if ((err = kmr_ctl_nodes_run("copy", copy, &results, ret_error))) {
         return err;
     }
     sent = collect(copy, "from", results, errors);

@@ -22,8 +22,6 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
-#include "kemarictl/define/checksum.h"
-#include "kemarictl/define/file_copy_node.h"
 #include "kemarictl/define/provision_lvm.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
@@ -419,7 +417,7 @@ static void provide_disk(struct task *task, const xmlNode *disk)
     }
 }
 
-static json_t *provide(const char *node, const json_t *request)
+json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
 {
     const char *xml = kmr_ctl_json_str(request, "xml");
     json_auto_t *claimed = json_object();
@@ -458,14 +456,4 @@ static json_t *provide(const char *node, const json_t *request)
     }
     kmr_domxml_free(dom);
     return result;
-}
-
-json_t *kmr_ctl_provision_node(const char *node, const json_t *request)
-{
-    const json_t *checksum = json_object_get(request, "checksum");
-    const json_t *copy = json_object_get(request, "copy");
-
-    return checksum ? kmr_ctl_checksum_node(node, checksum)
-           : copy   ? kmr_ctl_file_copy_node(node, copy)
-                    : provide(node, request);
 }

@@ -18,9 +18,6 @@
  *   copies      whether the command copies missing read-only files
  *   keep_data   whether an image may have data
  *   only_missing  whether an existing image is accepted as it is
- *
- * Or it has only "checksum", a request for kmr_ctl_checksum_node(), or only
- * "copy", one for kmr_ctl_file_copy_node().
  */
 
 #include <jansson.h>

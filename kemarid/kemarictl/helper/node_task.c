@@ -8,6 +8,8 @@
 
 #include <glib.h>
 
+#include "kemarictl/define/checksum.h"
+#include "kemarictl/define/file_copy_node.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
 #include "kemarictl/doctor/survey.h"
@@ -21,6 +23,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/nvram_copy.h"
 
@@ -109,6 +112,8 @@ static const struct {
     const char *name;
     json_t *(*run)(const char *node, const json_t *request);
 } tasks[] = {
+    { "checksum", kmr_ctl_checksum_node },
+    { "copy", kmr_ctl_file_copy_node },
     { "measure", measure },
     { "move-disk", move_disk },
     { "nvram", kmr_ctl_nvram_copy_node },
@@ -138,6 +143,7 @@ static int node_task_main(const struct kmr_ctl_args *args)
 {
     json_auto_t *message = json_loadf(stdin, 0, NULL);
 
+    kmr_ctl_nodes_unwrap(message);
     for (size_t i = 0; i < G_N_ELEMENTS(tasks); i++) {
         if (kmr_ctl_json_is(message, "task", tasks[i].name)) {
             json_auto_t *result =

@@ -7,9 +7,8 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/vm/cib.h"
-#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/nodes.h"
 
 /*
  * A service runs on each host, as a cloned Filesystem does. DRBD with a single
@@ -243,7 +242,6 @@ void kmr_ctl_constraints_move(xmlNode *config, const char *from, const char *to)
 
 /* ---- Constraints between VMs ---- */
 
-#define PROTOCOL_0_2 19
 #define ONLY_VMS "[resource_set][not(*/resource_ref[not(@id=" VMS ")])]"
 #define NO_STANDBY "[not(.//@*[.='Unpromoted' or .='Slave' or .='Stopped'])]"
 #define SET_WITHOUT_ROLE "resource_set[not(@role!='Started')]"
@@ -311,31 +309,14 @@ static const struct {
       promote_sets },
 };
 
-/* The agent of release 0.2 shuts a guest down that breaks a constraint. */
-static bool all_nodes_keep_guests(void)
-{
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(json_object_get(status, "members"), i, member) {
-        long long protocol = kmr_ctl_json_int(member, "protocol");
-
-        if (protocol != 0 && protocol <= PROTOCOL_0_2) {
-            return false;
-        }
-    }
-    return status != NULL;
-}
-
 void kmr_ctl_constraints_complete(xmlNode *config, GString *changes)
 {
     xmlNode *constraints = kmr_xml_child(config, "constraints"), *found;
 
     for (size_t i = 0; i < G_N_ELEMENTS(incomplete); i++) {
+        /* The agent of 0.2 shuts a guest down that breaks a constraint. */
         while ((found = kmr_xml_find(constraints, incomplete[i].path)) &&
-               all_nodes_keep_guests()) {
+               !kmr_ctl_nodes_may_have_0_2()) {
             g_autofree char *id = kmr_xml_text(kmr_xml_find(found, "@id"));
             g_autofree char *line = g_strdup_printf(
                 "The constraint %s now applies to the promoted role.\n", id);

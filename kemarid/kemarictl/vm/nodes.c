@@ -20,17 +20,64 @@
 #define MEMBER "nodes/node[not(@type='remote')]"
 /* A node on which a VM is never probed only votes. */
 #define NO_PROBE "constraints/rsc_location[@resource-discovery='never']"
+#define PROTOCOL_0_2 19
+
+bool kmr_ctl_nodes_may_have_0_2(void)
+{
+    json_auto_t *status =
+        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "members"), i, member) {
+        long long protocol = kmr_ctl_json_int(member, "protocol");
+
+        if (protocol != 0 && protocol <= PROTOCOL_0_2) {
+            return true;
+        }
+    }
+    return status == NULL;
+}
+
+/* Release 0.2 has these tasks only as members of a request for "provision". */
+static const char *const wrapped[] = { "checksum", "copy", NULL };
+
+static void wrap(json_t *message, const char *task, json_t *request)
+{
+    if (g_strv_contains(wrapped, task) && kmr_ctl_nodes_may_have_0_2()) {
+        json_object_update_new(message,
+                               json_pack("{s:s, s:{s:O}}", "task", "provision",
+                                         "request", task, request));
+    }
+}
+
+void kmr_ctl_nodes_unwrap(json_t *message)
+{
+    for (const char *const *task = wrapped; *task; task++) {
+        json_t *request =
+            json_object_get(json_object_get(message, "request"), *task);
+
+        if (request && kmr_ctl_json_is(message, "task", "provision")) {
+            json_object_update_new(message,
+                                   json_pack("{s:s, s:O}", "task", *task,
+                                             "request", request));
+        }
+    }
+}
 
 static int broadcast(const char *wait_for, const char *task, json_t *request,
                      json_t **ret_results, char **ret_error)
 {
     json_auto_t *message = json_pack("{s:s, s:O?, s:s*}", "task", task,
                                      "request", request, "wait_for", wait_for);
-    g_autofree char *text = json_dumps(message, JSON_COMPACT);
+    g_autofree char *text = NULL;
     json_auto_t *reply = NULL;
-    int err = kmr_ctl_client_call(KMR_ARGV("task", text), TASK_WAIT_MS, &reply,
-                                  ret_error);
+    int err;
 
+    wrap(message, task, request);
+    text = json_dumps(message, JSON_COMPACT);
+    err = kmr_ctl_client_call(KMR_ARGV("task", text), TASK_WAIT_MS, &reply,
+                              ret_error);
     *ret_results = json_incref(json_object_get(reply, "nodes"));
     return kmr_ctl_error_prefix(ret_error, err, "cannot ask the nodes: ");
 }
