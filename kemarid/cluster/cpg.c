@@ -27,7 +27,6 @@
 #include "cluster/hmac.h"
 #include "common/clock.h"
 #include "common/loop.h"
-#include "core/wire.h"
 
 #define DISPATCH_MAX 256    /* messages dispatched per loop iteration */
 #define HELD_MAX (4u << 20) /* bytes of one member's held messages */
@@ -228,6 +227,15 @@ static void deliver(struct kmr_cpg *cpg, const struct message *message)
     }
 }
 
+static void hold(struct process *sender, const struct message *message)
+{
+    if (sender->held_bytes < HELD_MAX) {
+        sender->held_bytes += message->len;
+        g_queue_push_tail(&sender->held,
+                          g_memdup2(message, sizeof(*message) + message->len));
+    }
+}
+
 /* Handles a message whose HMAC has been checked and removed. */
 static void receive(struct kmr_cpg *cpg, const struct message *message)
 {
@@ -250,13 +258,12 @@ static void receive(struct kmr_cpg *cpg, const struct message *message)
             g_free(held);
         }
         g_rc_box_release(cpg);
-    } else if (sender->verified ||
-               kmr_wire_is_from_0_1(message->data, message->len)) {
+    } else if (sender->verified) {
         deliver(cpg, message);
-    } else if (sender->held_bytes < HELD_MAX) {
-        sender->held_bytes += message->len;
-        g_queue_push_tail(&sender->held,
-                          g_memdup2(message, sizeof(*message) + message->len));
+    } else {
+        hold(sender, message);
+        cpg->ops.unverified(message->nodeid, message->data, message->len,
+                            cpg->user);
     }
 }
 

@@ -33,6 +33,10 @@ struct kmr_cpg_ops {
     /* A message had an invalid HMAC and was dropped. Its sender is not a
      * kemarid, or uses a different key. */
     void (*unauthenticated)(uint32_t nodeid, uint32_t pid, void *user);
+    /* A message is held until its sender answers the challenge, which it may
+     * never do. The HMAC is valid, but the message may be a replay. */
+    void (*unverified)(uint32_t nodeid, const uint8_t *buf, size_t len,
+                       void *user);
 };
 
 /* Joins `group`, and rejoins whenever corosync restarts. `ops` is copied.
@@ -47,7 +51,7 @@ void kmr_cpg_stop(struct kmr_cpg *cpg);
  * Returns 0, -ENOTCONN, or -ENOBUFS if the send queue is full. */
 int kmr_cpg_send(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
 
-/* Does the same with encryption, or returns -ENOKEY. Kemari 0.1 drops these. */
+/* Does the same with encryption, or returns -ENOKEY. */
 int kmr_cpg_send_encrypted(struct kmr_cpg *cpg, const uint8_t *buf, size_t len);
 
 /*

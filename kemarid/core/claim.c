@@ -187,6 +187,9 @@ enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
 
+    if (kmr_pair_has_refused_peer(pair)) {
+        return KMR_BLOCKER_REFUSED;
+    }
     if (pair->disks.replicated) {
         return kmr_replica_boot_blocker(pair);
     }
@@ -226,6 +229,10 @@ bool kmr_claim_may_force(struct kmr_step *step)
 
     if (kmr_phase_has_qemu(pair->phase)) {
         kmr_step_log(step, "force-boot refused: the VM has a QEMU here");
+        return false;
+    }
+    if (kmr_pair_has_refused_peer(pair)) {
+        kmr_step_log(step, "force-boot refused: a node " KMR_TEXT_TOO_OLD);
         return false;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {

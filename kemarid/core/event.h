@@ -145,6 +145,7 @@ struct kmr_event_peer {
     uint64_t boot; /* the node's boot ID, or 0 if unknown */
     bool up;       /* The node is a member of corosync. */
     bool present;  /* Its kemarid is in the process group. */
+    bool refused;  /* It is not `present`, because its messages are too old. */
     enum kmr_reachability reachability;
     bool reported;  /* It has sent a status, which the members below show. */
     bool started;   /* Pacemaker has started the resource there. */
@@ -156,7 +157,6 @@ struct kmr_event_peer {
     bool no_space;  /* A file system of its replica is full. */
     bool is_spare;  /* Its instance is a spare. */
     bool listens;   /* That spare accepts a feed from our instance. */
-    bool old_engine, old_kemarid; /* They know no spares. */
     char instance[KMR_UUID_MAX];
     struct kmr_side_report side;
     struct kmr_spare_choice spare; /* the choice of an owner */

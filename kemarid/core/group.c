@@ -194,7 +194,7 @@ static void on_member_left(struct kmr_group *group, struct kmr_member *member,
 {
     unsigned i = index_of(group, member);
 
-    member->present = member->reported = false;
+    member->present = member->reported = member->refused = false;
     member->reachability = KMR_REACH_UNKNOWN;
     member->left_wall_us = wall_us;
     add_change(changes, KMR_CHANGE_LEFT, i);
@@ -274,7 +274,7 @@ void kmr_group_status_end(struct kmr_group *group, struct kmr_member *member,
         return;
     }
     member->reported = true;
-    member->unresponsive = false;
+    member->unresponsive = member->refused = false;
     add_change(ret_changes, KMR_CHANGE_PEER, index_of(group, member));
     check_synced(group, ret_changes);
 }
@@ -296,6 +296,32 @@ struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
         }
     }
     return NULL;
+}
+
+bool kmr_group_refuse(struct kmr_group *group, struct kmr_member *member,
+                      const struct kmr_msg *header,
+                      struct kmr_changes *ret_changes)
+{
+    ret_changes->count = 0;
+    if (member->refused || !member->present) {
+        return false;
+    }
+    /* The header may be a replay, so its boot ID proves nothing. */
+    kmr_text_set(member->name, sizeof(member->name), header->node);
+    member->latest = header->latest;
+    member->refused = member->unresponsive = true;
+    member->reported = false;
+    add_change(ret_changes, KMR_CHANGE_PEER, index_of(group, member));
+    check_synced(group, ret_changes);
+    return true;
+}
+
+/* Kemari 0.2 sends the old version for as long as one member needs it. */
+const char *kmr_group_refusal(const struct kmr_member *member)
+{
+    return member->latest < KMR_WIRE_OLDEST
+               ? KMR_TEXT_TOO_OLD
+               : "is refused while another node runs Kemari 0.1";
 }
 
 /* ---- Heartbeats and datagrams ---- */
@@ -452,8 +478,7 @@ static bool peer_event(const struct kmr_group *group,
     event->peer.present = member->present && member->reported;
     event->peer.up = member->up;
     event->peer.reachability = member->reachability;
-    event->peer.old_kemarid =
-        event->peer.present && member->latest < KMR_WIRE_SPARES;
+    event->peer.refused = member->refused;
     if (event->peer.present && view) {
         event->peer.reported = true;
         /* `want` is the state that Pacemaker has requested on that node. */
@@ -473,7 +498,6 @@ static bool peer_event(const struct kmr_group *group,
         event->peer.listens =
             view->spare.source[0] != '\0' &&
             kmr_text_equal(view->spare.source, pair->instance);
-        event->peer.old_engine = view->spare.old_engine;
         event->peer.spare = view->spare.choice;
     }
     return true;

@@ -43,6 +43,7 @@ struct kmr_member {
     bool present;            /* Its kemarid is in the process group. */
     bool reported;           /* It has sent its complete status. */
     bool unresponsive;       /* Its status is overdue, and not awaited. */
+    bool refused;            /* See kmr_group_refuse(). */
     bool up;                 /* The node is a member of corosync. */
     enum kmr_reachability reachability;
     struct kmr_releases releases; /* of QEMU, as it last reported them */
@@ -137,13 +138,28 @@ void kmr_group_status_end(struct kmr_group *group, struct kmr_member *member,
 
 /*
  * Marks and returns one member whose status is overdue, or returns NULL. Such a
- * member may hang, have an incompatible version, or not be a kemarid. Ignoring
+ * member may hang, have another cluster key, or not be a kemarid. Ignoring
  * it is safe, because any majority of the nodes knows all decisions on which
  * QEMU owns a VM (R3).
  */
 struct kmr_member *kmr_group_find_unresponsive(struct kmr_group *group,
                                                uint64_t now_ms,
                                                struct kmr_changes *ret_changes);
+
+/*
+ * Notes that a message with this `header` was refused for its version. Until
+ * its next status, the member counts as a node without a kemarid, so that the
+ * running guests go on. But nothing boots: the member does not hear all that we
+ * decide, so an operator there may have forced a record that we cannot learn.
+ *
+ * Returns true if the refusal is new. The member's last status is then void.
+ */
+bool kmr_group_refuse(struct kmr_group *group, struct kmr_member *member,
+                      const struct kmr_msg *header,
+                      struct kmr_changes *ret_changes);
+
+/* Returns what to say after the name of a refused member. */
+const char *kmr_group_refusal(const struct kmr_member *member);
 
 /* ---- Heartbeats and datagrams, which bypass corosync ---- */
 

@@ -152,8 +152,7 @@ void kmr_liveness_on_peer(struct kmr_step *step)
     kmr_text_set(peer->instance, sizeof(peer->instance), event->peer.instance);
     peer->is_spare = event->peer.is_spare;
     peer->listens = event->peer.listens;
-    peer->old_engine = event->peer.old_engine;
-    peer->old_kemarid = event->peer.old_kemarid;
+    peer->refused = event->peer.refused;
     peer->reported = event->peer.reported;
     peer->reachability = event->peer.reachability;
     if (event->peer.unmanaged && !peer->unmanaged) {

@@ -99,10 +99,9 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
 uint64_t kmr_message_spare_digest(const struct kmr_pair *pair)
 {
     const struct kmr_spare *spare = &pair->spare;
-    const unsigned parts[] = { spare->is_local,         spare->listens,
-                               spare->feed.unsupported, spare->feed.state,
-                               spare->choice.stage,     spare->obstacle,
-                               spare->failures };
+    const unsigned parts[] = { spare->is_local,   spare->listens,
+                               spare->feed.state, spare->choice.stage,
+                               spare->obstacle,   spare->failures };
 
     return kmr_fnv1a(KMR_FNV1A_INIT, parts, sizeof(parts));
 }

@@ -183,14 +183,6 @@ void kmr_owner_spare_on_event(struct kmr_step *step)
 /* Returns why the primary cannot begin a feed to any node, or NULL. */
 static const char *why_unsupported(const struct kmr_pair *pair)
 {
-    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
-
-    if (kmr_pair_old_kemarid(pair)) {
-        return KMR_SPARE_OLD_KEMARID;
-    }
-    if (pair->spare.feed.unsupported || (standby && standby->old_engine)) {
-        return "its emulator is too old for a spare; run kemarictl upgrade";
-    }
     if (pair->demand.mismatched) {
         return "its replicas differ; see kemarictl verify";
     }
@@ -529,8 +521,7 @@ struct kmr_spare_status kmr_owner_spare_status(const struct kmr_pair *pair)
 {
     const struct kmr_spare *spare = &pair->spare;
     const struct kmr_feed *feed = &spare->feed;
-    struct kmr_spare_status status = { .old_engine = feed->unsupported,
-                                       .is_local = spare->is_local };
+    struct kmr_spare_status status = { .is_local = spare->is_local };
 
     if (pair->phase == KMR_PHASE_SPARE && spare->listens) {
         kmr_text_set(status.source, KMR_UUID_MAX, pair->peer);

@@ -89,6 +89,8 @@ struct kmr_record {
     struct kmr_voter voters[KMR_VOTERS_MAX];
 };
 
+#define KMR_TEXT_TOO_OLD "runs Kemari 0.1; upgrade it to 0.2 first"
+
 /*
  * The conditions that can block a claim. Those from STALE to NODE_OFFLINE must
  * stay together; see kmr_blocker_is_data_error().
@@ -99,6 +101,7 @@ struct kmr_record {
     X(NOT_SYNCED, "not every kemarid of the cluster has reported yet")    \
     X(UNMANAGED, "an unmanaged domain of this name runs")                 \
     X(FOREIGN, "the nodes have unrelated ownership records")              \
+    X(REFUSED, "a node " KMR_TEXT_TOO_OLD)                                \
     X(OWNER_ALIVE, "the owner is not confirmed dead")                     \
     X(EARLIER_ALIVE, "an earlier owner is not confirmed dead")            \
     X(STANDBY_ALIVE, "the standby is not confirmed dead")                 \

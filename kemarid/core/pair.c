@@ -161,10 +161,10 @@ bool kmr_pair_can_vote(const struct kmr_pair *pair,
                           voter->id);
 }
 
-bool kmr_pair_old_kemarid(const struct kmr_pair *pair)
+bool kmr_pair_has_refused_peer(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
-        if (pair->peers[i].old_kemarid) {
+        if (pair->peers[i].refused) {
             return true;
         }
     }

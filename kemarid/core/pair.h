@@ -76,7 +76,7 @@ struct kmr_peer {
     uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
     bool present, up, started, idle, has_qemu, reported, unmanaged, draining,
-        full, no_space, is_spare, listens, old_engine, old_kemarid;
+        full, no_space, is_spare, listens, refused;
     char instance[KMR_UUID_MAX]; /* its QEMU, or "" */
     bool was_started;            /* `started` when the node was last present */
     enum kmr_reachability reachability;
@@ -263,8 +263,8 @@ bool kmr_pair_is_online(const struct kmr_pair *pair, const char *node);
 bool kmr_pair_can_vote(const struct kmr_pair *pair,
                        const struct kmr_voter *voter);
 
-/* Returns true if an online node's kemarid is older than spares. */
-bool kmr_pair_old_kemarid(const struct kmr_pair *pair);
+/* Returns true if the messages of a node are refused; see group.h. */
+bool kmr_pair_has_refused_peer(const struct kmr_pair *pair);
 
 /* Returns how long a guest that has just moved gets the CPU for itself. */
 uint32_t kmr_pair_settle_ms(const struct kmr_pair *pair);

@@ -80,9 +80,6 @@ static const char *end_reason(struct kmr_step *step)
         pair->disks.replica.meta.history[0].id != record->data.timeline) {
         return "the disks have begun a new timeline";
     }
-    if (kmr_pair_old_kemarid(pair)) {
-        return "a kemarid that knows no spares has joined";
-    }
     if (pair->spare.feed.state == KMR_FEED_FAILED) {
         return pair->spare.feed.reason;
     }

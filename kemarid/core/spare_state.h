@@ -31,7 +31,6 @@ enum kmr_feed_state {
 
 /* The feed, as a query of the local engine has shown it. */
 struct kmr_feed {
-    bool unsupported; /* The engine is older than spares. */
     enum kmr_feed_state state;
     char id[KMR_UUID_MAX]; /* the spare for which it logs changes, or "" */
     char reason[KMR_REASON_MAX];
@@ -76,9 +75,6 @@ enum kmr_spare_obstacle {
         KMR_OBSTACLE_COUNT
 };
 
-#define KMR_SPARE_OLD_KEMARID \
-    "a node's kemarid is too old for a spare; upgrade Kemari"
-
 /* These return the texts from the tables above, as static strings. */
 const char *kmr_spare_stage_text(enum kmr_spare_stage stage);
 const char *kmr_spare_obstacle_text(enum kmr_spare_obstacle obstacle);
@@ -92,7 +88,7 @@ struct kmr_spare_choice {
 
 /* This is part of each node's status of the VM. */
 struct kmr_spare_status {
-    bool old_engine; /* The sender's QEMU is older than spares. */
+    bool unused; /* Kemari 0.2 may set this. */
 
     /* The spare's node sets these. */
     bool is_local;

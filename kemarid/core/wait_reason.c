@@ -52,7 +52,9 @@ static void explain_alive(const struct kmr_pair *pair, enum kmr_blocker blocker,
     }
     append(text, node, standby ? " had the standby" : " ran the VM");
     /* The node is in corosync (`up`), but its kemarid is not `present`. */
-    if (peer && peer->up) {
+    if (peer && peer->refused) {
+        append(text, ", and ", kmr_blocker_text(KMR_BLOCKER_REFUSED));
+    } else if (peer && peer->up) {
         append(text, " and has no kemarid; on ", node);
         append(text, ": systemctl start kemarid", "");
     } else {
@@ -204,6 +206,10 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
 
     kmr_text_set(ret_text, KMR_REASON_MAX, "waits to ");
     append(ret_text, kmr_claim_text(claim), ": ");
+    /* Any advice about that node's kemarid or vote would mislead. */
+    if (kmr_pair_has_refused_peer(pair) && blocker == KMR_BLOCKER_NO_MAJORITY) {
+        blocker = KMR_BLOCKER_REFUSED;
+    }
     switch (blocker) {
     case KMR_BLOCKER_OWNER_ALIVE:
     case KMR_BLOCKER_EARLIER_ALIVE:
@@ -255,6 +261,7 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
         append(ret_text, "kemarictl force-boot ", pair->vm);
         break;
     case KMR_BLOCKER_NONE:
+    case KMR_BLOCKER_REFUSED:
     case KMR_BLOCKER_UNINSPECTED:
     case KMR_BLOCKER_NOT_OWNER:
     case KMR_BLOCKER_NOT_STANDBY:
@@ -378,6 +385,8 @@ void kmr_wait_reason_no_standby(struct kmr_step *step)
         !(offline && kmr_text_equal(offline->node, pair->disks.last_node))) {
         append(text, "the resource is started on no other node; see pcs status",
                "");
+    } else if (offline->refused) {
+        append(text, kmr_blocker_text(KMR_BLOCKER_REFUSED), "");
     } else if (offline->up) {
         append(text, offline->node,
                " has no kemarid; on that node, run: systemctl start kemarid");

@@ -183,9 +183,7 @@ static void walk_verify(struct walk *walk, struct kmr_verify_status *verify)
     walk_u64(walk, &verify->verified_s);
     walk_u64(walk, &verify->mismatch_bytes);
     walk_text(walk, verify->first, sizeof(verify->first));
-    if (walk->version >= 19) {
-        walk_bool(walk, &verify->due);
-    }
+    walk_bool(walk, &verify->due);
     if (walk->version >= 20) {
         walk_u64(walk, &verify->lost_bytes);
     }
@@ -300,15 +298,7 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     size_t part = begin_part(walk);
 
     walk_name(walk, pair->vm, sizeof(pair->vm), false);
-    if (walk->out && walk->version < KMR_WIRE_SPARES &&
-        pair->phase == KMR_PHASE_SPARE) {
-        /* A spare ends as soon as such a kemarid joins. */
-        walk_u8(walk, &(uint8_t){ KMR_PHASE_KILLING });
-    } else {
-        walk_u8(walk, &pair->phase);
-        walk->bad |=
-            walk->version < KMR_WIRE_SPARES && pair->phase == KMR_PHASE_SPARE;
-    }
+    walk_u8(walk, &pair->phase);
     walk_u8(walk, &pair->want);
     if (pair->phase >= KMR_PHASE_COUNT || pair->want > KMR_WANT_PROMOTED) {
         walk->bad = true;
@@ -325,35 +315,31 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     walk_u64(walk, &pair->lag_ms);
     walk_quantiles(walk, &pair->freeze_us);
     walk_quantiles(walk, &pair->ack_us);
-    if (walk->version >= 18) {
-        walk_disks(walk, &pair->disks);
-        walk_network(walk, &pair->network);
-        walk_replica(walk, &pair->replica);
-        walk_verify(walk, &pair->verify);
-        walk_u8(walk, &pair->reason_code);
-        walk_u32(walk, &pair->suspended_s);
-        walk_u16(walk, &pair->binary.release);
-        walk_u8(walk, &pair->binary.micro);
-        walk_bool(walk, &pair->binary.replaced);
-        walk_bool(walk, &pair->draining);
-        walk_u32(walk, &pair->memory_mib);
-        walk_u32(walk, &pair->disk_mib);
-        walk_u32(walk, &pair->left_s);
-        walk_u8(walk, &pair->transport.used);
-        walk_u32(walk, &pair->transport.fallback);
-    }
-    if (walk->version >= 19) {
-        walk_bool(walk, &pair->network.host_only);
-        walk_bool(walk, &pair->no_space);
-        walk_u8(walk, &pair->stream.bottleneck);
-        walk_u8(walk, &pair->stream.percent);
-        walk_bool(walk, &pair->stream.compressed);
-        walk_u8(walk, &pair->stream.period_ms);
-        kmr_wire_spare_status(walk, &pair->spare);
-        walk_network(walk, &pair->spare_network);
-        walk_text(walk, pair->resource, sizeof(pair->resource));
-        walk_bool(walk, &pair->abstains);
-    }
+    walk_disks(walk, &pair->disks);
+    walk_network(walk, &pair->network);
+    walk_replica(walk, &pair->replica);
+    walk_verify(walk, &pair->verify);
+    walk_u8(walk, &pair->reason_code);
+    walk_u32(walk, &pair->suspended_s);
+    walk_u16(walk, &pair->binary.release);
+    walk_u8(walk, &pair->binary.micro);
+    walk_bool(walk, &pair->binary.replaced);
+    walk_bool(walk, &pair->draining);
+    walk_u32(walk, &pair->memory_mib);
+    walk_u32(walk, &pair->disk_mib);
+    walk_u32(walk, &pair->left_s);
+    walk_u8(walk, &pair->transport.used);
+    walk_u32(walk, &pair->transport.fallback);
+    walk_bool(walk, &pair->network.host_only);
+    walk_bool(walk, &pair->no_space);
+    walk_u8(walk, &pair->stream.bottleneck);
+    walk_u8(walk, &pair->stream.percent);
+    walk_bool(walk, &pair->stream.compressed);
+    walk_u8(walk, &pair->stream.period_ms);
+    kmr_wire_spare_status(walk, &pair->spare);
+    walk_network(walk, &pair->spare_network);
+    walk_text(walk, pair->resource, sizeof(pair->resource));
+    walk_bool(walk, &pair->abstains);
     walk_side(walk, pair);
     end_part(walk, part);
 }
@@ -372,10 +358,8 @@ static void walk_status(struct walk *walk, struct kmr_msg *msg)
         }
         walk_pair(walk, &msg->pairs[i]);
     }
-    if (walk->version >= 18) {
-        kmr_wire_node_releases(walk, &msg->releases);
-        kmr_wire_node_load(walk, &msg->load);
-    }
+    kmr_wire_node_releases(walk, &msg->releases);
+    kmr_wire_node_load(walk, &msg->load);
 }
 
 static void walk_fence(struct walk *walk, struct kmr_msg *msg)
@@ -403,6 +387,8 @@ static void walk_fence(struct walk *walk, struct kmr_msg *msg)
 
 static void walk_body(struct walk *walk, struct kmr_msg *msg)
 {
+    bool reserved = false;
+
     if (msg->type == KMR_MSG_STATUS) {
         walk_status(walk, msg);
         return;
@@ -451,7 +437,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
     case KMR_MSG_DROP:
         walk_uuid(walk, msg->id, false);
         walk_text(walk, msg->reason, sizeof(msg->reason));
-        if (msg->type == KMR_MSG_REFUSE && walk->version >= 18) {
+        if (msg->type == KMR_MSG_REFUSE) {
             walk_u8(walk, &msg->reason_code);
         }
         break;
@@ -466,15 +452,11 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_uuid(walk, msg->id, false);
         walk_uuid(walk, msg->peer, false);
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_XML_MAX);
-        if (walk->version >= 18) {
-            walk_u16(walk, &msg->release);
-            walk_bool(walk, &msg->previous_build);
-            walk_u8(walk, &msg->sync_channels);
-            walk_bool(walk, &msg->postcopy);
-        }
-        if (walk->version >= KMR_WIRE_SPARES) {
-            walk_bool(walk, &msg->spare);
-        }
+        walk_u16(walk, &msg->release);
+        walk_bool(walk, &msg->previous_build);
+        walk_u8(walk, &msg->sync_channels);
+        walk_bool(walk, &msg->postcopy);
+        walk_bool(walk, &msg->spare);
         break;
     case KMR_MSG_INPUT:
         walk_blob(walk, &msg->blob, &msg->blob_len, KMR_WIRE_INPUT_MAX);
@@ -483,17 +465,11 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_uuid(walk, msg->id, false);
         walk_text(walk, msg->address, sizeof(msg->address));
         walk_u32(walk, &msg->staging_mib);
-        if (walk->version >= 18) {
-            bool reserved = false;
-
-            walk_bool(walk, &reserved);
-            walk->bad |= reserved;
-            walk_u8(walk, &msg->sync_channels);
-            walk_bool(walk, &msg->compares_ram);
-        }
-        if (walk->version >= 19) {
-            walk_u32(walk, &msg->link_mbit);
-        }
+        walk_bool(walk, &reserved);
+        walk->bad |= reserved;
+        walk_u8(walk, &msg->sync_channels);
+        walk_bool(walk, &msg->compares_ram);
+        walk_u32(walk, &msg->link_mbit);
         break;
     case KMR_MSG_VERIFY:
         walk_uuid(walk, msg->id, false);
@@ -517,9 +493,7 @@ static void walk_body(struct walk *walk, struct kmr_msg *msg)
         walk_text(walk, msg->reason, sizeof(msg->reason));
         walk_u64(walk, &msg->time_us);
         walk_u64(walk, &msg->mono_us);
-        if (walk->version >= 18) {
-            walk_u8(walk, &msg->reason_code);
-        }
+        walk_u8(walk, &msg->reason_code);
         break;
     }
 }
@@ -536,15 +510,12 @@ static uint32_t walk_header(struct walk *walk, struct kmr_msg *msg)
     walk_u16(walk, &walk->version);
     walk_u16(walk, &type);
     walk_u32(walk, &length);
-    if (walk->bad || magic != KMR_WIRE_MAGIC ||
-        (walk->version < KMR_WIRE_OLDEST &&
-         walk->version != KMR_WIRE_JOINING) ||
-        type >= KMR_MSG_COUNT) {
+    if (walk->bad || magic != KMR_WIRE_MAGIC || type >= KMR_MSG_COUNT) {
         walk->bad = true;
         return 0;
     }
     walk_u16(walk, &latest);
-    if (latest < walk->version || latest < KMR_WIRE_OLDEST) {
+    if (latest < walk->version) {
         walk->bad = true;
     }
     if (!walk->out) {
@@ -570,7 +541,7 @@ size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size)
 
     walk_header(&walk, source);
     walk_body(&walk, source);
-    if (walk.bad) {
+    if (walk.bad || walk.version < KMR_WIRE_OLDEST) {
         return 0;
     }
     walk_number(&length, walk.at, 4);
@@ -591,7 +562,7 @@ bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
         return false;
     }
     length = walk_header(&walk, msg);
-    if (walk.bad || length != len) {
+    if (walk.bad || length != len || walk.version < KMR_WIRE_OLDEST) {
         return false;
     }
     if ((msg->type == KMR_MSG_STATUS && !pairs) ||
@@ -607,11 +578,15 @@ bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg)
     return !walk.bad && (walk.at == len || walk.version > KMR_WIRE_VERSION);
 }
 
-bool kmr_wire_is_from_0_1(const uint8_t *buf, size_t len)
+bool kmr_wire_is_too_old(const uint8_t *buf, size_t len, struct kmr_msg *ret)
 {
     struct walk walk = { .in = buf, .size = len };
     struct kmr_msg msg = { 0 };
 
     walk_header(&walk, &msg);
-    return !walk.bad && msg.latest < KMR_WIRE_SECURE;
+    if (walk.bad || walk.version >= KMR_WIRE_OLDEST) {
+        return false;
+    }
+    *ret = msg;
+    return true;
 }

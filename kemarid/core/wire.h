@@ -34,11 +34,8 @@
 #include "core/verify.h"
 
 #define KMR_WIRE_MAGIC 0x4b4d5244u
-#define KMR_WIRE_JOINING 10 /* Kemari 0.1 sends this while a node joins. */
-#define KMR_WIRE_OLDEST 18  /* the version of Kemari 0.1 */
-#define KMR_WIRE_SECURE 19  /* the first with challenges and encryption */
-#define KMR_WIRE_SPARES 19  /* the first with spares */
-#define KMR_WIRE_PROBES 20  /* the first with the health of the sides */
+#define KMR_WIRE_OLDEST 19 /* the version of Kemari 0.2 */
+#define KMR_WIRE_PROBES 20 /* the first with the health of the sides */
 #define KMR_WIRE_VERSION 20
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
@@ -245,7 +242,10 @@ size_t kmr_wire_encode(const struct kmr_msg *msg, uint8_t *buf, size_t size);
  */
 bool kmr_wire_decode(const uint8_t *buf, size_t len, struct kmr_msg *msg);
 
-/* Returns true if the sender of a message cannot answer a challenge. */
-bool kmr_wire_is_from_0_1(const uint8_t *buf, size_t len);
+/*
+ * Returns true for a message that is refused for its version. `ret` then gets
+ * only the header, which is the same in all versions.
+ */
+bool kmr_wire_is_too_old(const uint8_t *buf, size_t len, struct kmr_msg *ret);
 
 #endif

@@ -33,11 +33,9 @@ void kmr_wire_node_load(struct walk *walk, struct kmr_load *load)
     walk_u64(walk, &load->used_mib);
     walk_syncs(walk, &load->sending);
     walk_syncs(walk, &load->receiving);
-    if (walk->version >= KMR_WIRE_SPARES) {
-        walk_u64(walk, &load->spare_mib);
-        walk_u32(walk, &load->sending.spares);
-        walk_u32(walk, &load->receiving.spares);
-    }
+    walk_u64(walk, &load->spare_mib);
+    walk_u32(walk, &load->sending.spares);
+    walk_u32(walk, &load->receiving.spares);
     end_part(walk, part);
 }
 
@@ -81,8 +79,6 @@ void kmr_wire_node_health(struct walk *walk, struct kmr_node_health *health)
     for (unsigned i = 0; !walk->bad && i < health->count; i++) {
         walk_health_log_entry(walk, &health->log[i]);
     }
-    if (walk->version >= 18) {
-        walk_text(walk, health->replication_address,
-                  sizeof(health->replication_address));
-    }
+    walk_text(walk, health->replication_address,
+              sizeof(health->replication_address));
 }

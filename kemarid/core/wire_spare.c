@@ -6,7 +6,7 @@ void kmr_wire_spare_status(struct walk *walk, struct kmr_spare_status *spare)
 {
     size_t part = begin_part(walk);
 
-    walk_bool(walk, &spare->old_engine);
+    walk_bool(walk, &spare->unused);
     walk_bool(walk, &spare->is_local);
     walk_uuid(walk, spare->source, true);
     walk_text(walk, spare->address, sizeof(spare->address));
@@ -28,14 +28,10 @@ void kmr_wire_spare_status(struct walk *walk, struct kmr_spare_status *spare)
 
 void kmr_wire_spare_move(struct walk *walk, struct kmr_move_request *move)
 {
-    bool has_spares = walk->version >= KMR_WIRE_SPARES;
-
-    walk_name(walk, move->to, sizeof(move->to), has_spares);
-    if (has_spares) {
-        walk_name(walk, move->from, sizeof(move->from), false);
-        walk_uuid(walk, move->id, true);
-        walk_bool(walk, &move->cancel);
-    }
+    walk_name(walk, move->to, sizeof(move->to), true);
+    walk_name(walk, move->from, sizeof(move->from), false);
+    walk_uuid(walk, move->id, true);
+    walk_bool(walk, &move->cancel);
 }
 
 void kmr_wire_spare_order(struct walk *walk, struct kmr_msg *msg)

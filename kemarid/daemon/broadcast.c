@@ -18,11 +18,9 @@
 #include "core/text.h"
 #include "state/eventlog.h"
 
-bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon,
-                               const struct kmr_msg *msg)
+bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon)
 {
-    return msg->version >= KMR_WIRE_SECURE &&
-           kmr_cpg_keys(daemon->cpg)->present;
+    return kmr_cpg_keys(daemon->cpg)->present;
 }
 
 void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg)
@@ -46,7 +44,7 @@ void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg)
     if (kmr_msg_is_urgent(msg->type)) {
         kmr_udp_channel_send(daemon->udp, buf, len);
     }
-    if (msg->secret || (msg->blob && kmr_broadcast_can_encrypt(daemon, msg))) {
+    if (msg->secret || (msg->blob && kmr_broadcast_can_encrypt(daemon))) {
         err = kmr_cpg_send_encrypted(daemon->cpg, buf, len);
     } else {
         err = kmr_cpg_send(daemon->cpg, buf, len);

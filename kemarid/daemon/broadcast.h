@@ -14,9 +14,8 @@
 #include "core/wire.h"
 #include "daemon/context.h"
 
-/* Returns true if there is a key, and the version of `msg` has encryption. */
-bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon,
-                               const struct kmr_msg *msg);
+/* Returns true if the cluster has a key. */
+bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon);
 
 /*
  * Fills in the sender and protocol version of `msg`, and sends it. The caller

@@ -111,7 +111,8 @@ static void execute(struct kmr_daemon *daemon, const char *id,
     }
     execution->daemon = daemon;
     execution->encrypted = encrypted;
-    execution->provisions = request && strstr(request, "\"provision\"");
+    execution->provisions = request && (strstr(request, "\"provision\"") ||
+                                        strstr(request, "\"copy\""));
     kmr_text_set(execution->id, sizeof(execution->id), id);
     if (daemon->task_executions.length < TASKS_MAX) {
         err = kmr_child_start(&spec, on_executed, execution, &execution->child);
@@ -261,8 +262,7 @@ void kmr_cluster_task_on_message(struct kmr_daemon *daemon,
         g_autofree char *request =
             g_strndup(msg->blob_len ? msg->blob : "", msg->blob_len);
 
-        execute(daemon, msg->id, request,
-                kmr_broadcast_can_encrypt(daemon, msg));
+        execute(daemon, msg->id, request, kmr_broadcast_can_encrypt(daemon));
     } else if (msg->type != KMR_MSG_TASK_REPLY ||
                !kmr_host_survey_on_message(daemon, node, msg)) {
         const char *id = msg->type == KMR_MSG_TASK_REPLY ? msg->id : "";

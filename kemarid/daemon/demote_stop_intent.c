@@ -38,8 +38,7 @@ static bool is_reconfigured(const struct kmr_vm *vm, int argc,
            list_contains(kmr_ipc_value(argc, argv, "start-nodes"),
                          vm->daemon->config.node_name) &&
            (strcmp(config, vm->xml_path) != 0 ||
-            kmr_action_intent_is_replicated(argc, argv) !=
-                vm->pair.disks.replicated ||
+            (strcmp(disks, "replicated") == 0) != vm->pair.disks.replicated ||
             (strcmp(disks, "reserved") == 0) != vm->pair.disks.reserved);
 }
 
@@ -72,11 +71,4 @@ bool kmr_action_intent_is_drain(const struct kmr_daemon *daemon, int argc,
 
     return list_contains(kmr_ipc_value(argc, argv, "stop-nodes"), self) &&
            !list_contains(kmr_ipc_value(argc, argv, "start-nodes"), self);
-}
-
-bool kmr_action_intent_is_replicated(int argc, const char *const *argv)
-{
-    const char *disks = kmr_ipc_value(argc, argv, "disks");
-
-    return strcmp(disks, "replicated") == 0 || strcmp(disks, "own") == 0;
 }

@@ -20,7 +20,4 @@ void kmr_action_intent_to_event(const struct kmr_vm *vm, int argc,
 bool kmr_action_intent_is_drain(const struct kmr_daemon *daemon, int argc,
                                 const char *const *argv);
 
-/* Returns true for disks=replicated, which the agent of 0.1 sends as "own". */
-bool kmr_action_intent_is_replicated(int argc, const char *const *argv);
-
 #endif

@@ -176,10 +176,7 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
         kmr_node_load_set_memory(vm, local);
     }
     if (!err) {
-        err = kmr_qemu_binary_choose(vm,
-                                     primary ? kmr_domxml_emulator(primary)
-                                             : NULL,
-                                     &emulator, ret_error);
+        err = kmr_qemu_binary_choose(vm, &emulator, ret_error);
     }
     if (!err) {
         const struct kmr_domxml *dom = primary ? primary : local;

@@ -49,7 +49,9 @@ static void add_unreported_nodes(const struct kmr_daemon *daemon, char *text)
         if (node->nodeid == 0 || !node->present || node->reported) {
             continue;
         }
-        if (node->name[0] != '\0') {
+        if (node->refused) {
+            add_problem(text, "%s %s", node->name, kmr_group_refusal(node));
+        } else if (node->name[0] != '\0') {
             add_problem(text, "the kemarid on %s has not reported yet",
                         node->name);
         } else {
@@ -59,6 +61,16 @@ static void add_unreported_nodes(const struct kmr_daemon *daemon, char *text)
                         node->nodeid);
         }
     }
+}
+
+static bool refuses_a_node(const struct kmr_daemon *daemon)
+{
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        if (daemon->group.members[i].refused) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Describes one node. `health` is NULL if the node has not reported yet. */
@@ -147,7 +159,8 @@ void kmr_health_query_reply(struct kmr_daemon *daemon,
     bool virt = kmr_virt_is_connected() || daemon->config.vote_only;
     /* `synced` means that all responsive kemarids have sent their status. */
     bool ready = daemon->group.joined && daemon->group.quorate &&
-                 daemon->group.synced && virt && daemon->fencer_connected;
+                 daemon->group.synced && virt && daemon->fencer_connected &&
+                 !refuses_a_node(daemon);
 
     if (daemon->starts_inhibited) {
         add_problem(text,

@@ -164,6 +164,7 @@ static void join_cluster(struct kmr_daemon *daemon)
         .members = kmr_membership_on_cpg_members,
         .message = kmr_peer_messages_cpg,
         .unauthenticated = kmr_peer_messages_unauthenticated,
+        .unverified = kmr_peer_messages_unverified,
     };
     static const struct kmr_udp_channel_ops udp_ops = {
         .message = kmr_peer_messages_udp,

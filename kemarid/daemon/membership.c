@@ -38,6 +38,15 @@ static void notify_vm(struct kmr_vm *vm, const struct kmr_change *change)
     }
 }
 
+/* The kemarid on that node has to report again. */
+static void forget_status(struct kmr_daemon *daemon, unsigned index)
+{
+    kmr_host_health_on_member_left(daemon, &daemon->group.members[index]);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        kmr_status_set_member(daemon->vms[i], index, NULL);
+    }
+}
+
 static void on_member_left(struct kmr_daemon *daemon, unsigned index)
 {
     struct kmr_member *member = &daemon->group.members[index];
@@ -45,11 +54,7 @@ static void on_member_left(struct kmr_daemon *daemon, unsigned index)
     qb_log(LOG_NOTICE, "kemarid on %s left the group (corosync CPG)",
            member->name);
     kmr_peer_fence_on_member_left(daemon, member);
-    kmr_host_health_on_member_left(daemon, member);
-    for (unsigned i = 0; i < daemon->vm_count; i++) {
-        /* The next kemarid on that node has to report again. */
-        kmr_status_set_member(daemon->vms[i], index, NULL);
-    }
+    forget_status(daemon, index);
 }
 
 static void apply_changes(struct kmr_daemon *daemon,
@@ -88,6 +93,18 @@ static void check_unresponsive(struct kmr_daemon *daemon)
                "status; no longer waiting for it. Check its version with "
                "`kemarid -V`",
                member->nodeid);
+        apply_changes(daemon, &changes);
+    }
+}
+
+void kmr_membership_refuse(struct kmr_daemon *daemon, struct kmr_member *member,
+                           const struct kmr_msg *header)
+{
+    struct kmr_changes changes;
+
+    if (kmr_group_refuse(&daemon->group, member, header, &changes)) {
+        qb_log(LOG_ERR, "%s %s", member->name, kmr_group_refusal(member));
+        forget_status(daemon, (unsigned)(member - daemon->group.members));
         apply_changes(daemon, &changes);
     }
 }
@@ -232,7 +249,7 @@ static bool should_add_vm(const struct kmr_daemon *daemon,
 
 /*
  * Returns true if no node needs heartbeats. Only the ordered status messages
- * count, so all nodes agree. Kemari 0.1 would take the silence for a failure.
+ * count, so all nodes agree.
  */
 static bool is_idle(const struct kmr_daemon *daemon)
 {
@@ -246,9 +263,7 @@ static bool is_idle(const struct kmr_daemon *daemon)
             }
         }
     }
-    return daemon->group.synced &&
-           kmr_group_wire_version(&daemon->group, KMR_WIRE_VERSION) >
-               KMR_WIRE_OLDEST;
+    return daemon->group.synced;
 }
 
 void kmr_membership_on_status(struct kmr_daemon *daemon,

@@ -27,6 +27,10 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
                               struct kmr_member *member,
                               const struct kmr_msg *msg);
 
+/* Handles the `header` of a message that is refused for its version. */
+void kmr_membership_refuse(struct kmr_daemon *daemon, struct kmr_member *member,
+                           const struct kmr_msg *header);
+
 /*
  * Handles a quorum change; see struct kmr_quorum_ops. `listed` is the size of
  * corosync's node list, or 0 if unknown.

@@ -1,11 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/*
- * Sends and receives the requests for a move. The protocol of release 0.1 can
- * only name a new node for the standby.
- */
+/* Sends and receives the requests for a move. */
 #include "daemon/move_request.h"
-
-#include <string.h>
 
 #include "daemon/broadcast.h"
 
@@ -27,9 +22,6 @@ void kmr_move_request_send(struct kmr_vm *vm, struct kmr_ipc_client *client,
         error = "no such node or QEMU";
     } else if (!vm->daemon->group.joined) {
         error = KMR_TEXT_NO_CLUSTER;
-    } else if (kmr_pair_old_kemarid(&vm->pair) &&
-               (!move->to[0] || move->cancel)) {
-        error = "a node still runs Kemari 0.1; upgrade that first";
     } else {
         kmr_broadcast_message(vm->daemon, &msg);
     }
@@ -38,15 +30,7 @@ void kmr_move_request_send(struct kmr_vm *vm, struct kmr_ipc_client *client,
 
 void kmr_move_request_on_message(struct kmr_vm *vm, const struct kmr_msg *msg)
 {
-    const struct kmr_inst *standby = &vm->pair.consensus.record.standby;
     struct kmr_event event = { .type = KMR_EVENT_MOVE, .move = msg->move };
 
-    if (msg->version < KMR_WIRE_SPARES) {
-        if (!standby->id[0] || strcmp(standby->node, msg->move.to) == 0) {
-            return;
-        }
-        strcpy(event.move.from, standby->node);
-        strcpy(event.move.id, standby->id);
-    }
     kmr_vm_step(vm, &event);
 }

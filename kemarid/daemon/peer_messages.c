@@ -137,6 +137,19 @@ void kmr_peer_messages_unauthenticated(uint32_t nodeid, uint32_t pid,
     log_ignored(user, nodeid, text, 0);
 }
 
+void kmr_peer_messages_unverified(uint32_t nodeid, const uint8_t *buf,
+                                  size_t len, void *user)
+{
+    struct kmr_daemon *daemon = user;
+    struct kmr_member *node = kmr_group_by_id(&daemon->group, nodeid);
+    struct kmr_msg header;
+
+    /* A replay must not void the status of the node's real kemarid. */
+    if (node && !node->reported && kmr_wire_is_too_old(buf, len, &header)) {
+        kmr_membership_refuse(daemon, node, &header);
+    }
+}
+
 void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
                            void *user)
 {
@@ -153,11 +166,13 @@ void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
     /* The decoder needs these buffers for STATUS and HEALTH messages. */
     msg.pairs = pairs;
     msg.health = &health;
-    if (!kmr_wire_decode(buf, len, &msg)) {
+    if (!node || !node->present) {
+        log_ignored(daemon, nodeid, "the sender is not a group member", len);
+    } else if (kmr_wire_is_too_old(buf, len, &msg)) {
+        kmr_membership_refuse(daemon, node, &msg);
+    } else if (!kmr_wire_decode(buf, len, &msg)) {
         log_ignored(daemon, nodeid,
                     "malformed, or unsupported protocol version", len);
-    } else if (!node || !node->present) {
-        log_ignored(daemon, nodeid, "the sender is not a group member", len);
     } else {
         /* Any message shows that the sender is alive under this boot ID. */
         kmr_peer_fence_on_node_seen(daemon, node, msg.boot);

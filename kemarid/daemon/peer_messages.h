@@ -22,6 +22,10 @@ void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
 void kmr_peer_messages_unauthenticated(uint32_t nodeid, uint32_t pid,
                                        void *user);
 
+/* Refuses a member that cannot answer the challenge because it is too old. */
+void kmr_peer_messages_unverified(uint32_t nodeid, const uint8_t *buf,
+                                  size_t len, void *user);
+
 /*
  * Handles an authenticated datagram. Only consensus messages from a known boot
  * of a member are accepted.

@@ -244,14 +244,12 @@ void kmr_qemu_binary_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg)
     vm->binary->invited_previous = msg->previous_build;
 }
 
-int kmr_qemu_binary_choose(struct kmr_vm *vm, const char *primary_path,
-                           const char **ret_path, char *ret_error)
+int kmr_qemu_binary_choose(struct kmr_vm *vm, const char **ret_path,
+                           char *ret_error)
 {
     struct kmr_daemon *daemon = vm->daemon;
     bool standby = !vm->lifecycle.guest;
-    /* An invitation in KMR_WIRE_JOINING names no release. */
-    uint16_t wanted = standby ? MAX(vm->binary->invited_release,
-                                    kmr_qemu_package_release(primary_path))
+    uint16_t wanted = standby ? vm->binary->invited_release
                               : kmr_group_newest_release(&daemon->group);
     const char *path;
     uint16_t release;

@@ -57,13 +57,12 @@ void kmr_qemu_binary_on_busy(struct kmr_vm *vm);
 void kmr_qemu_binary_on_invite(struct kmr_vm *vm, const struct kmr_msg *msg);
 
 /*
- * Chooses the emulator for the QEMU that is starting. For a standby,
- * `primary_path` is the <emulator> of its primary. Returns 0 and a path that is
- * valid until the next reload, or NULL for the domain's <emulator>. Returns
+ * Chooses the emulator for the QEMU that is starting. Returns 0 and a path that
+ * is valid until the next reload, or NULL for the domain's <emulator>. Returns
  * -ENOENT and a message of up to KMR_REASON_MAX bytes if all are too old,
  * or -ETIMEDOUT if they cannot be listed.
  */
-int kmr_qemu_binary_choose(struct kmr_vm *vm, const char *primary_path,
-                           const char **ret_path, char *ret_error);
+int kmr_qemu_binary_choose(struct kmr_vm *vm, const char **ret_path,
+                           char *ret_error);
 
 #endif

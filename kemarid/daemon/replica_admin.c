@@ -342,6 +342,8 @@ static bool may_force_boot(const struct kmr_vm *vm,
     if (!vm->daemon->group.synced) {
         reply(client, FAILED,
               "not all nodes have reported yet; see: kemarictl health");
+    } else if (kmr_pair_has_refused_peer(&vm->pair)) {
+        reply(client, FAILED, "refused: a node " KMR_TEXT_TOO_OLD);
     } else if (node) {
         reply(client, FAILED, "refused: the VM still has a QEMU process on %s",
               node);

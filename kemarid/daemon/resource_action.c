@@ -104,7 +104,8 @@ static void set_parameters(struct kmr_vm *vm, int argc, const char *const *argv)
     if (runs) {
         return;
     }
-    disks->replicated = kmr_action_intent_is_replicated(argc, argv);
+    disks->replicated =
+        strcmp(kmr_ipc_value(argc, argv, "disks"), "replicated") == 0;
     disks->reserved =
         strcmp(kmr_ipc_value(argc, argv, "disks"), "reserved") == 0;
     kmr_text_set(disks->origin, sizeof(disks->origin),

@@ -152,17 +152,10 @@ static json_t *spare_json(const struct kmr_vm *vm,
     return json;
 }
 
-static json_t *spare_plan_json(const struct kmr_vm *vm,
-                               const struct kmr_status_view *view)
+static json_t *spare_plan_json(const struct kmr_status_view *view)
 {
     struct kmr_spare_status spare = view->best->spare;
 
-    /* The old protocol carries none of this. */
-    if (kmr_pair_old_kemarid(&vm->pair) &&
-        spare.obstacle == KMR_OBSTACLE_NONE) {
-        spare.obstacle = KMR_OBSTACLE_UNSUPPORTED;
-        strcpy(spare.reason, KMR_SPARE_OLD_KEMARID);
-    }
     return json_pack("{s:b, s:s, s:o, s:I, s:I}", "permanent", spare.permanent,
                      "obstacle", kmr_spare_obstacle_text(spare.obstacle),
                      "reason", kmr_json_text(spare.reason), "failures",
@@ -311,7 +304,7 @@ static json_t *pair_json(struct kmr_vm *vm)
         voters_json(vm, false), "bottleneck", bottleneck_json(&best->stream),
         "compressed", best->stream.compressed, "checkpoint_period_ms",
         best->stream.period_ms, "spare", spare_json(vm, &view), "spare_plan",
-        spare_plan_json(vm, &view), "standby_storage_fault",
+        spare_plan_json(&view), "standby_storage_fault",
         kmr_json_text(hung ? standby->reason : ""));
 }
 
@@ -365,12 +358,13 @@ static json_t *members_json(const struct kmr_daemon *daemon)
         if (member->nodeid && member->name[0]) {
             json_array_append_new(
                 members,
-                json_pack("{s:o, s:o, s:I, s:b, s:b, s:i, s:b}", "survey",
+                json_pack("{s:o, s:o, s:I, s:b, s:b, s:b, s:i, s:b}", "survey",
                           kmr_host_survey_get(daemon, member), "name",
                           kmr_json_text(member->name), "id",
                           (json_int_t)member->nodeid, "corosync", member->up,
                           "responsive", is_responsive(daemon, member),
-                          "protocol", member->latest, "vote_only",
+                          "refused", member->refused, "protocol",
+                          member->latest, "vote_only",
                           member->releases.known &&
                               member->releases.count == 0));
         }

@@ -103,8 +103,7 @@ static int build_stream(struct kmr_vm *vm, const struct kmr_effect *effect,
 
     format_prepare(vm, end, effect, append(sequence));
     if (!standby && kmr_config_compresses(&vm->config, end->link_mbit)) {
-        /* Release 0.1 lacks the command. */
-        kmr_text_set(append_optional(sequence), KMR_QMP_COMMAND_MAX,
+        kmr_text_set(append(sequence), KMR_QMP_COMMAND_MAX,
                      KMR_QMP("x-kemari-compress"));
     }
     kmr_qmp_set_capability(append(sequence), KMR_QMP_COMMAND_MAX);

@@ -251,7 +251,6 @@ const char *kmr_qmp_bottleneck_text(unsigned bottleneck)
     return bottleneck < KMR_BOTTLENECK_COUNT ? bottlenecks[bottleneck] : NULL;
 }
 
-/* The engine of release 0.1 reports none of this. */
 static struct kmr_stream_load get_stream_load(const json_t *obj)
 {
     int bottleneck = lookup(json_object_get(obj, "bottleneck"), bottlenecks,
@@ -276,7 +275,6 @@ static int get_feed(const json_t *obj, struct kmr_feed *ret)
     int state =
         lookup(json_object_get(obj, "state"), states, G_N_ELEMENTS(states));
 
-    ret->unsupported = !obj;
     ret->state = state < 0 ? KMR_FEED_NONE : (enum kmr_feed_state)state;
     get_u64(obj, "total", &ret->total);
     get_u64(obj, "pending", &ret->pending);

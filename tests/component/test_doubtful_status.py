@@ -154,9 +154,8 @@ def test_stopped_vm_is_unknown_without_pacemaker(fake_command):
 
 
 @cases("state, status", holding=("holding", 2), degraded=("degraded", 1))
-def test_guest_of_an_unknown_resource_is_judged(pacemaker, state, status):
-    """A kemarid of release 0.1 does not tell its peers the resource's ID."""
-    pacemaker(CLONE.replace("vm0", "other"))
+def test_guest_without_a_resource_is_judged(pacemaker, state, status):
+    pacemaker("")
     set_status(state=state, standby=None, resource="")
     kemarictl("status", status=status)
     kemarictl("status", "vm0", status=status)

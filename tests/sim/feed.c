@@ -24,8 +24,7 @@ bool sim_feed_start(struct sim *sim, int index, int spare)
     struct sim_inst *inst = &sim->insts[index];
     struct sim_inst *other = sim_qemu_get(sim, spare);
 
-    if (!other || inst->state != KMR_ENGINE_PROTECTED ||
-        sim->node[inst->node].script.old_engine) {
+    if (!other || inst->state != KMR_ENGINE_PROTECTED) {
         return false;
     }
     if (inst->feed.spare != spare + 1) {
@@ -47,8 +46,7 @@ struct kmr_feed sim_feed_query(struct sim *sim, int index)
     struct sim_feed *feed = &inst->feed;
     struct sim_inst *other = sim_qemu_get(sim, feed->spare - 1);
     const struct sim_script *script = &sim->node[inst->node].script;
-    struct kmr_feed shown = { .unsupported = script->old_engine,
-                              .round_ms = 20 + script->round_ms };
+    struct kmr_feed shown = { .round_ms = 20 + script->round_ms };
 
     if (!other) {
         shown.state = feed->listens ? KMR_FEED_LISTENING : KMR_FEED_NONE;

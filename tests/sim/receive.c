@@ -120,6 +120,18 @@ static void on_status(struct sim *sim, unsigned n, struct kmr_member *member,
     }
 }
 
+/* The refusal is one-sided, since Kemari 0.1 decodes later versions. */
+static void refuse(struct sim *sim, unsigned n, struct kmr_member *member)
+{
+    struct kmr_msg header = { .latest = KMR_WIRE_OLDEST - 1 };
+    struct kmr_changes changes;
+
+    kmr_text_set(header.node, sizeof(header.node),
+                 sim->node[member->nodeid - 1].name);
+    kmr_group_refuse(&sim->node[n].group, member, &header, &changes);
+    sim_receive_changes(sim, n, &changes);
+}
+
 static void on_message(struct sim *sim, unsigned n, const struct sim_msg *entry,
                        bool direct)
 {
@@ -130,6 +142,10 @@ static void on_message(struct sim *sim, unsigned n, const struct sim_msg *entry,
     struct kmr_event event;
 
     if (!member || !member->present) {
+        return;
+    }
+    if (sim->node[entry->from].script.too_old && !sim->node[n].script.too_old) {
+        refuse(sim, n, member);
         return;
     }
     if (!kmr_wire_decode(entry->bytes, entry->len, &msg)) {

@@ -15,7 +15,7 @@ struct sim_script {
     bool sync_unreported; /* The standby does not report that it receives. */
     bool load_stalls;     /* The standby acknowledges, but is still loading. */
     bool retry_fails;     /* A failed disk request fails again when retried. */
-    bool old_engine;      /* QEMU knows no spares. */
+    bool too_old;         /* Newer nodes refuse this node's messages. */
     unsigned round_ms;    /* the additional duration of each round of a feed */
     unsigned ignored_presses; /* how often the guest ignores its power button */
     unsigned lag_ms;  /* the additional delay of messages to this node */

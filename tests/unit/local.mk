@@ -28,6 +28,7 @@ scenario_tests = \
 	tests/unit/test_pair \
 	tests/unit/test_placement \
 	tests/unit/test_recovery \
+	tests/unit/test_refused_node \
 	tests/unit/test_side_health \
 	tests/unit/test_spare \
 	tests/unit/test_suspension \
@@ -98,6 +99,7 @@ tests_unit_test_postcopy_LDADD = $(scenario_libs)
 tests_unit_test_pair_LDADD = $(scenario_libs)
 tests_unit_test_placement_LDADD = $(scenario_libs)
 tests_unit_test_recovery_LDADD = $(scenario_libs)
+tests_unit_test_refused_node_LDADD = $(scenario_libs)
 tests_unit_test_side_health_LDADD = $(scenario_libs)
 tests_unit_test_spare_LDADD = $(scenario_libs)
 tests_unit_test_suspension_LDADD = $(scenario_libs)

@@ -72,6 +72,15 @@ static void on_unauthenticated(uint32_t from, uint32_t pid, void *user)
     rejected++;
 }
 
+/* The only member with the key is this process, which needs no challenge. */
+static void on_unverified(uint32_t from, const uint8_t *buf, size_t len,
+                          void *user)
+{
+    (void)buf;
+    (void)user;
+    fail_msg("%zu bytes of node %u are held", len, from);
+}
+
 static void on_connected(bool connected, uint32_t id, void *user)
 {
     (void)user;
@@ -355,7 +364,7 @@ int main(void)
         cmocka_unit_test(test_corosync_restart),
     };
     struct kmr_cpg_ops ops = { on_connected, on_members, on_message,
-                               on_unauthenticated };
+                               on_unauthenticated, on_unverified };
     int failed;
 
     if (!getenv("COROSYNC_STOP")) {

@@ -128,6 +128,26 @@ static void test_lowest_wire_version_is_used(void **state)
     latest = KMR_WIRE_VERSION;
 }
 
+/* Kemari 0.2 falls back to the old version when a node with 0.1 joins. */
+static void test_refusal_voids_the_status(void **state)
+{
+    struct kmr_msg header = { .node = "node2",
+                              .boot = BOOT + 1,
+                              .latest = KMR_WIRE_OLDEST };
+
+    (void)state;
+    assert_true(kmr_group_refuse(&group, node2(), &header, &changes));
+    assert_true(has_change(KMR_CHANGE_PEER));
+    assert_false(kmr_group_refuse(&group, node2(), &header, &changes));
+    assert_true(group.synced);
+    assert_false(kmr_group_is_complete(&group));
+    assert_false(kmr_group_accepts_datagram(node2(), BOOT));
+    assert_int_equal(node2()->boot, BOOT);
+    receive_status(NODE2, BOOT);
+    assert_false(node2()->refused);
+    assert_true(kmr_group_is_complete(&group));
+}
+
 static void test_unresponsive_member(void **state)
 {
     struct kmr_member *found;
@@ -394,6 +414,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_synced, setup),
         cmocka_unit_test_setup(test_lowest_wire_version_is_used, setup),
+        cmocka_unit_test_setup(test_refusal_voids_the_status, setup),
         cmocka_unit_test_setup(test_newest_release, setup),
         cmocka_unit_test_setup(test_unresponsive_member, setup),
         cmocka_unit_test_setup(test_fenced_after_it_left, setup),

@@ -187,7 +187,7 @@ static void test_small_guest_does_not_wait(void **state)
 static void test_requested_node_wins(void **state)
 {
     (void)state;
-    sim.node[0].script.old_engine = true; /* So the move has no spare. */
+    scenario_pair(0)->demand.mismatched = true; /* The move has no spare. */
     scenario_run(5000);
     scenario_move(1, "node3");
     expect_standby(2, 1000);

@@ -138,10 +138,10 @@ static void test_two_hosts(void **state)
     expect_obstacle(KMR_OBSTACLE_NO_NODE, 1);
 }
 
-static void test_old_engine(void **state)
+static void test_differing_replicas(void **state)
 {
     (void)state;
-    sim.node[1].script.old_engine = true;
+    scenario_pair(0)->demand.mismatched = true;
     expect_obstacle(KMR_OBSTACLE_UNSUPPORTED, 1);
 }
 
@@ -336,7 +336,7 @@ int main(void)
         MOVE(test_drain_of_primary),
         MOVE(test_abandoned_drain_moves_nothing),
         MOVE(test_two_hosts),
-        MOVE(test_old_engine),
+        MOVE(test_differing_replicas),
         MOVE(test_busy_guest),
         MOVE(test_failed_switch_goes_back),
         MOVE(test_standby_without_network_is_replaced),

@@ -153,18 +153,27 @@ static bool decodes(const uint8_t *bytes, size_t len)
     return true;
 }
 
-/* Release 0.1 would reject the status of all VMs for one unknown phase. */
-static void test_spare_in_the_oldest_version(void **state)
+/* Kemari 0.1 sends version 10 while a node joins, and otherwise 18. */
+static void test_release_0_1_is_refused(void **state)
 {
     struct kmr_msg msg, got = { .pairs = decoded_pairs };
+    size_t len;
 
     (void)state;
     fill(&msg, KMR_MSG_STATUS);
     msg.version = KMR_WIRE_OLDEST;
-    pairs[0].phase = KMR_PHASE_SPARE;
-    assert_true(
-        kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
-    assert_int_equal(got.pairs[0].phase, KMR_PHASE_KILLING);
+    len = kmr_wire_encode(&msg, buf, sizeof(buf));
+    assert_false(kmr_wire_is_too_old(buf, len, &got));
+    assert_true(kmr_wire_decode(buf, len, &got));
+    buf[LATEST_AT + 1] = 18;
+    for (uint8_t version = 10; version <= 18; version += 8) {
+        buf[5] = version;
+        assert_false(kmr_wire_decode(buf, len, &got));
+        assert_true(kmr_wire_is_too_old(buf, len, &got));
+        assert_string_equal(got.node, msg.node);
+        assert_int_equal(got.latest, 18);
+        assert_false(kmr_wire_is_too_old(buf, KMR_WIRE_HEADER, &got));
+    }
 }
 
 /* Kemari 0.2 answers no request for a probe, but it tells two faults. */
@@ -465,61 +474,12 @@ static void test_reused_buffer(void **state)
     assert_int_equal(got.pairs[0].record.earlier[0].id[0], 0);
 }
 
-static void test_reason_codes_need_version_18(void **state)
-{
-    (void)state;
-    for (uint16_t version = 10; version <= 18; version += 8) {
-        struct kmr_msg msg, got = { .pairs = decoded_pairs };
-        int expected = version == 18 ? KMR_REASON_BLOCKED : KMR_REASON_OTHER;
-        size_t len;
-
-        fill(&msg, KMR_MSG_STATUS);
-        msg.version = version;
-        msg.reason_code = pairs[1].reason_code = KMR_REASON_BLOCKED;
-        len = kmr_wire_encode(&msg, buf, sizeof(buf));
-        assert_true(kmr_wire_decode(buf, len, &got));
-        assert_int_equal(got.pairs[1].reason_code, expected);
-        msg.type = KMR_MSG_EVENT;
-        len = kmr_wire_encode(&msg, buf, sizeof(buf));
-        assert_true(kmr_wire_decode(buf, len, &got));
-        assert_int_equal(got.reason_code, expected);
-    }
-}
-
-static void test_qemu_releases_need_version_18(void **state)
-{
-    const uint16_t release = KMR_RELEASE(10, 2);
-
-    (void)state;
-    for (uint16_t version = 10; version <= 18; version += 8) {
-        struct kmr_msg msg, got = { .pairs = decoded_pairs };
-        int expected = version == 18 ? release : 0;
-        size_t len;
-
-        fill(&msg, KMR_MSG_STATUS);
-        msg.version = version;
-        msg.releases = (struct kmr_releases){ true, 1, { release } };
-        pairs[1].binary.release = release;
-        len = kmr_wire_encode(&msg, buf, sizeof(buf));
-        assert_true(kmr_wire_decode(buf, len, &got));
-        assert_int_equal(got.releases.known, version == 18);
-        assert_int_equal(got.releases.list[0], expected);
-        assert_int_equal(got.pairs[1].binary.release, expected);
-        fill(&msg, KMR_MSG_INVITE);
-        msg.version = version;
-        msg.release = release;
-        len = kmr_wire_encode(&msg, buf, sizeof(buf));
-        assert_true(kmr_wire_decode(buf, len, &got));
-        assert_int_equal(got.release, expected);
-    }
-}
-
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_health_in_version_19),
         cmocka_unit_test(test_round_trip),
-        cmocka_unit_test(test_spare_in_the_oldest_version),
+        cmocka_unit_test(test_release_0_1_is_refused),
         cmocka_unit_test(test_paxos),
         cmocka_unit_test(test_lengths),
         cmocka_unit_test(test_corrupted_byte),
@@ -528,8 +488,6 @@ int main(void)
         cmocka_unit_test(test_empty_earlier),
         cmocka_unit_test(test_later_version),
         cmocka_unit_test(test_reused_buffer),
-        cmocka_unit_test(test_reason_codes_need_version_18),
-        cmocka_unit_test(test_qemu_releases_need_version_18),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

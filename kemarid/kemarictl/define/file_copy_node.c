@@ -214,8 +214,8 @@ json_t *kmr_ctl_file_copy_node(const char *node, const json_t *request)
     g_autofree char *error = NULL;
 
     if (!g_getenv(KMR_IPC_ENCRYPTED_ENV)) {
-        error = g_strdup("a secure copy needs a cluster key, and this release "
-                         "on all nodes; copy the file yourself");
+        error = g_strdup("a secure copy needs a cluster key; copy the file "
+                         "yourself");
     } else if (task.sends) {
         send_file(&task, &error);
     } else if (kmr_ctl_json_is(request, "to", node)) {

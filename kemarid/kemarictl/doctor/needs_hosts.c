@@ -2,6 +2,7 @@
 /* Checks each node's daemons, keys, names and files, as its survey has them. */
 #include "kemarictl/doctor/needs_hosts.h"
 
+#include "core/wire.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -45,6 +46,20 @@ void kmr_ctl_needs_hosts_kemarid(struct kmr_ctl_facts *facts)
 
         if (!kmr_ctl_json_contains(online, wanted)) {
             KMR_CTL_UNMET(facts, .name = node);
+        }
+    }
+}
+
+/* A node with Kemari 0.2 is refused only because of such a node. */
+void kmr_ctl_needs_hosts_known_protocol(struct kmr_ctl_facts *facts)
+{
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(facts->status, "members"), i, member) {
+        if (kmr_ctl_json_bool(member, "refused") &&
+            kmr_ctl_json_int(member, "protocol") < KMR_WIRE_OLDEST) {
+            KMR_CTL_UNMET(facts, .name = kmr_ctl_json_str(member, "name"));
         }
     }
 }

@@ -229,6 +229,16 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                   "kemarid",
     },
     {
+        .id = "kemarid-too-old",
+        .topic = "nodes",
+        .severity = KMR_CTL_PRECONDITION_ERROR,
+        .refuses = ANY_BOOT,
+        .check = kmr_ctl_needs_hosts_known_protocol,
+        .cause = "{name} runs Kemari 0.1, so its messages are refused, and no "
+                 "VM boots",
+        .action = "upgrade it to 0.2 first",
+    },
+    {
         .id = "key-missing",
         .topic = "encryption",
         .severity = KMR_CTL_PRECONDITION_ERROR,

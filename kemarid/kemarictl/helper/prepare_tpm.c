@@ -74,7 +74,7 @@ static int install(const char *uuid, const char *holder, const char *digest,
     if (!json_object_get(result, "state")) {
         return kmr_ctl_error_set(
             ret_error, -EPERM,
-            "the TPM's keys need encryption: a cluster key, and no Kemari 0.1; "
+            "the TPM's keys need encryption, and so a cluster key; "
             "copy " KMR_SWTPM_DIR "/%s from %s",
             uuid, holder);
     }

@@ -235,21 +235,14 @@ static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
     }
 }
 
-/*
- * Counts the resources that no kemarid knows yet. A running VM that matches no
- * resource may be one of them, because release 0.1 does not send its ID.
- */
+/* Counts the resources that no kemarid knows yet. */
 static unsigned count_not_started(const json_t *pairs)
 {
     unsigned count = kmr_ctl_pacemaker_count_promotable();
 
     for (size_t i = 0; count > 0 && i < json_array_size(pairs); i++) {
-        const json_t *pair = json_array_get(pairs, i);
-        enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
-
-        count -= target == KMR_CTL_TARGET_PROMOTABLE ||
-                 (target == KMR_CTL_TARGET_NONE &&
-                  !kmr_ctl_pair_status_is_deleted(pair));
+        count -= kmr_ctl_pacemaker_target(json_array_get(pairs, i)) ==
+                 KMR_CTL_TARGET_PROMOTABLE;
     }
     return count;
 }

@@ -164,11 +164,9 @@ static bool has_obstacle(const json_t *pair, const char *obstacle)
                            obstacle);
 }
 
-/* The kemarid of release 0.1 reports no plan. */
 static bool can_have_spare(const json_t *pair)
 {
-    return !has_obstacle(pair, "") && !has_obstacle(pair, "no-node") &&
-           !has_obstacle(pair, "unsupported");
+    return !has_obstacle(pair, "no-node") && !has_obstacle(pair, "unsupported");
 }
 
 static void print_exposure(const json_t *pair, const char *node)
@@ -189,7 +187,7 @@ static void print_exposure(const json_t *pair, const char *node)
         printf("for about %lld %s", gap_s > 120 ? gap_s / 60 : gap_s,
                gap_s > 120 ? "min" : "s");
     }
-    printf(": %s\n", *reason ? reason : KMR_SPARE_OLD_KEMARID);
+    printf(": %s\n", reason);
 }
 
 static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),

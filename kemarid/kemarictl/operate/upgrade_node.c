@@ -161,7 +161,6 @@ static int emulator_users_main(const struct kmr_ctl_args *args)
     if (!digest) {
         return kmr_ctl_error_exit_status("cannot read the emulator");
     }
-    /* A node with release 0.1 would not answer a task that it lacks. */
     kmr_ctl_nodes_run("probe-emulator", request, &results, &error);
     json_object_foreach(results, node, result) {
         if (kmr_ctl_json_bool(result, "running")) {

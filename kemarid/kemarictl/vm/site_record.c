@@ -22,7 +22,7 @@
 #include "kemarictl/vm/pacemaker.h"
 
 #define ATTRIBUTE "kemari-site"
-/* A node with release 0.1.0 also finds this pair in the template. */
+/* This also finds the meta attribute that release 0.1.0 has stored. */
 #define PAIR "nvpair[@name='" ATTRIBUTE "'][@id='" ATTRIBUTE "-%s']"
 #define BOOTH_CONFIG "/etc/booth/booth.conf"
 #define FORMAT "{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:s}"
