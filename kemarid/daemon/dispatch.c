@@ -97,6 +97,11 @@ static void on_transition(struct kmr_vm *vm, const struct kmr_effect *effect)
     qb_log(transition_log_level(effect), "pair %s: %s -> %s (%s)", vm->pair.vm,
            kmr_phase_text(effect->from), kmr_phase_text(effect->to),
            effect->reason);
+    if (effect->from == KMR_PHASE_BOOTING) {
+        vm->boot.ended_mono_us = kmr_now_us();
+        kmr_text_set(vm->boot.failure, sizeof(vm->boot.failure),
+                     effect->to == KMR_PHASE_DEGRADED ? "" : effect->reason);
+    }
     kmr_persist_on_transition(vm, effect->to);
     kmr_engine_driver_on_transition(vm);
     kmr_online_verify_on_transition(vm);

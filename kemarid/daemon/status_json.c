@@ -348,6 +348,13 @@ static json_t *verify_json(struct kmr_vm *vm)
     return kmr_mismatch_json(vm->pair.vm, &status);
 }
 
+static json_t *local_json(const struct kmr_vm *vm)
+{
+    return json_pack("{s:s, s:I, s:o}", "phase", kmr_phase_text(vm->pair.phase),
+                     "boot_ended_mono_us", (json_int_t)vm->boot.ended_mono_us,
+                     "boot_failure", kmr_json_text(vm->boot.failure));
+}
+
 static json_t *members_json(const struct kmr_daemon *daemon)
 {
     json_t *members = json_array();
@@ -396,6 +403,7 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
                                 json_integer((json_int_t)unprotected_ms));
             json_object_set_new(pair, "used_percent",
                                 json_integer(daemon->vms[i]->used_percent));
+            json_object_set_new(pair, "local", local_json(daemon->vms[i]));
             json_array_append_new(pairs, pair);
         }
     }

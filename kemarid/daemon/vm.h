@@ -22,6 +22,12 @@
 #include "core/verify.h"
 #include "daemon/context.h"
 
+/* The result of the last boot or restore by this kemarid. */
+struct kmr_boot_result {
+    uint64_t ended_mono_us;       /* 0 before the first one has ended */
+    char failure[KMR_REASON_MAX]; /* "" after a success */
+};
+
 /*
  * A struct kmr_vm is never freed or moved, but it is reused for another VM
  * after an eviction.
@@ -51,6 +57,7 @@ struct kmr_vm {
     /* Each of these members is managed by the module named. */
     struct kmr_qmp_client *monitor; /* qemu_monitor.c */
     char *primary_xml;              /* domain_config.c */
+    struct kmr_boot_result boot;    /* dispatch.c */
     bool health_attr_cleared;       /* host_health.c */
     uint64_t stuck_ms;              /* overdue_fencing.c */
     unsigned used_percent;          /* replica_watch.c */

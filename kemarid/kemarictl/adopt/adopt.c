@@ -36,47 +36,24 @@
 struct adoption {
     struct kmr_ctl_vm *vm;
     struct kmr_ctl_local_domain domain; /* as the phase `check` has found it */
-    uint64_t began_ms; /* Earlier events belong to another attempt. */
-    bool refused;      /* kemarid has failed to restore the guest. */
+    bool refused; /* kemarid has failed to restore the guest. */
     struct kmr_ctl_transfer transfer;
     struct kmr_ctl_adopt_plan plan;
 };
 
 /* ---- Waiting for kemarid ---- */
 
-/* This is what the VM's state machine on this node has done lately. */
-struct history {
-    enum kmr_phase phase;         /* KMR_PHASE_COUNT if it has not changed */
-    char failure[KMR_REASON_MAX]; /* why a boot has failed, or "" */
-};
-
-static struct history read_history(const struct adoption *adoption)
+/* Returns kemarid's news of the VM on this node, or NULL without an answer. */
+static const json_t *ask_kemarid(struct kmr_ctl_vm *vm)
 {
-    json_auto_t *events =
-        kmr_ctl_client_query("events", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    struct history history = { .phase = KMR_PHASE_COUNT };
-    const json_t *event;
-    size_t i;
+    return kmr_ctl_vm_refresh(vm, NULL) == 0
+               ? json_object_get(vm->pair, "local")
+               : NULL;
+}
 
-    json_array_foreach(events, i, event) {
-        if (!kmr_ctl_json_is(event, "vm", adoption->vm->name) ||
-            !kmr_ctl_json_is(event, "node", adoption->vm->node) ||
-            (uint64_t)kmr_ctl_json_int(event, "mono_us") / 1000 <
-                adoption->began_ms) {
-            continue;
-        }
-        for (enum kmr_phase phase = 0; phase < KMR_PHASE_COUNT; phase++) {
-            if (kmr_ctl_json_is(event, "to", kmr_phase_text(phase))) {
-                history.phase = phase;
-            }
-        }
-        if (kmr_ctl_json_is(event, "from", kmr_phase_text(KMR_PHASE_BOOTING)) &&
-            history.phase != KMR_PHASE_DEGRADED) {
-            g_strlcpy(history.failure, kmr_ctl_json_str(event, "reason"),
-                      sizeof(history.failure));
-        }
-    }
-    return history;
+static bool has_phase(const json_t *local, enum kmr_phase phase)
+{
+    return kmr_ctl_json_is(local, "phase", kmr_phase_text(phase));
 }
 
 static int time_out(struct kmr_ctl_vm *vm, const char *action, char **ret_error)
@@ -108,7 +85,7 @@ static int start_unpromoted(const struct adoption *adoption, char **ret_error)
         return -EIO;
     }
     while (kmr_ctl_wait_next(&wait)) {
-        if (read_history(adoption).phase == KMR_PHASE_IDLE) {
+        if (has_phase(ask_kemarid(adoption->vm), KMR_PHASE_IDLE)) {
             return 0;
         }
     }
@@ -119,6 +96,8 @@ static int start_unpromoted(const struct adoption *adoption, char **ret_error)
 static int promote(const struct adoption *adoption, char **ret_error)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
+    /* A boot that has ended before this belongs to another attempt. */
+    long long began_us = (long long)kmr_now_us();
     int err = kmr_ctl_vm_resource_enable(adoption->vm->name, true, ret_error);
 
     /* If this fails, Pacemaker's promote restores the guest. */
@@ -127,18 +106,20 @@ static int promote(const struct adoption *adoption, char **ret_error)
                             REQUEST_TIMEOUT_MS, NULL, NULL);
     }
     while (!err && kmr_ctl_wait_next(&wait)) {
-        struct history history = read_history(adoption);
+        const json_t *local = ask_kemarid(adoption->vm);
+        const char *failure = kmr_ctl_json_str(local, "boot_failure");
 
-        if (history.phase == KMR_PHASE_DEGRADED) {
+        if (has_phase(local, KMR_PHASE_DEGRADED)) {
             return 0;
         }
-        if (history.phase == KMR_PHASE_BOOTING ||
-            history.phase == KMR_PHASE_KILLING) {
+        if (has_phase(local, KMR_PHASE_BOOTING) ||
+            has_phase(local, KMR_PHASE_KILLING)) {
             kmr_ctl_wait_restart(&wait);
-        } else if (history.failure[0]) {
+        } else if (*failure &&
+                   kmr_ctl_json_int(local, "boot_ended_mono_us") > began_us) {
             return kmr_ctl_error_set(ret_error, -EIO,
                                      "kemarid cannot start %s: %s",
-                                     adoption->vm->name, history.failure);
+                                     adoption->vm->name, failure);
         } else if (kmr_file_used_percent(KMR_SAVED_STATE_DIR, NULL) == 100) {
             /* If root cannot write, kemarid waits for room for its vote. */
             err = kmr_ctl_transfer_store(&adoption->transfer, ret_error);
@@ -173,7 +154,8 @@ static int create_resource(struct adoption *adoption, char **ret_error)
                                        adoption->plan.method ==
                                            KMR_CTL_ADOPT_SAVE,
                                        NULL, ret_error)) ||
-        (err = kmr_ctl_transfer_pin(transfer, adoption->vm->node, ret_error)) ||
+        (err = kmr_ctl_transfer_pin(transfer, adoption->vm->node,
+                                    KMR_CTL_TRANSFER_TAKING, ret_error)) ||
         (err = kmr_ctl_transfer_store(transfer, ret_error))) {
         return err;
     }
@@ -250,12 +232,13 @@ static int accept_images(struct adoption *adoption, char **ret_error)
     struct kmr_ctl_vm *vm = adoption->vm;
     int err = kmr_ctl_vm_refresh(vm, ret_error);
 
-    if (err || (!transfer->accepted && vm->generation > 0 && vm->replicated &&
-                (err = kmr_ctl_vm_choose_replica(vm, ret_error)))) {
+    if (err ||
+        (transfer->step == KMR_CTL_TRANSFER_TAKING && vm->generation > 0 &&
+         vm->replicated && (err = kmr_ctl_vm_choose_replica(vm, ret_error)))) {
         return err;
     }
-    transfer->accepted = true;
-    return kmr_ctl_transfer_store(transfer, ret_error);
+    return kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_BOOTING,
+                                  ret_error);
 }
 
 static int start_in_cluster(struct adoption *adoption, char **ret_error)
@@ -350,7 +333,6 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     struct kmr_ctl_vm *vm = adoption->vm = &op->vm;
     int err;
 
-    adoption->began_ms = kmr_now_ms();
     g_snprintf(op->record.undo, sizeof(op->record.undo), "kemarictl release %s",
                vm->name);
     if ((err = kmr_ctl_release_open(op, &adoption->transfer, domain,
@@ -383,10 +365,10 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         return admit_others(op, ret_error);
     }
     if ((err = kmr_ctl_precondition_establish(ret_error)) ||
-        (err = kmr_ctl_transfer_store(&adoption->transfer, ret_error))) {
+        (err = kmr_ctl_transfer_enter(&adoption->transfer,
+                                      KMR_CTL_TRANSFER_PLANNED, ret_error))) {
         return err;
     }
-    adoption->began_ms = kmr_now_ms();
     if ((err = create_resource(adoption, ret_error)) ||
         (err = kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer,
                                         ret_error)) ||
@@ -398,36 +380,63 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     return finish(op, ret_error);
 }
 
-static int resume(struct kmr_ctl_operation *op, char **ret_error)
+/* Goes back to libvirt, and plans anew, since the domain may have changed. */
+static int start_over(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct adoption *adoption = op->state;
-    const struct kmr_ctl_local_domain *domain = &adoption->domain;
     struct kmr_ctl_transfer *transfer = &adoption->transfer;
     int err;
 
-    if (domain->managed && op->vm.resource.enabled) {
-        return finish(op, ret_error);
+    transfer->running = false; /* A guest that is off boots only once. */
+    err = kmr_ctl_release_finish(op, transfer, ret_error);
+    kmr_ctl_operation_hold_signals(false);
+    if (err || (err = kmr_ctl_vm_load(&op->vm, ret_error)) ||
+        (err = kmr_ctl_adopt_plan(op, transfer, &adoption->plan, ret_error))) {
+        return err;
     }
-    /* A domain that libvirt has may have changed, and needs a new plan. */
-    if (transfer->to_libvirt || !transfer->pinned || domain->persistent ||
-        domain->state != KMR_CTL_RUN_OFF) {
-        transfer->running = false; /* A guest that is off boots only once. */
-        err = kmr_ctl_release_finish(op, transfer, ret_error);
-        kmr_ctl_operation_hold_signals(false);
-        if (err || (err = kmr_ctl_vm_load(&op->vm, ret_error)) ||
-            (err = kmr_ctl_adopt_plan(op, transfer, &adoption->plan,
-                                      ret_error))) {
-            return err;
-        }
-        return run(op, ret_error);
-    }
+    return run(op, ret_error);
+}
+
+/* Continues with a guest that has left libvirt. */
+static int go_on(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct adoption *adoption = op->state;
+    int err;
+
     kmr_ctl_operation_hold_signals(true);
-    if ((err = kmr_ctl_transfer_save_check(transfer, ret_error))) {
+    if ((err = kmr_ctl_transfer_save_check(&adoption->transfer, ret_error))) {
         return err;
     }
     err = start_in_cluster(adoption, ret_error);
     op->wants_undo = err;
     return err ? err : finish(op, ret_error);
+}
+
+/*
+ * The step says what the killed command was doing. Only libvirt can say whether
+ * that took effect, because QEMU and Pacemaker go on without the command.
+ */
+static int resume(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct adoption *adoption = op->state;
+    const struct kmr_ctl_local_domain *domain = &adoption->domain;
+
+    if (domain->managed && op->vm.resource.enabled) {
+        return finish(op, ret_error);
+    }
+    switch (adoption->transfer.step) {
+    case KMR_CTL_TRANSFER_TAKING:
+    case KMR_CTL_TRANSFER_BOOTING:
+        if (!domain->persistent && domain->state == KMR_CTL_RUN_OFF) {
+            return go_on(op, ret_error);
+        }
+        break;
+    case KMR_CTL_TRANSFER_PLANNED:
+    case KMR_CTL_TRANSFER_RETURNING:
+    case KMR_CTL_TRANSFER_REMOVING:
+        break;
+    }
+    return start_over(op, ret_error);
 }
 
 static void clear(void *state)

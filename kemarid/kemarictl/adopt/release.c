@@ -141,6 +141,9 @@ static int leave_cluster(struct kmr_ctl_operation *op,
                          struct kmr_ctl_transfer *transfer, char **ret_error)
 {
     const char *vm = transfer->vm;
+    enum kmr_ctl_transfer_step first = kmr_ctl_transfer_is_pinned(transfer)
+                                           ? KMR_CTL_TRANSFER_RETURNING
+                                           : KMR_CTL_TRANSFER_REMOVING;
     struct kmr_ctl_vm_resource resource;
     struct kmr_ctl_local_domain domain;
     int err;
@@ -148,8 +151,7 @@ static int leave_cluster(struct kmr_ctl_operation *op,
     kmr_ctl_operation_hold_signals(true);
     op->unfinished = true;
     /* From now on, kemarid does not begin to restore the saved state. */
-    transfer->to_libvirt = true;
-    if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
+    if ((err = kmr_ctl_transfer_enter(transfer, first, ret_error)) ||
         (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
         return err;
     }
@@ -170,8 +172,9 @@ static int leave_cluster(struct kmr_ctl_operation *op,
     }
     kmr_ctl_transfer_tpm_end(transfer);
     puts("Removing the VM from the cluster");
-    transfer->pinned = false; /* The pin is deleted with the resource. */
-    if ((err = kmr_ctl_transfer_store(transfer, ret_error)) ||
+    /* The pin is deleted with the resource. */
+    if ((err = kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING,
+                                      ret_error)) ||
         (err = kmr_ctl_vm_resource_delete(vm, ret_error)) ||
         (err = kmr_ctl_definition_remove(vm, ret_error)) ||
         (err = kmr_ctl_virtual_domain_end(vm, ret_error)) ||
@@ -379,7 +382,6 @@ static int plan(struct kmr_ctl_operation *op,
     transfer->replicated =
         vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
     transfer->reserved = vm->definition->storage == KMR_CTL_STORAGE_RESERVED;
-    transfer->to_libvirt = true;
     transfer->virtual_domain = transfer->transient = former;
     op->needs_node = transfer->running = domain->managed;
     if ((err = check_domain(vm->definition, domain, ret_error)) ||
@@ -488,7 +490,8 @@ static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
 
     puts("Stopping the standby");
     /* The transfer is stored only when this node alone has the guest. */
-    if ((err = kmr_ctl_transfer_pin(transfer, vm->node, ret_error)) ||
+    if ((err = kmr_ctl_transfer_pin(transfer, vm->node,
+                                    KMR_CTL_TRANSFER_RETURNING, ret_error)) ||
         (err = wait_until_alone(vm, ret_error))) {
         return err;
     }
@@ -562,7 +565,8 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         err = stop_guest(release, vm, ret_error);
     } else if (!err) {
         err = vm->has_resource
-                  ? kmr_ctl_transfer_pin(transfer, vm->node, ret_error)
+                  ? kmr_ctl_transfer_pin(transfer, vm->node,
+                                         KMR_CTL_TRANSFER_RETURNING, ret_error)
                   : 0;
         err = err ? err : kmr_ctl_nvram_fetch(vm, ret_error);
         err = err ? err : outdate_others(vm, ret_error);

@@ -318,7 +318,7 @@ int kmr_ctl_transfer_save_prepare(const char *vm, const char *node,
     struct kmr_ctl_transfer transfer = { .vm = vm };
     int err = kmr_ctl_transfer_open(&transfer, node, ret_error);
 
-    if (!err && transfer.to_libvirt) {
+    if (!err && kmr_ctl_transfer_goes_back(&transfer)) {
         err = kmr_ctl_error_set(ret_error, -EBUSY,
                                 "the guest is saved for plain libvirt; run on "
                                 "%s: kemarictl release %s",

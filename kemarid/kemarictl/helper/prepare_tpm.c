@@ -135,7 +135,7 @@ static int prepare_first_boot(const struct kmr_domxml *dom, const xmlNode *disk,
 
     /* A guest that is being adopted ran last on this node. */
     if (!err) {
-        err = transfer.pinned
+        err = kmr_ctl_transfer_is_pinned(&transfer)
                   ? kmr_ctl_swtpm_recover(kmr_domxml_uuid(dom), ret_error)
                   : fetch_state(dom, node, ret_error);
     }

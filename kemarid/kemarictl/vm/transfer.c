@@ -23,15 +23,61 @@
 
 #define FILE_NAME "%s.transfer"
 #define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME
-#define FORMAT_VERSION 1
+#define FORMAT_VERSION 2
 #define PIN_ID "kemari-transfer-%s"
 #define PIN_XPATH "/cib/configuration/constraints/*[@id='" PIN_ID "']"
 
 #define FLAGS(X)      \
-    X(to_libvirt)     \
     X(virtual_domain) \
-    X(running)        \
-    X(transient) X(autostart) X(replicated) X(reserved) X(pinned) X(accepted)
+    X(running) X(transient) X(autostart) X(replicated) X(reserved)
+
+static const char *const step_names[] = {
+#define X(name, text) text,
+    KMR_CTL_TRANSFER_STEPS(X)
+#undef X
+};
+
+bool kmr_ctl_transfer_is_pinned(const struct kmr_ctl_transfer *transfer)
+{
+    return transfer->step != KMR_CTL_TRANSFER_PLANNED &&
+           transfer->step != KMR_CTL_TRANSFER_REMOVING;
+}
+
+bool kmr_ctl_transfer_goes_back(const struct kmr_ctl_transfer *transfer)
+{
+    return transfer->step == KMR_CTL_TRANSFER_RETURNING ||
+           transfer->step == KMR_CTL_TRANSFER_REMOVING;
+}
+
+/* Version 1, which releases 0.1 and 0.2 write, has three flags for the step. */
+static enum kmr_ctl_transfer_step step_of_version_1(const json_t *json)
+{
+    bool pinned = kmr_ctl_json_bool(json, "pinned");
+
+    if (kmr_ctl_json_bool(json, "to_libvirt")) {
+        return pinned ? KMR_CTL_TRANSFER_RETURNING : KMR_CTL_TRANSFER_REMOVING;
+    }
+    if (!pinned) {
+        return KMR_CTL_TRANSFER_PLANNED;
+    }
+    return kmr_ctl_json_bool(json, "accepted") ? KMR_CTL_TRANSFER_BOOTING
+                                               : KMR_CTL_TRANSFER_TAKING;
+}
+
+static bool read_step(const json_t *json, enum kmr_ctl_transfer_step *ret_step)
+{
+    if (kmr_ctl_json_int(json, KMR_FORMAT_KEY) <= 1) {
+        *ret_step = step_of_version_1(json);
+        return true;
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(step_names); i++) {
+        if (kmr_ctl_json_is(json, "step", step_names[i])) {
+            *ret_step = (enum kmr_ctl_transfer_step)i;
+            return true;
+        }
+    }
+    return false;
+}
 
 static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
 {
@@ -49,6 +95,10 @@ static int load(struct kmr_ctl_transfer *transfer, char **ret_error)
                    : kmr_ctl_error_set(ret_error, -EIO, "cannot read %s: %s",
                                        path, error.text);
     }
+    if (!read_step(json, &transfer->step)) {
+        return kmr_ctl_error_set(ret_error, -EIO,
+                                 "cannot read %s: it has no known step", path);
+    }
     transfer->libvirt_xml = g_strdup(kmr_ctl_json_str(json, "libvirt_xml"));
     transfer->evidence = json_incref(json_object_get(json, "evidence"));
 #define X(name) transfer->name = json_is_true(json_object_get(json, #name));
@@ -63,9 +113,9 @@ int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
     g_autofree char *name = g_strdup_printf(FILE_NAME, transfer->vm),
                     *text = NULL;
     json_auto_t *json =
-        json_pack("{s:i, s:s, s:O*}", KMR_FORMAT_KEY, FORMAT_VERSION,
-                  "libvirt_xml", transfer->libvirt_xml, "evidence",
-                  transfer->evidence);
+        json_pack("{s:i, s:s, s:s, s:O*}", KMR_FORMAT_KEY, FORMAT_VERSION,
+                  "step", step_names[transfer->step], "libvirt_xml",
+                  transfer->libvirt_xml, "evidence", transfer->evidence);
     int err;
 
 #define X(name) json_object_set_new(json, #name, json_boolean(transfer->name));
@@ -76,12 +126,20 @@ int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
     do {
         err = text ? kmr_file_replace_secret(KMR_SAVED_STATE_DIR, name, text)
                    : -EINVAL;
-    } while ((err == -ENOSPC || err == -EDQUOT) && transfer->to_libvirt &&
+    } while ((err == -ENOSPC || err == -EDQUOT) &&
+             kmr_ctl_transfer_goes_back(transfer) &&
              kmr_ctl_undo_space_spend(transfer->vm));
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "cannot write " FILE_PATH ": %s",
                                    transfer->vm, strerror(-err))
                : 0;
+}
+
+int kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
+                           enum kmr_ctl_transfer_step step, char **ret_error)
+{
+    transfer->step = step;
+    return kmr_ctl_transfer_store(transfer, ret_error);
 }
 
 void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer)
@@ -111,7 +169,7 @@ int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error)
 }
 
 int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
-                         char **ret_error)
+                         enum kmr_ctl_transfer_step step, char **ret_error)
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_vm_resource resource;
@@ -134,8 +192,9 @@ int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
     kmr_ctl_constraints_pin(cib.config, id,
                             resource.clone[0] ? resource.clone : resource.id,
                             node);
-    err = kmr_ctl_cib_commit(&cib, ret_error);
-    transfer->pinned |= !err;
+    if (!(err = kmr_ctl_cib_commit(&cib, ret_error))) {
+        transfer->step = step;
+    }
     return err;
 }
 
@@ -218,7 +277,7 @@ int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
     if (err || (err = load(transfer, ret_error))) {
         return err;
     }
-    if (transfer->pinned && !pinned[0]) {
+    if (kmr_ctl_transfer_is_pinned(transfer) && !pinned[0]) {
         return kmr_ctl_error_set(
             ret_error, -ESTALE,
             "the constraint " PIN_ID

@@ -19,20 +19,43 @@
 
 #include <jansson.h>
 
+/*
+ * The step that a transfer has reached. An adoption takes the first three. The
+ * last two are a release, or undo an adoption. The texts are in the file.
+ */
+#define KMR_CTL_TRANSFER_STEPS(X)                                             \
+    X(PLANNED, "planned")     /* The resource is being created. */            \
+    X(TAKING, "taking")       /* It is pinned; the guest leaves libvirt. */   \
+    X(BOOTING, "booting")     /* kemarid may boot from this node's images. */ \
+    X(RETURNING, "returning") /* It is pinned; the guest goes to libvirt. */  \
+    X(REMOVING, "removing")   /* The resource and any pin are deleted. */
+
+enum kmr_ctl_transfer_step {
+#define X(name, text) KMR_CTL_TRANSFER_##name,
+    KMR_CTL_TRANSFER_STEPS(X)
+#undef X
+};
+
 struct kmr_ctl_transfer {
     const char *vm;
     char *libvirt_xml; /* libvirt's definition; NULL without a transfer */
-    bool to_libvirt;   /* This is a release, or an adoption is being undone. */
-    bool running;      /* The guest was running, so libvirt has to run it. */
-    bool transient;    /* The adopted domain had no definition. */
+    enum kmr_ctl_transfer_step step;
+    json_t *evidence; /* the proof for a saved state (transfer_save.c) */
+
+    /* The plan sets these facts about the domain. */
+    bool running;        /* The guest was running, so libvirt has to run it. */
+    bool transient;      /* The adopted domain had no definition. */
     bool virtual_domain; /* In libvirt, VirtualDomain manages the guest. */
     bool autostart;      /* libvirt started the adopted domain at its start. */
     bool replicated;     /* The VM has replicated disks in the cluster. */
     bool reserved;       /* It has reserved disks there. */
-    bool pinned;         /* The pin must exist. */
-    bool accepted;       /* kemarid may boot from this node's images. */
-    json_t *evidence;    /* the proof for a saved state (transfer_save.c) */
 };
+
+/* Returns true if the pin must exist in the transfer's step. */
+bool kmr_ctl_transfer_is_pinned(const struct kmr_ctl_transfer *transfer);
+
+/* Returns true in a release, or while an adoption is undone. */
+bool kmr_ctl_transfer_goes_back(const struct kmr_ctl_transfer *transfer);
 
 /*
  * Reads the unfinished transfer of `transfer->vm` on this `node`, if any. Fails
@@ -45,15 +68,19 @@ int kmr_ctl_transfer_open(struct kmr_ctl_transfer *transfer, const char *node,
 int kmr_ctl_transfer_store(const struct kmr_ctl_transfer *transfer,
                            char **ret_error);
 
+/* Sets the step, and writes the transfer to disk. */
+int kmr_ctl_transfer_enter(struct kmr_ctl_transfer *transfer,
+                           enum kmr_ctl_transfer_step step, char **ret_error);
+
 /* Frees and resets the members of `transfer`, except for `vm`. */
 void kmr_ctl_transfer_clear(struct kmr_ctl_transfer *transfer);
 
 /* Deletes the saved state, the file and the pin, and clears `transfer`. */
 int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error);
 
-/* Pins the VM's resource to `node`, and sets `pinned`. */
+/* Pins the VM's resource to `node`, and then sets `step` without storing it. */
 int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
-                         char **ret_error);
+                         enum kmr_ctl_transfer_step step, char **ret_error);
 
 /* Returns true if this node has a transfer, unless that is surely obsolete. */
 bool kmr_ctl_transfer_is_active(const char *vm);
