@@ -229,6 +229,6 @@ def test_node_of_release_0_1_is_named(cluster, workdir):
 
 def test_manual_has_each_row():
     table = build.TOP / "kemarid/kemarictl/doctor/precondition_table.c"
-    page = build.TOP / "docs/reference/preconditions.md"
+    page = build.TOP / "docs/preconditions.md"
     assert (re.findall(r'\.id = "(.*)"', table.read_text())
             == re.findall(r"(?m)^\| `([a-z-]+)` \|", page.read_text()))
