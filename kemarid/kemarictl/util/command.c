@@ -120,8 +120,8 @@ static void print_help(const char *prefix, bool all)
          "  --help-all          Also show the internal commands\n"
          "  --version           Show the version\n\n"
          "Each command that changes something accepts --dry-run.\n"
-         "Exit status: 0 success, 1 failure, 2 usage error, "
-         "3 kemarid is not running.\n"
+         "Exit status: 0 success, 1 failure, 2 usage error or a loss of data\n"
+         "that was not accepted, 3 kemarid is not running.\n"
          "See 'kemarictl COMMAND --help' and kemarictl(8) for details.");
 }
 
