@@ -380,7 +380,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     return finish(op, ret_error);
 }
 
-/* Goes back to libvirt, and plans anew, since the domain may have changed. */
+/* Goes back to libvirt, and plans again, since the domain may have changed. */
 static int start_over(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct adoption *adoption = op->state;

@@ -10,6 +10,7 @@
 
 #include "common/ipc.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 
 /* Prints `text` with a final newline, unless it is NULL or empty. */
@@ -114,4 +115,23 @@ int kmr_ctl_client_exit_status(int result)
     }
     fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
     return result == -ENOTCONN ? KMR_CTL_NO_KEMARID : KMR_CTL_FAILED;
+}
+
+#define PROTOCOL_0_2 19
+
+bool kmr_ctl_client_may_have_0_2(void)
+{
+    json_auto_t *status =
+        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    const json_t *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "members"), i, member) {
+        long long protocol = kmr_ctl_json_int(member, "protocol");
+
+        if (protocol != 0 && protocol <= PROTOCOL_0_2) {
+            return true;
+        }
+    }
+    return status == NULL;
 }

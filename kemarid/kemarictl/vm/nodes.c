@@ -20,31 +20,13 @@
 #define MEMBER "nodes/node[not(@type='remote')]"
 /* A node on which a VM is never probed only votes. */
 #define NO_PROBE "constraints/rsc_location[@resource-discovery='never']"
-#define PROTOCOL_0_2 19
-
-bool kmr_ctl_nodes_may_have_0_2(void)
-{
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(json_object_get(status, "members"), i, member) {
-        long long protocol = kmr_ctl_json_int(member, "protocol");
-
-        if (protocol != 0 && protocol <= PROTOCOL_0_2) {
-            return true;
-        }
-    }
-    return status == NULL;
-}
 
 /* Release 0.2 has these tasks only as members of a request for "provision". */
 static const char *const wrapped[] = { "checksum", "copy", NULL };
 
 static void wrap(json_t *message, const char *task, json_t *request)
 {
-    if (g_strv_contains(wrapped, task) && kmr_ctl_nodes_may_have_0_2()) {
+    if (g_strv_contains(wrapped, task) && kmr_ctl_client_may_have_0_2()) {
         json_object_update_new(message,
                                json_pack("{s:s, s:{s:O}}", "task", "provision",
                                          "request", task, request));

@@ -31,9 +31,6 @@ int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
 /* Gives a task that was sent in the form of release 0.2 its present form. */
 void kmr_ctl_nodes_unwrap(json_t *message);
 
-/* Returns true if a node was last seen with 0.2, or kemarid does not answer. */
-bool kmr_ctl_nodes_may_have_0_2(void);
-
 /*
  * Gets a new object whose keys are the nodes that may host `vm`, online or not.
  */
