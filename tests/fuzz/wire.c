@@ -116,10 +116,14 @@ static void check_message(const struct kmr_msg *msg, const uint8_t *data,
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct kmr_msg msg = { .pairs = pairs, .health = &health };
+    struct kmr_msg header, msg = { .pairs = pairs, .health = &health };
 
     memset(&health, 'x', sizeof(health));
     memset(pairs, 'x', 3 * sizeof(pairs[0])); /* Simulate stale data. */
+    if (kmr_wire_is_too_old(data, size, &header)) {
+        check(kmr_text_is_name(header.node), "the name of a refused node");
+        check(!kmr_wire_decode(data, size, &msg), "an old version is accepted");
+    }
     if (!kmr_wire_decode(data, size, &msg)) {
         return 0;
     }
@@ -148,7 +152,10 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
     if (size >= KMR_WIRE_HEADER && seed % 8 != 0) {
         memcpy(data, "KMRD", 4);
         data[4] = 0;
-        data[5] = KMR_WIRE_VERSION + (seed % 8 == 1);
+        /* The versions from a refused one to the next one get equal shares. */
+        data[5] =
+            (uint8_t)(KMR_WIRE_OLDEST - 1 +
+                      seed / 8 % (KMR_WIRE_VERSION - KMR_WIRE_OLDEST + 3));
         data[6] = 0;
         data[7] %= KMR_MSG_COUNT;
         for (int i = 0; i < 4; i++) {

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Kemari is upgraded from each release, while a guest runs."""
+"""Kemari is upgraded from earlier releases, while a guest runs."""
 
 import json
 
 import pytest
 
 from kmrtest import build, schema
-from kmrtest.lab import base, emulators, faults, intruder, pacemaker, pair
+from kmrtest.lab import (base, emulators, faults, intruder, kemarid, ledger,
+                         pacemaker, pair)
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.lab.protected import ProtectedVM
 from kmrtest.wait import now_us
@@ -43,11 +44,16 @@ def qemus():
     return [(node, pair.qemu_pid(node)) for node in pair.sides()]
 
 
-def upgrade(node, release, stage):
-    before = qemus()
+def install(node, release, stage):
+    """Replaces the files of `release`. The old kemarid still runs."""
     assert release in pair.on(node, "kemarid", "-V")
     pair.on(node, "cp", "-a", "--remove-destination", f"{stage}/usr", "/")
     assert release not in pair.on(node, "kemarid", "-V")
+
+
+def upgrade(node, release, stage):
+    before = qemus()
+    install(node, release, stage)
     emulators.install(build.emulator(), nodes=[node])
     # The new agent and kemarictl meet the old kemarid at first.
     pair.on(node, "crm_resource", "--refresh", "--node", node)
@@ -65,7 +71,22 @@ def run_tasks():
         assert_kemarictl(node, "define /run/vm0.xml", 0)
 
 
-@pytest.mark.parametrize("release", build.RELEASES)
+def copy_files(source):
+    """The releases have different requests for checksums and copies."""
+    clone = ledger.LinkedClone(f"from-{source}")
+    clone.install(source)
+    pair.shell(source, f"head -c 1M /dev/urandom >{clone.directory}/cd.iso")
+    define = f"define {clone.xml} --disks=replicated"
+    assert_kemarictl(source, define, 0, "has no copy yet")
+    assert_kemarictl(source, f"provision {clone.name}", 0, "has got a copy")
+    assert len({pair.on(node, "cksum", f"{clone.directory}/cd.iso")
+                for node in base.nodes()}) == 1
+    assert_kemarictl(source, f"undefine {clone.name}", 0)
+    pair.shell(pair.others(source)[0], f"echo >>{clone.directory}/cd.iso")
+    assert_kemarictl(source, define, 1, "cd.iso differs between")
+
+
+@pytest.mark.parametrize("release", ["0.2.0"])
 def test_upgrade_from_release(release, new_stage, vm):
     def fail_over(fault):
         primary, standby = pair.sides()
@@ -83,17 +104,15 @@ def test_upgrade_from_release(release, new_stage, vm):
 
     first, second, third = vm.primary, vm.standby, vm.third
     upgrade(second, release, new_stage)
-    if release == "0.1.0":
-        assert_kemarictl(second, f"drain {second}", 1, "too old for a spare")
     run_tasks()
+    for node in first, second:
+        copy_files(node)
     # The new kemarid needs the vote of an old one.
     pacemaker.ban("vm0-clone", third)
     fail_over(faults.power_off)
     pacemaker.clear("vm0-clone")
 
     upgrade(third, release, new_stage)
-    # A node with 0.1.0 lacks this task. Waiting for it would take 62 s.
-    pair.on(third, "timeout", "50", "kemarictl", "resync", "vm0")
     # The guest moves to the old node, to a new emulator, and back.
     for node in second, first, second:
         drain(node)
@@ -112,3 +131,34 @@ def test_upgrade_from_release(release, new_stage, vm):
     since_us = now_us()
     drain(pair.primary(), "")
     assert pair.transitions(since_us, "INVITING", reason="to the spare")
+
+
+@pytest.mark.parametrize("release", ["0.1.0"])
+def test_older_release_is_refused(release, new_stage, vm):
+    """Two nodes skip 0.2. Installing it on the last one is the way out."""
+    def assert_undisturbed():
+        pacemaker.settle()
+        vm.client.wait_for_answers()
+        assert [(node, pair.qemu_pid(node)) for node, _ in before] == before
+        assert not pair.failed_actions()
+
+    next_stage = build.release_stage("0.2.0")
+    before = qemus()
+    advice = "upgrade it to 0.2 first"
+    refusal = f"{vm.standby} runs Kemari 0.1"
+    for node in vm.primary, vm.third:
+        install(node, release, new_stage)
+        faults.systemctl(node, "restart", "kemarid")
+        assert advice in pair.wait_for_output(node, "kemarictl status", refusal)
+        assert_kemarictl(node, "health", 1, f"{refusal}; {advice}")
+        assert f"{refusal}; {advice}" in kemarid.log(node)
+        pair.on(node, "crm_resource", "--refresh", "--node", node)
+        assert_undisturbed()
+    assert advice in assert_kemarictl(vm.third, "doctor", None, refusal)
+
+    install(vm.standby, release, next_stage)
+    faults.systemctl(vm.standby, "restart", "kemarid")
+    for node in base.nodes():
+        assert_kemarictl(node, "protect vm0", 0)
+    assert "Kemari 0.1" not in assert_kemarictl(vm.primary, "health", 0)
+    assert_undisturbed()
