@@ -180,16 +180,19 @@ static bool is_same_device(const struct kmr_domxml *dom, const xmlNode *remote,
     if (is_written(dom, path) && !kmr_shareddisk_is_identifiable(&here)) {
         snprintf(ret_why, size,
                  "disk %s: %s has no WWID or serial number, so it may be this "
-                 "node's own disk; give it one, or use disks=replicated",
-                 target, path);
+                 "node's own disk; %s",
+                 target, path, kmr_shareddisk_id_advice(&here));
         return false;
     }
     if (xmlHasProp(remote, BAD_CAST "media") && is_written(dom, path) &&
         !kmr_xml_prop_is(remote, "media", here.media)) {
         snprintf(ret_why, size,
                  "disk %s: %s is on other disks than on the primary's node, so "
-                 "it is a copy; attach the right one, or use disks=replicated",
-                 target, path);
+                 "it is a copy; %s",
+                 target, path,
+                 strcmp(here.what, "DRBD") == 0
+                     ? "wait until DRBD is connected and UpToDate"
+                     : "attach the right one, or use disks=replicated");
         return false;
     }
     if (strtoull(sectors, NULL, 10) != here.sectors) {

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +15,8 @@
 #include "common/file.h"
 
 #define DEPTH_MAX 8 /* levels of stacked devices */
+#define DRBD_PREFIX "/block/drbd"
+#define DRBD_JUST_CREATED 4u /* the generation of every new DRBD device */
 
 /* A substring of the device's sysfs path reveals its transport. The first match
  * wins, because a path can contain several of them. */
@@ -23,7 +26,7 @@ static const struct {
 } transports[] = {
     { "/session", "iSCSI", KMR_SHARED_YES },
     { "/rport-", "Fibre Channel", KMR_SHARED_YES },
-    { "/block/drbd", "DRBD", KMR_SHARED_YES },
+    { DRBD_PREFIX, "DRBD", KMR_SHARED_YES },
     { "/block/rbd", KMR_SHAREDDISK_RBD, KMR_SHARED_YES },
     { "/block/nbd", "NBD", KMR_SHARED_YES },
     { "/block/loop", "a loop device", KMR_SHARED_NO },
@@ -98,16 +101,46 @@ static void find_id(const char *directory, struct kmr_shareddisk *disk)
     }
 }
 
+/* Collects the identifiers of a disk's lowest devices. */
+struct media {
+    const char *sys; /* the mount point of sysfs */
+    GTree *ids;
+};
+
+/*
+ * DRBD has no WWID. But the generation identifier of the data that a device
+ * exposes is random, and equal only on peers that have the same data. Its
+ * lowest bit is the local role. Returns it, to g_free(), or NULL.
+ */
+static char *drbd_generation(const char *sys, const char *directory)
+{
+    const char *name = strstr(directory, DRBD_PREFIX);
+    char text[32] = "";
+    uint64_t generation;
+
+    if (name) {
+        kmr_file_line(text, sizeof(text),
+                      "%s/kernel/debug/drbd/minors/%s/ed_gen_id", sys,
+                      name + strlen(DRBD_PREFIX));
+    }
+    generation = strtoull(text, NULL, 16) & ~UINT64_C(1);
+    return generation > DRBD_JUST_CREATED
+               ? g_strdup_printf("drbd-%" PRIx64, generation)
+               : NULL;
+}
+
 /* Adds the identifier of a device that is not stacked, or "", to `media`. */
 static void add_medium(const char *directory, const struct kmr_shareddisk *disk,
-                       GTree *media)
+                       const struct media *media)
 {
+    g_autofree char *drbd = drbd_generation(media->sys, directory);
     char cluster[64], image[64];
 
     kmr_file_line(cluster, sizeof(cluster), "%s/device/cluster_fsid",
                   directory);
     kmr_file_line(image, sizeof(image), "%s/device/image_id", directory);
-    g_tree_insert(media, g_strconcat(disk->id, cluster, image, NULL), NULL);
+    g_tree_insert(media->ids, g_strconcat(disk->id, cluster, image, drbd, NULL),
+                  NULL);
 }
 
 /* The nodes may have different numbers of paths to a LUN, so this is a set. */
@@ -126,13 +159,15 @@ static void digest_media(GTree *media, struct kmr_shareddisk *disk)
     g_strlcpy(disk->media, g_checksum_get_string(sum), sizeof(disk->media));
 }
 
-static int inspect_device(const char *name, unsigned depth, GTree *media,
+static int inspect_device(const char *name, unsigned depth,
+                          const struct media *media,
                           struct kmr_shareddisk *ret_disk);
 
 /* Classifies a stacked device by its underlying devices. It is local if any of
  * them is local, and shared if all of them are shared. Returns their number. */
 static unsigned inspect_lower_devices(const char *directory, unsigned depth,
-                                      GTree *media, struct kmr_shareddisk *disk)
+                                      const struct media *media,
+                                      struct kmr_shareddisk *disk)
 {
     struct kmr_shareddisk part;
     g_auto(GStrv) names = kmr_file_list("%s/slaves", directory);
@@ -156,7 +191,8 @@ static unsigned inspect_lower_devices(const char *directory, unsigned depth,
 }
 
 /* Describes the device with the sysfs path `name`. Returns 0 or -errno. */
-static int inspect_device(const char *name, unsigned depth, GTree *media,
+static int inspect_device(const char *name, unsigned depth,
+                          const struct media *media,
                           struct kmr_shareddisk *ret_disk)
 {
     struct kmr_shareddisk disk = { 0 };
@@ -211,17 +247,27 @@ int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
                                   const char *sys,
                                   struct kmr_shareddisk *ret_disk)
 {
-    g_autoptr(GTree) media = g_tree_new_full(compare_ids, NULL, g_free, NULL);
+    g_autoptr(GTree) ids = g_tree_new_full(compare_ids, NULL, g_free, NULL);
+    const struct media media = { sys ? sys : "/sys", ids };
     char name[PATH_MAX];
     int err;
 
-    snprintf(name, sizeof(name), "%s/dev/block/%u:%u", sys ? sys : "/sys",
-             major, minor);
-    err = inspect_device(name, 0, media, ret_disk);
+    snprintf(name, sizeof(name), "%s/dev/block/%u:%u", media.sys, major, minor);
+    err = inspect_device(name, 0, &media, ret_disk);
     if (!err) {
-        digest_media(media, ret_disk);
+        digest_media(ids, ret_disk);
     }
     return err;
+}
+
+const char *kmr_shareddisk_id_advice(const struct kmr_shareddisk *disk)
+{
+    if (strcmp(disk->what, "DRBD") == 0) {
+        return "connect DRBD, and mount debugfs on /sys/kernel/debug";
+    }
+    return strcmp(disk->what, "NBD") == 0
+               ? "let QEMU connect, with <source protocol='nbd'>"
+               : "give the disk one, or use --disks=replicated";
 }
 
 int kmr_shareddisk_find(const char *path, const char *sys,

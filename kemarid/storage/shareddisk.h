@@ -3,7 +3,7 @@
 #define KMR_STORAGE_SHAREDDISK_H
 
 /* Determines whether other nodes can share a block device, and its cluster-wide
- * identifier. Only sysfs is consulted; the device is never read. */
+ * identifier. It consults sysfs and debugfs, and never reads the device. */
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -23,7 +23,8 @@ struct kmr_shareddisk {
      * UUID, plus any partition number. It is "" if the device has none. */
     char id[KMR_SHAREDDISK_ID];
     /* A clone of a host has the same UUIDs on other hardware. So this is a
-     * digest of the lowest devices' identifiers, or "" if one has none. */
+     * digest of the lowest devices' identifiers, or "" if one has none. With
+     * DRBD, it changes whenever a node continues without its peer. */
     char media[KMR_SHAREDDISK_DIGEST];
     uint64_t sectors; /* of 512 bytes */
 };
@@ -40,12 +41,15 @@ int kmr_shareddisk_find_by_number(unsigned major, unsigned minor,
 
 /*
  * Returns false if another node's own device could pass for this one, as with a
- * ZFS volume. DRBD has no identifier, but is shared by its nature.
+ * ZFS volume or the kernel's NBD client.
  */
 static inline bool kmr_shareddisk_is_identifiable(
     const struct kmr_shareddisk *disk)
 {
-    return disk->media[0] || disk->shared == KMR_SHARED_YES;
+    return disk->media[0] != '\0';
 }
+
+/* Says what helps if it is not identifiable, as a static string. */
+const char *kmr_shareddisk_id_advice(const struct kmr_shareddisk *disk);
 
 #endif

@@ -91,6 +91,18 @@ def test_unknown_block_device():
             in findings())
 
 
+@cases("name, advice", nbd=("nbd0", "protocol='nbd'"),
+       drbd=("drbd0", "mount debugfs"))
+def test_shared_transport_is_no_proof(name, advice):
+    os.mknod(OTHER, stat.S_IFBLK | 0o644, os.makedev(240, 1000))
+    mount_tmpfs("/sys")
+    Path("/sys/block", name).mkdir(parents=True)
+    Path("/sys/dev/block").mkdir(parents=True)
+    Path("/sys/dev/block/240:1000").symlink_to(f"/sys/block/{name}")
+    define(OTHER, kind="block")
+    assert re.search(f"error: .*nothing proves.*{advice}", findings())
+
+
 def test_unsupported_qcow2_features():
     IMAGE.write_bytes(QCOW2_LAZY_WITH_DATA_FILE)
     define(fmt="qcow2")

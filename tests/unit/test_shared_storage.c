@@ -210,6 +210,42 @@ static void look_alikes(void **state)
     assert_false(kmr_shareddisk_is_identifiable(&on_zvol));
 }
 
+/* Describes a logical volume on drbd7, whose data has this generation. */
+static struct kmr_shareddisk on_drbd(const char *generation)
+{
+    char script[128];
+
+    snprintf(script, sizeof(script),
+             "echo 0x%s >kernel/debug/drbd/minors/7/ed_gen_id", generation);
+    run_script(script);
+    return found_at(254, 7);
+}
+
+static void drbd_is_proved_and_nbd_is_not(void **state)
+{
+    struct kmr_shareddisk found, primary;
+
+    (void)state;
+    run_script("b=devices/virtual/block && mkdir -p dev/block $b/drbd7 $b/nbd0 "
+               "$b/dm-7/slaves kernel/debug/drbd/minors/7 && "
+               "ln -s ../../drbd7 $b/dm-7/slaves && "
+               "ln -s ../../$b/dm-7 dev/block/254:7 && "
+               "ln -s ../../$b/nbd0 dev/block/43:0");
+    found = found_at(43, 0);
+    assert_false(kmr_shareddisk_is_identifiable(&found));
+    found = found_at(254, 7); /* debugfs is not mounted. */
+    assert_false(kmr_shareddisk_is_identifiable(&found));
+    found = on_drbd("0000000000000005");
+    assert_false(kmr_shareddisk_is_identifiable(&found));
+
+    primary = on_drbd("E0C1A4D27B3F9A11");
+    assert_true(kmr_shareddisk_is_identifiable(&primary));
+    found = on_drbd("E0C1A4D27B3F9A10");
+    assert_string_equal(found.media, primary.media);
+    found = on_drbd("70C1A4D27B3F9A11");
+    assert_string_not_equal(found.media, primary.media);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -218,6 +254,7 @@ int main(void)
         cmocka_unit_test(disks),
         cmocka_unit_test(nvme_with_native_multipath),
         cmocka_unit_test(look_alikes),
+        cmocka_unit_test(drbd_is_proved_and_nbd_is_not),
     };
 
     return cmocka_run_group_tests(tests, setup, teardown);

@@ -179,7 +179,7 @@ static void check_block_device(struct kmr_check *check,
 
     kmr_shareddisk_find(path, NULL, &device);
     if (!layer->writable || check->replicated_disks ||
-        device.shared != KMR_SHARED_UNKNOWN) {
+        device.shared == KMR_SHARED_NO) {
         check_sharing(check, layer, path, device.shared, device.what);
     } else if (!kmr_shareddisk_is_identifiable(&device)) {
         kmr_edit_manual(
@@ -187,7 +187,7 @@ static void check_block_device(struct kmr_check *check,
                             "%s has no WWID or serial number, so nothing "
                             "proves that the nodes share it",
                             path),
-            "give the disk one, or use --disks=replicated");
+            "%s", kmr_shareddisk_id_advice(&device));
     }
     if (layer->writable && check->replicated_disks) {
         check_discard(check, layer, path);
