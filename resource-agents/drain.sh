@@ -20,6 +20,7 @@ TIMED_OUT=124 # exit code of timeout(1)
 SCORE_OWNER=10000 # KMR_SCORE_OWNER
 SCORE_WAIT_S=30
 RETRY_TIMEOUT_MS=7000
+MIGRATION_RETRY_S=60
 
 cib()
 {
@@ -110,6 +111,16 @@ failure_of()
 $2//nvpair[@name='fail-count-$RESOURCE#$1_0'][@value!=''][@value!='0']"
 }
 
+# Runs block or unblock, but never both at once: a stop can follow a cleanup
+# directly, and would get the node fenced if it lost its on-fail=block.
+exclusively()
+{
+    (
+        flock -w 30 9
+        "$@"
+    ) 9<"$RUN_DIR"
+}
+
 # Sets on-fail=block for the current action. Fails if the administrator has set
 # another value. on-fail must be an attribute of <op>; anywhere else,
 # failure-timeout would lift the block.
@@ -174,24 +185,47 @@ await_handover()
     done
 }
 
+# Only Pacemaker can migrate the guest of a primitive. If its stop succeeded,
+# Pacemaker would fail to start the VM elsewhere, and then give it up.
+stop_unless_unmigrated()
+{
+    call_kemarid stop verdict=stay || return
+    call_kemarid monitor interval-ms=0 2>/dev/null
+    [ $? -ne "$OCF_NOT_RUNNING" ] || return "$OCF_SUCCESS"
+    reason="the guest still runs here; next attempt in $MIGRATION_RETRY_S s"
+    return "$HANDOVER_PENDING"
+}
+
+clean_up()
+{
+    timeout 60 crm_resource --cleanup --resource "$RESOURCE" --node "$NODE"
+    set -- $?
+    sleep 2
+    return "$1"
+}
+
 # Completes a blocked drain in the background, and then cleans up its failure.
 finish_drain()
 {
     failure=$(failure_of "$__OCF_ACTION" "$NODE_STATE")
     TIMEOUT_MS=${OCF_RESKEY_CRM_meta_timeout:-$TIMEOUT_MS}
+    recorded="($failure)[not(@op-status=-1)]"
     # Pacemaker records the failure only after the agent has exited.
     for _ in $(seq 30); do
-        cib_has "($failure)[not(@op-status=-1)]" && break
+        cib_has "$recorded" && break
         sleep 1
     done
-    if await_handover; then
+    if ! ocf_is_ms; then
+        # After the cleanup, a probe finds the guest, and it is migrated again.
+        while sleep "$MIGRATION_RETRY_S" && cib_has "$recorded"; do
+            clean_up && break
+        done
+    elif await_handover; then
         while cib_has "$failure"; do
-            timeout 60 crm_resource --cleanup --resource "$RESOURCE" \
-                --node "$NODE"
-            sleep 2
+            clean_up
         done
     fi
-    unblock
+    exclusively unblock
 }
 
 # Sets $verdict. Without the CIB, nobody is known to have asked for anything.
@@ -218,12 +252,16 @@ drain()
     case $__OCF_ACTION:$verdict in
     demote:leave | demote:stay) demote_is_spurious && verdict=stay ;;
     esac
-    timed call_kemarid_with_nodes "$__OCF_ACTION" "verdict=$verdict" \
-        if-stuck=report
+    if [ "$verdict" = leave ] && ! ocf_is_ms; then
+        stop_unless_unmigrated
+    else
+        timed call_kemarid_with_nodes "$__OCF_ACTION" "verdict=$verdict" \
+            if-stuck=report
+    fi
     rc=$?
     [ "$rc" -eq "$HANDOVER_PENDING" ] || return "$rc"
     # Any other failure would get the node fenced. kemarid hands over later.
-    if ! block; then
+    if ! exclusively block; then
         ocf_log warn "${reason:-}"
         return "$OCF_SUCCESS"
     fi

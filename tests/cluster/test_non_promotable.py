@@ -56,6 +56,34 @@ def test_live_migration_loses_nothing(node, command, undo):
     pair.shell(other, "pcs " + undo)
 
 
+@pytest.mark.parametrize("then", ["repair", "power_loss"])
+def test_failed_migration_off_a_banned_node_converges(node, lab, then):
+    lab.discard()
+    others = pair.others(node)
+    since_us = now_us()
+    client = start_client()
+    for other in others:
+        pair.shell(other, "ip link set br-guest down\n"
+                   "ip link set br-guest name away")
+    pair.shell(node, f"pcs resource ban vm0 {node}")
+    pair.wait_for_output(node, "crm_mon -1", "blocked", 90)
+    assert location() == node
+    pair.assert_kemarictl(others[0], "status", 1, "Pacemaker does not monitor")
+    for other in others:
+        pair.shell(other, "ip link set away name br-guest up")
+    if then == "power_loss":
+        faults.power_off(node)
+        wait_running(not_on=node)
+        assert len(pair.transitions(since_us, "BOOTING")) == 1
+        return
+    wait_running(not_on=node)
+    assert_served(client)
+    assert not pair.transitions(since_us, "BOOTING")
+    pair.wait_for_output(node, "kemarictl status", "OK:", 60)
+    wait_for("the block to be lifted", lambda: "on-fail" not in pair.shell(
+        node, "cibadmin -Q --xpath \"//primitive[@id='vm0']\""), 20)
+
+
 def test_restart_after_qemu_is_killed(node):
     old = instance()
     faults.signal_qemu(node)

@@ -201,6 +201,20 @@ def test_a_new_standby_must_be_possible(cluster, settings, survey, text):
     assert not unmet()
 
 
+@cases("node, simulate, warns", there=("node1", [], False),
+       elsewhere=("node2", [], True),
+       given_up=("node2", [f"--op-fail=vm1_start_0@{each}=1"
+                           for each in NODES], True))
+def test_pacemaker_must_know_where_a_primitive_runs(cluster, node, simulate,
+                                                    warns):
+    cluster(devices=device("ipmi") + "<primitive id='vm1' class='ocf' "
+            "provider='kemari' type='vm'/>", simulate=simulate,
+            constraints=f"<rsc_location id='l' rsc='vm1' node='{node}' "
+            "score='100'/>")
+    set_status(resource="vm1", state="unprotected", standby=None)
+    assert list(unmet()) == ["guest-unmonitored"] * warns
+
+
 def test_maintenance_mode_is_a_warning(cluster):
     cluster()
     run("crm_attribute", "--name=maintenance-mode", "--update=true")

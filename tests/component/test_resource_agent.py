@@ -276,6 +276,39 @@ def test_orphaned_qemu_is_found_and_stopped(agent, spawn):
     agent("monitor", NOT_RUNNING)
 
 
+def test_stop_is_blocked_until_the_guest_has_migrated(agent, cib, on_node1,
+                                                      spawn, fake_command):
+    """A success would let Pacemaker show a running guest as stopped."""
+    def stop(status):
+        return agent("stop", status, CRM_meta_on_node="node1")
+
+    run("cibadmin", "--modify", "--xml-pipe", input=f"""<cib><configuration>
+        <resources><primitive id='vm0' class='ocf' provider='kemari' type='vm'>
+        <instance_attributes id='a'><nvpair id='b' name='config'
+        value='{EXAMPLE}'/></instance_attributes></primitive></resources>
+        <nodes><node id='2' uname='node2'/></nodes><constraints>
+        <rsc_location id='ban' rsc='vm0' node='node1' score='-INFINITY'/>
+        </constraints></configuration><status><node_state id='1' uname='node1'>
+        <lrm id='1'><lrm_resources><lrm_resource id='vm0' class='ocf'
+        provider='kemari' type='vm'><lrm_rsc_op id='c' operation='migrate_to'
+        rc-code='1'/><lrm_rsc_op id='d' operation='stop' rc-code='1'/>
+        </lrm_resource></lrm_resources></lrm></node_state></status></cib>""")
+    fake_command("sleep", "")
+    fake_command("crm_resource", 'echo "$*" >>/run/cleanups')
+    process = spawn("/bin/sleep", "infinity")
+    write_pid_file(pid=process.pid, start=process.start_time(), want="promoted",
+                   alone=1)
+    assert "still runs here" in stop(ERR_GENERIC)
+    assert process.poll() is None
+    assert 'on-fail="block"' in cib.read_text()
+    wait_for("the next attempt", Path("/run/cleanups").exists, TIMEOUT)
+    process.kill()
+    process.wait()
+    stop(SUCCESS)
+    assert Path("/run/cleanups").read_text() == (
+        "--cleanup --resource vm0 --node node1\n")
+
+
 def test_pacemaker_stops_no_qemu_without_a_request(agent, defined, on_node1,
                                                    spawn):
     process = spawn("sleep", "infinity")

@@ -250,7 +250,12 @@ def test_changed_parameter(verdict, disks, expected):
        moved=({"constraints": "<rsc_location id='cli-prefer-vm0' rsc='vm0' "
                "node='node2' score='INFINITY'/>"}, "relocated"),
        failed_migration=({"constraints": ban("node1", "vm0"),
-                          "lrm": history("vm0", "migrate_to", 1)}, "stay"),
+                          "lrm": history("vm0", "migrate_to", 1)}, "leave"),
+       no_target=({"constraints": ban("node1", "vm0"), "offline": NODES[1:]},
+                  "leave"),
+       stop_is_pending=({"constraints": ban("node1", "vm0"),
+                         "lrm": history("vm0", "stop", 193).replace(
+                             "op-status='0'", "op-status='-1'")}, "relocated"),
        shutdown=({"transient": {"node1": {"shutdown": NOW}}}, "node-shutdown"))
 def test_primitive(verdict, cib, expected):
     assert verdict({}, "promotable=0", action="stop",

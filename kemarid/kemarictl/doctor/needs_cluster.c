@@ -7,6 +7,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
 
 #define TOOL_TIMEOUT_MS 2000u
 #define POLICY "no-quorum-policy"
@@ -70,6 +71,30 @@ void kmr_ctl_needs_cluster_managed(struct kmr_ctl_facts *facts)
 void kmr_ctl_needs_cluster_running(struct kmr_ctl_facts *facts)
 {
     require_false(facts, "stop-all-resources");
+}
+
+/* A guest outlives a stop that nobody has asked for (core/guest_end.h). */
+void kmr_ctl_needs_cluster_monitored(struct kmr_ctl_facts *facts)
+{
+    const json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
+        const char *node = kmr_ctl_pair_status_node(pair, "primary");
+        const char *id = kmr_ctl_json_str(pair, "resource");
+
+        if (*node &&
+            kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONPROMOTABLE &&
+            kmr_xml_findf(kmr_ctl_pacemaker_section("resources"),
+                          "(. | group)/resource[@id='%s']"
+                          "[not(@pending='Migrating')]"
+                          "[@active='false' or @failed='true' or "
+                          "(node and not(node/@name='%s'))]",
+                          id, node)) {
+            KMR_CTL_UNMET(facts, .vm = kmr_ctl_json_str(pair, "name"),
+                          .name = id, .value = node);
+        }
+    }
 }
 
 /* ---- The quorum ---- */

@@ -179,6 +179,15 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "run: pcs property set stop-all-resources=false",
     },
     {
+        .id = "guest-unmonitored",
+        .topic = "pacemaker",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .check = kmr_ctl_needs_cluster_monitored,
+        .cause = "Pacemaker does not monitor {vm}, which runs on {value}",
+        .action = "see why with `pcs status`, and then run: pcs resource "
+                  "refresh {name}",
+    },
+    {
         .id = "colocation-broken",
         .topic = "pacemaker",
         .severity = KMR_CTL_PRECONDITION_WARNING,

@@ -285,15 +285,31 @@ static bool loses_storage(const struct question *q)
 
 /* ---- The verdict ---- */
 
+static bool boots_elsewhere(const struct question *q)
+{
+    g_autoptr(xmlDoc) graph = plan(q);
+
+    return kmr_xml_findf(xmlDocGetRootElement(graph),
+                         "synapse/action_set/rsc_op[@on_node_uuid!='%s']"
+                         "[primitive/@id='%s'][@operation='start']",
+                         prop(q->node, "id"), prop(q->primitive, "id")) != NULL;
+}
+
 static const char *decide_nonpromotable(const struct question *q)
 {
-    if (q->is_action && is_reconfigured(q)) {
+    if (!q->is_action) {
+        return "stay";
+    }
+    if (is_reconfigured(q)) {
         return kmr_end_word(KMR_END_RECONFIGURED);
     }
-    if (q->is_action && is_sent_away(q) && !migration_has_failed(q)) {
+    if (is_sent_away(q) && !migration_has_failed(q) && boots_elsewhere(q)) {
         return kmr_end_word(KMR_END_RELOCATED);
     }
-    return loses_storage(q) ? kmr_end_word(KMR_END_STORAGE) : "stay";
+    if (loses_storage(q)) {
+        return kmr_end_word(KMR_END_STORAGE);
+    }
+    return is_sent_away(q) || migration_has_failed(q) ? "leave" : "stay";
 }
 
 static const char *decide_promotable(const struct question *q)
