@@ -29,6 +29,7 @@
 #include "daemon/quorum_request.h"
 #include "daemon/rebalance_request.h"
 #include "daemon/replica_admin.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/resource_action.h"
 #include "daemon/status.h"
 #include "daemon/status_json.h"
@@ -260,6 +261,11 @@ static void fence(const struct request *req)
 
 static void force_boot(const struct request *req)
 {
+    /* Only a restore of all disks is known to rewrite the lost sectors. */
+    if (has_option(req, "--restored") &&
+        !kmr_phase_has_qemu(req->vm->pair.phase)) {
+        kmr_mismatch_reset(req->vm);
+    }
     kmr_replica_admin_force_boot(req->vm, req->client,
                                  has_option(req, "--accept-data-loss"));
 }

@@ -227,8 +227,9 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     if (op == KMR_STORE_ACCEPT && event.replica.ok &&
         starts_over(&vm->pair.disks.replica, meta)) {
         /* Only force-boot accepts images without opening the replica. */
-        if (!meta->open && kmr_replica_is_intact(&vm->pair.disks.replica)) {
-            kmr_mismatch_keep_lost(vm);
+        if (!meta->open) {
+            kmr_mismatch_keep_lost(vm, !kmr_replica_is_intact(
+                                           &vm->pair.disks.replica));
         } else {
             kmr_mismatch_reset(vm);
         }

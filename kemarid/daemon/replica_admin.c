@@ -26,6 +26,7 @@
 #include "daemon/broadcast.h"
 #include "daemon/json_text.h"
 #include "daemon/local_replica.h"
+#include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
 
 #define CHOOSE "choose-replica"
@@ -471,6 +472,11 @@ static void on_logged(struct kmr_vm *vm, struct kmr_ipc_client *client,
 static void log_choice(struct kmr_vm *vm, void *client)
 {
     if (may_force_boot(vm, client)) {
+        /* `adopt` and `recover` bring data that has no lost sectors. */
+        if (vm->pair.disks.replicated &&
+            !kmr_replica_is_intact(&vm->pair.disks.replica)) {
+            kmr_mismatch_reset(vm);
+        }
         kmr_audit_log_append(vm, client, CHOOSE, on_logged, CHOOSE);
     }
 }

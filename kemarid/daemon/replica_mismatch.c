@@ -133,14 +133,20 @@ static void store(struct kmr_vm *vm, const char *key, json_t *value)
     write_file(vm);
 }
 
-void kmr_mismatch_reset(struct kmr_vm *vm)
+/* Gives the replica a new ID, and this list. Takes ownership of `list`. */
+static void start_over(struct kmr_vm *vm, json_t *list)
 {
     char replica[KMR_UUID_MAX];
 
     kmr_new_uuid(replica);
     json_object_clear(stored(vm));
-    json_object_set_new(stored(vm), "mismatches", json_array());
+    json_object_set_new(stored(vm), "mismatches", list);
     store(vm, "replica", json_string(replica));
+}
+
+void kmr_mismatch_reset(struct kmr_vm *vm)
+{
+    start_over(vm, json_array());
 }
 
 static bool is_lost(const json_t *entry)
@@ -150,7 +156,7 @@ static bool is_lost(const json_t *entry)
     return replica && g_str_has_prefix(replica, LOST_PREFIX);
 }
 
-void kmr_mismatch_keep_lost(struct kmr_vm *vm)
+void kmr_mismatch_keep_lost(struct kmr_vm *vm, bool changed)
 {
     json_auto_t *lost = json_array();
     json_t *entry;
@@ -161,11 +167,11 @@ void kmr_mismatch_keep_lost(struct kmr_vm *vm)
             json_array_append(lost, entry);
         }
     }
-    /* The replica keeps its ID, by which the entries name their origin. */
-    if (json_array_size(lost) > 0) {
+    /* Only the replica whose ID an entry names may try to read that sector. */
+    if (json_array_size(lost) > 0 && !changed) {
         store(vm, "mismatches", json_incref(lost));
     } else {
-        kmr_mismatch_reset(vm);
+        start_over(vm, json_incref(lost));
     }
 }
 

@@ -29,8 +29,11 @@ void kmr_mismatch_detach(struct kmr_vm *vm);
 /* Clears the list and renews the replica's ID, because its data is replaced. */
 void kmr_mismatch_reset(struct kmr_vm *vm);
 
-/* Clears the list, except for the lost sectors, because the data stays. */
-void kmr_mismatch_keep_lost(struct kmr_vm *vm);
+/*
+ * Clears the list, except for the lost sectors, because the data stays. Images
+ * that have `changed` may be a copy with zeroes in place of those sectors.
+ */
+void kmr_mismatch_keep_lost(struct kmr_vm *vm, bool changed);
 
 /* Saves the engine's `list`, and adds a reference. A non-array is ignored. */
 void kmr_mismatch_store(struct kmr_vm *vm, json_t *list);

@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "daemon/broadcast.h"
 #include "daemon/qemu_monitor.h"
@@ -89,6 +90,15 @@ static void list_is_dirty_after_a_failed_write(void **state)
     assert_true(kmr_mismatch_is_clean(&vm));
 }
 
+static char *stored_replica_id(void)
+{
+    json_auto_t *file = json_loads(g_datalist_get_data(&context.file_texts,
+                                                       "unit-test.mismatches"),
+                                   0, NULL);
+
+    return g_strdup(json_string_value(json_object_get(file, "replica")));
+}
+
 /* The second entry has the sectors 3 and 4 of its block. */
 static void lost_sectors_are_named_and_outlast_a_forced_boot(void **state)
 {
@@ -110,10 +120,17 @@ static void lost_sectors_are_named_and_outlast_a_forced_boot(void **state)
     assert_int_equal(status.mismatch_bytes, 65536 + 1024);
     assert_string_equal(status.first, "byte 67072 of vdb");
 
-    kmr_mismatch_keep_lost(&vm);
-    kmr_mismatch_status(&vm, &status);
-    assert_int_equal(status.lost_bytes, 1024);
-    assert_int_equal(status.mismatch_bytes, 1024);
+    /* A copy of the images must not pass for the origin of the sectors. */
+    for (int changed = 0; changed <= 1; changed++) {
+        g_autofree char *before = stored_replica_id(), *after = NULL;
+
+        kmr_mismatch_keep_lost(&vm, changed);
+        kmr_mismatch_status(&vm, &status);
+        assert_int_equal(status.lost_bytes, 1024);
+        assert_int_equal(status.mismatch_bytes, 1024);
+        after = stored_replica_id();
+        assert_int_equal(strcmp(before, after) != 0, changed);
+    }
 }
 
 /* Begins again, as if kemarid had read this file at its start. */

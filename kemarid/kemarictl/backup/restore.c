@@ -211,10 +211,12 @@ static int plan_disks(struct kmr_ctl_operation *op,
         if (!is_wanted(restore, disk) || !counterpart(restore->saved, disk)) {
             printf("  %s is NOT %s, and keeps its data\n", target,
                    is_wanted(restore, disk) ? "in the backup" : "selected");
+            restore->partial = true;
             err =
                 replicated ? skip_disk(op, &restore->own, disk, ret_error) : 0;
         } else if (kmr_xml_child(disk, "shareable")) {
             printf("  %s is NOT restored: other VMs may be using it\n", target);
+            restore->partial = true;
         } else if (!(err = kmr_ctl_restore_image_disk(disk, replicated, path,
                                                       &image, ret_error))) {
             printf("  %s replaces %s\n", target,
@@ -417,7 +419,8 @@ int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
         (vm->replicated && (err = check_again(vm, restore, ret_error))) ||
         (replaces_nvram(restore) &&
          (err = kmr_ctl_nvram_replaced(vm, ret_error))) ||
-        (err = kmr_ctl_restore_replicas_select(vm, ret_error))) {
+        (err = kmr_ctl_restore_replicas_select(vm, restore->partial,
+                                               ret_error))) {
         return err;
     }
     return kmr_ctl_vm_resource_set_restoring(vm->name, NULL, ret_error);

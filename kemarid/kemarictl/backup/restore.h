@@ -22,6 +22,7 @@ struct kmr_ctl_restore {
     struct kmr_domxml *dom, *saved; /* the VM's XML, and the backup's */
     GPtrArray *images;              /* of struct kmr_ctl_restore_image */
     struct kmr_ctl_replica own; /* this node's replica, before it is replaced */
+    bool partial;               /* A writable disk keeps its data. */
     GString *named;             /* the preview's lines about other replicas */
 };
 

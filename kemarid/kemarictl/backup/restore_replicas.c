@@ -105,14 +105,16 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
     return 0;
 }
 
-int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, char **ret_error)
+int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial,
+                                    char **ret_error)
 {
     struct kmr_ctl_definition moved = *vm->definition;
 
     if (vm->replicated) {
         printf("%s: selecting this node's replica\n", vm->name);
         return kmr_ctl_client_call(KMR_ARGV("force-boot", vm->name,
-                                            "--accept-data-loss"),
+                                            "--accept-data-loss",
+                                            partial ? NULL : "--restored"),
                                    FORCE_BOOT_TIMEOUT_MS, NULL, ret_error);
     }
     moved.origin = vm->node;

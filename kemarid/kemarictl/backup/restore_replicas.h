@@ -22,7 +22,11 @@ int kmr_ctl_restore_replicas_judge(const struct kmr_ctl_vm *vm,
                                    const struct kmr_ctl_replica *own,
                                    GString *losses, char **ret_error);
 
-/* Lets the stopped VM boot from this node's replica, if it has replicas. */
-int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, char **ret_error);
+/*
+ * Lets the stopped VM boot from this node's replica, if it has replicas. After
+ * a `partial` restore, its lost sectors remain errors.
+ */
+int kmr_ctl_restore_replicas_select(struct kmr_ctl_vm *vm, bool partial,
+                                    char **ret_error);
 
 #endif

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A restore gives up only what it has named, and can always be finished."""
 
+import json
 import re
 import sys
 
@@ -73,6 +74,39 @@ def test_stale_node_does_not_replace_changed_replicas(guest):
     restore("node1", guest.name)
     for node in guest.wait_protected():
         guest.qemu_io(node, "read -P 7 1M 1M", "-rU", disk=1)
+
+
+def test_only_a_complete_restore_clears_lost_sectors(guest):
+    def assert_lost():
+        guest.start()
+        assert_kemarictl(guest.wait_protected()[0],
+                         f"backup {guest.name} {SHARED} --full", 1,
+                         "UNREADABLE")
+        guest.stop()
+        assert_kemarictl("node1", f"backup {guest.name} {SHARED}", 1,
+                         "UNREADABLE")
+
+    guest.deploy()
+    guest.stop()
+    add_disk(guest)
+    guest.start()
+    Backup(guest.wait_protected()[0], guest.name)
+    guest.stop()
+    path = live_path("node1", f"/var/lib/kemari/{guest.name}.mismatches")
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"mismatches": [{
+        "disk": "virtio-disk0", "offset": 32 << 20, "bytes": 65536,
+        "replica": "ffffffff-ffff-ffff-9f51-0c5d0b8f3a11",
+        "sectors": "AQAAAAAAAAAAAAAAAAAAAA=="}]}))
+    faults.systemctl("node1", "restart", "kemarid")
+    change(guest, "node1")
+    guest.kemarictl("node1", "force-boot", "--accept-data-loss")
+    assert_lost()
+    restore("node1", guest.name, "--disk=vdb")
+    guest.stop()
+    assert_lost()
+    restore("node1", guest.name)
+    guest.wait_protected()
+    assert guest.status()["verify"]["lost_bytes"] == 0
 
 
 def test_last_replica_is_kept_after_a_destroy_and_a_loss(guest):
