@@ -32,6 +32,7 @@ struct kmr_nvram_watch {
     uint64_t stamp;              /* of the file */
     uint64_t joins;              /* grows when a node joins */
     bool due;                    /* The other nodes lack the latest state. */
+    bool failed;                 /* The last copy did not succeed. */
     struct kmr_child *child;
     struct kmr_timer timer;
 };
@@ -45,6 +46,7 @@ static void on_published(const struct kmr_child_result *result, void *user)
     bool ok = result->end == KMR_CHILD_EXITED && result->code == 0;
 
     watch->child = NULL;
+    watch->failed = !ok;
     if (!ok) {
         qb_log(LOG_ERR,
                "pair %s: cannot copy the UEFI variables to the other nodes: %s",
@@ -125,7 +127,7 @@ static void forget_file(struct kmr_nvram_watch *watch)
     g_clear_pointer(&watch->poll, kmr_filepoll_free);
     g_clear_pointer(&watch->uuid, g_free);
     g_clear_pointer(&watch->path, g_free);
-    watch->due = false;
+    watch->due = watch->failed = false;
 }
 
 /* Only libvirt's live XML is sure to name the file. */
@@ -190,6 +192,11 @@ void kmr_nvram_watch_update(struct kmr_vm *vm)
     g_clear_pointer(&watch->poll, kmr_filepoll_free);
     watch->due = kmr_inst_is(&record->owner, watch->instance);
     kmr_timer_start(&watch->timer, 0, on_timer, vm);
+}
+
+bool kmr_nvram_watch_is_failing(const struct kmr_vm *vm)
+{
+    return vm->nvram->poll && vm->nvram->failed;
 }
 
 char *kmr_nvram_watch_boot_task(const struct kmr_vm *vm, const char *xml)

@@ -93,6 +93,20 @@ def test_variables_follow_boots_migrations_and_failures():
     wait_boots(wait_running(not_on=last), 4)
 
 
+def test_failing_copy_is_a_warning():
+    create()
+    node = wait_running()
+    other = pair.others(node)[0]
+    wait_copied(other, 1)
+    pair.shell(other, f"rm {COPY}; mkdir {COPY}")
+    pair.shell(node, f"touch {NVRAM}")
+    pair.wait_for_output(other, "kemarictl status", "UEFI variables", 30)
+    pair.assert_kemarictl(other, "status", 1)
+    pair.shell(other, f"rmdir {COPY}")
+    pair.wait_for_output(other, "kemarictl status", "OK:", 30)
+    wait_copied(other, 1)
+
+
 def test_boot_waits_for_the_only_host_that_has_them():
     """Without their copies, the nodes are as Kemari 0.2 has left them."""
     create()

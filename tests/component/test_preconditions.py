@@ -171,6 +171,7 @@ def test_boot_sets_the_quorum_policy(cluster, sets):
        other_key=({"awaits_key": True}, "key-differs"),
        clear_text=({"tls": "no"}, "tls-differs"),
        full=({"state_full": True}, "state-directory-full"),
+       uefi=({"uncopied_nvram": ["vm0"]}, "uefi-not-copied"),
        name=({"names": [{"name": "nas", "resolves": False}]},
              "name-unresolved"))
 def test_status_knows_the_other_nodes(cluster, survey, row):

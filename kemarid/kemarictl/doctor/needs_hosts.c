@@ -119,6 +119,19 @@ void kmr_ctl_needs_hosts_state_space(struct kmr_ctl_facts *facts)
     forbid(facts, ALL_NODES, "state_full", true);
 }
 
+void kmr_ctl_needs_hosts_nvram_copies(struct kmr_ctl_facts *facts)
+{
+    const json_t *survey, *vm;
+    const char *node;
+    size_t i;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        json_array_foreach(json_object_get(survey, "uncopied_nvram"), i, vm) {
+            KMR_CTL_UNMET(facts, .node = node, .vm = json_string_value(vm));
+        }
+    }
+}
+
 void kmr_ctl_needs_hosts_no_lock_manager(struct kmr_ctl_facts *facts)
 {
     forbid(facts, HOSTS, "lock_manager", true);

@@ -300,6 +300,15 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "free some space",
     },
     {
+        .id = "uefi-not-copied",
+        .topic = "storage",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .check = kmr_ctl_needs_hosts_nvram_copies,
+        .cause = "cannot copy the UEFI variables of {vm}, so a boot on another "
+                 "host could get old ones",
+        .action = "see why with: journalctl -u kemarid -g UEFI",
+    },
+    {
         .id = "lock-manager",
         .topic = "libvirt",
         .severity = KMR_CTL_PRECONDITION_ADVICE,
