@@ -336,8 +336,11 @@ static json_t *verify_json(struct kmr_vm *vm)
             continue;
         }
         verified_s = MAX(verified_s, report->verify.verified_s);
+        /* Release 0.2 reports a lost sector as a whole block that differs. */
         if (kmr_record_is_current(&view.best->record, node) &&
-            report->verify.mismatch_bytes > status.mismatch_bytes) {
+            (report->verify.lost_bytes != status.lost_bytes
+                 ? report->verify.lost_bytes > status.lost_bytes
+                 : report->verify.mismatch_bytes > status.mismatch_bytes)) {
             status = report->verify;
         }
     }
