@@ -3,7 +3,7 @@
 #define KMR_MCE_REPORT_H
 
 /*
- * Sends verdicts to kemarid (docs/develop/internal-interfaces.md). A verdict
+ * Sends verdicts to kemarid (mce-monitor/README.md). A verdict
  * stays queued until kemarid has replied, so it survives a restart of kemarid.
  *
  * A verdict is the action recommended after a hardware error (policy.h). Each

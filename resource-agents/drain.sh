@@ -3,7 +3,7 @@
 #
 # This part of ocf:kemari:vm runs a demote or a stop under Pacemaker. It uses the
 # agent's functions and variables. kemarictl's verdict says whether the guest
-# ends, leaves or stays; see docs/design/pacemaker.md.
+# ends, leaves or stays; see docs/design/failover.md.
 #
 # A resync can take hours. An action must not wait that long, because Pacemaker
 # recovers nothing else meanwhile. So the action fails with on-fail=block, and

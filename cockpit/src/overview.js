@@ -103,7 +103,7 @@ function subscribe(notify) {
     return () => listeners.delete(notify);
 }
 
-// Returns the overview of docs/reference/json.md, or null while the page loads.
+// Returns the overview of docs/interfaces.md, or null while the page loads.
 export function useOverview() {
     return useSyncExternalStore(subscribe, () => current);
 }

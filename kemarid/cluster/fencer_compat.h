@@ -7,7 +7,7 @@
  * notifications, but its public headers no longer name them.
  *
  * Subscribing to an unknown name fails silently, so configure refuses untested
- * versions of Pacemaker. docs/design/node-fencing.md explains why kemarid uses
+ * versions of Pacemaker. docs/develop/pitfalls.md explains why kemarid uses
  * this interface.
  */
 #include <crm/stonith-ng.h>

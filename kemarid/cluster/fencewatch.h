@@ -15,7 +15,7 @@
  * fencing unless fabric devices alone could have fenced the target
  * (fence_devices.h). An administrator's confirmation always counts.
  * fence_kemari counts as power fencing: it succeeds only after the target's
- * QEMUs are dead and the node is gone (docs/design/node-fencing.md).
+ * QEMUs are dead and the node is gone (docs/design/ownership.md).
  *
  * Rules R3 and R4 need to know which boot of a node was fenced, but the fencer
  * knows only names and wall-clock times. So core/group.c records the node's

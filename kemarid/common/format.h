@@ -3,7 +3,7 @@
 #define KMR_COMMON_FORMAT_H
 
 /*
- * The version check of stored data; docs/reference/stability.md lists the
+ * The version check of stored data; docs/interfaces.md lists the
  * formats. Data without a version has the first one. Data with an unknown
  * version must be neither used, nor overwritten, nor treated as absent.
  *

@@ -7,7 +7,7 @@
  *
  * The defaults for a DIMM and a channel follow mcelog (10 per DIMM, 100 per
  * socket). Those for a page and a bank follow rasdaemon (50 per page, 18 per
- * CPU). All four are per 24 hours. docs/design/hardware-health.md gives the
+ * CPU). All four are per 24 hours. mce-monitor/README.md gives the
  * reasons for the other defaults.
  *
  * kemari-mced is the daemon that counts this node's hardware errors. As a

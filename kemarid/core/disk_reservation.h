@@ -3,7 +3,7 @@
 #define KMR_CORE_DISK_RESERVATION_H
 
 /*
- * Storage fencing during a takeover; see docs/design/storage-fencing.md.
+ * Storage fencing during a takeover; see docs/design/ownership.md.
  *
  * owner_reconcile.c calls this when the cluster has made the local standby the
  * VM's owner (the phase CLAIMED). Before the guest resumes, the shared disks

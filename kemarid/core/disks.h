@@ -8,7 +8,7 @@
  * (ownership_record.h) says which replicas are current, so that the VM may boot
  * from them. An "instance" is one QEMU process, and the "store" is the helper
  * that keeps a replica's metadata (replica.h). See
- * docs/design/replicated-disks.md.
+ * docs/design/disks.md.
  */
 
 #include "core/engine.h"

@@ -4,7 +4,7 @@
 
 /*
  * The states and roles of the engine, which is the checkpointing code in QEMU.
- * The texts are the values in QMP; docs/reference/qmp.md explains each.
+ * The texts are the values in QMP; the QAPI schema explains each.
  *
  * A primary goes through PREPARING, SYNCING and IN_SYNC to PROTECTED. It is
  * HOLDING the guest's output when it has lost its standby. A standby is

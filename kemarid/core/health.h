@@ -15,7 +15,7 @@
  * A move is normally a handover, which keeps the guest's present state. If its
  * memory may be damaged, a takeover resumes the last checkpoint instead.
  *
- * All times are monotonic. See docs/design/hardware-health.md.
+ * All times are monotonic. See docs/design/failover.md.
  */
 
 #include <stdbool.h>

@@ -4,7 +4,7 @@
 
 /*
  * The action that kemari-mced recommends to kemarid after a hardware error. See
- * docs/design/hardware-health.md.
+ * docs/design/failover.md.
  */
 
 #include "core/text.h"

@@ -4,7 +4,7 @@
 
 /*
  * Decides how long a node keeps a guest's memory after its QEMU has ended
- * (docs/design/kept-memory.md). The engine itself finds out what that memory
+ * (docs/design/checkpoints.md). The engine itself finds out what that memory
  * holds, so no safety rule depends on these decisions.
  */
 

@@ -3,7 +3,7 @@
 #define KMR_CORE_MIGRATION_H
 
 /*
- * The ways in which a non-promotable VM migrates (docs/operate/migration.md),
+ * The ways in which a non-promotable VM migrates (docs/experimental.md),
  * and the state of a post-copy migration. postcopy.h has the rules.
  */
 

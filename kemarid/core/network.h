@@ -11,7 +11,7 @@
  * network. Each node reports the results in its STATUS message (wire.h). From
  * the two reports, any node can tell whether the guest may move to the standby.
  *
- * No safety rule depends on the result. See docs/design/network.md.
+ * No safety rule depends on the result. See docs/design/failover.md.
  */
 
 #include <stdbool.h>

@@ -4,7 +4,7 @@
 
 /*
  * The identity of a replica, and the rule that decides the direction of a
- * resync (R9; docs/design/replicas.md). A replica is one node's set of a VM's
+ * resync (R9; docs/design/disks.md). A replica is one node's set of a VM's
  * writable disks, their backing images and its UEFI variables.
  *
  * A resync overwrites a new standby's replica (the target) with the primary's

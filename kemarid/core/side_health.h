@@ -13,7 +13,7 @@
  * - A side that stalls the guest is given up, if the other one is healthy.
  *
  * Like all timeouts, these only decide when a node makes a claim. See
- * docs/design/kemarid.md.
+ * docs/design/failover.md.
  */
 
 #include "core/step.h"

@@ -12,7 +12,7 @@
 #include "core/ownership_record.h"
 #include "core/text.h"
 
-/* The engine's states of the feed. docs/reference/qmp.md explains them. */
+/* The engine's states of the feed. the QAPI schema explains them. */
 #define KMR_FEED_STATES(X)          \
     X(NONE, "none")                 \
     X(CONNECTING, "connecting")     \

@@ -2,7 +2,7 @@
 #ifndef KMR_CORE_TRANSPORT_H
 #define KMR_CORE_TRANSPORT_H
 
-/* What carries a replication stream. See docs/install/rdma.md. */
+/* What carries a replication stream. See docs/experimental.md. */
 
 #include <stdbool.h>
 #include <stdint.h>

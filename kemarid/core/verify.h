@@ -4,7 +4,7 @@
 
 /*
  * The requests and results of an online verification, which compares a VM's two
- * replicas. The kemarids exchange them; see docs/operate/verify.md.
+ * replicas. The kemarids exchange them; see docs/recovery.md.
  *
  * A replica is one node's copy of the VM's disks. The QEMU that runs the guest,
  * the primary, does the comparison, and a "mismatch" is a block that differs.

@@ -5,7 +5,7 @@
 /*
  * This module passes the file VM.bitmap to each QEMU that opens the replica.
  * QEMU marks in it what it writes, so that a resync after a crash can skip the
- * rest. See docs/design/replicated-disks.md.
+ * rest. See docs/design/disks.md.
  */
 
 #include "daemon/vm.h"

@@ -3,7 +3,7 @@
  * This file authorizes and routes the requests of local clients: kemarictl, the
  * agents that call it, and kemari-mced. A request is an argument vector, and a
  * reply has an exit status, an output and an error text. See
- * docs/develop/internal-interfaces.md.
+ * kemarid/README.md.
  */
 #include "daemon/client_request.h"
 

@@ -2,7 +2,7 @@
 #ifndef KMR_DAEMON_DBUS_POLICY_H
 #define KMR_DAEMON_DBUS_POLICY_H
 
-/* This module maintains the policy for libvirt-dbus (docs/design/guard.md). */
+/* Maintains the policy for libvirt-dbus (docs/design/operations.md). */
 
 #include "daemon/context.h"
 

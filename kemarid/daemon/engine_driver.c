@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * This file translates each command of a VM's state machine into one or more
- * QMP commands for the checkpoint engine (docs/reference/qmp.md), and the
+ * QMP commands for the checkpoint engine (the QAPI schema), and the
  * replies into events. It also polls the engine for statistics, and for state
  * changes whose QMP event was lost.
  *

@@ -4,7 +4,7 @@
  * sends "hello" with the state of its error sources, and then a "report" for
  * each verdict. This file validates both, finds the affected guests, and
  * updates the node's health (host_health.h). The protocol is in
- * docs/develop/internal-interfaces.md.
+ * mce-monitor/README.md.
  *
  * A verdict is the action that kemari-mced recommends, from a mere note to
  * moving all guests away (core/health_verdict.h). Its scope is the node, a

@@ -5,7 +5,7 @@
 /*
  * This module tracks the hardware health of all nodes, and moves guests away
  * from this node when it is about to fail. hardware_report.h supplies the
- * input. See docs/design/hardware-health.md.
+ * input. See docs/design/failover.md.
  */
 
 #include <stdbool.h>

@@ -4,7 +4,7 @@
 
 /*
  * This module manages the metadata of this node's replica of a VM's disks.
- * See docs/design/replicas.md.
+ * See docs/design/disks.md.
  *
  * A replica is one node's copy of the disks, and its metadata tells which
  * version of the data it holds (core/replica.h). The VM's state machine, the

@@ -4,7 +4,7 @@
 
 /*
  * This module keeps a guest's memory after its local QEMU has ended, and passes
- * it to the next standby (docs/design/kept-memory.md). Each failure only leads
+ * it to the next standby (docs/design/checkpoints.md). Each failure only leads
  * to a full copy, and to an event that says why.
  */
 

@@ -4,7 +4,7 @@
 
 /*
  * This module checks that both nodes of a pair can reach the guest's networks.
- * See docs/design/network.md.
+ * See docs/design/failover.md.
  */
 
 #include <libxml/tree.h>

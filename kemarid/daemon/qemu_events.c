@@ -2,7 +2,7 @@
 /*
  * This file routes the asynchronous QMP events of a VM's local QEMU to the
  * modules that act on them. The KEMARI_* events come from the checkpoint engine
- * (docs/reference/qmp.md), and the others from stock QEMU.
+ * (the QAPI schema), and the others from stock QEMU.
  */
 #include "daemon/qemu_events.h"
 

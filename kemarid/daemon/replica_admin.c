@@ -4,7 +4,7 @@
  * It keeps the replica until the operator decides, as DRBD does after a split
  * brain. This file describes the replicas and the possible choices, and
  * implements `kemarictl force-boot` and `kemarictl discard`. See
- * docs/design/replicas.md.
+ * docs/design/disks.md.
  *
  * A replica is one node's copy of a VM's disks. The cluster's ownership record
  * (core/ownership_record.h) names the current ones, and the version of their

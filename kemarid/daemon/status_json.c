@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * This file formats the status of the VMs and the event log as JSON, for
- * kemarictl. The keys are a public interface (docs/reference/json.md).
+ * kemarictl. The keys are a public interface (docs/interfaces.md).
  *
  * A "pair" is a VM with its primary and standby QEMU. Its values come from a
  * view (status.h), which merges the reports of all nodes; `best` is the report

@@ -4,7 +4,7 @@
 
 /*
  * This module formats the replies to `kemarictl status` and `kemarictl events`.
- * The keys are documented in docs/reference/json.md.
+ * The keys are documented in docs/interfaces.md.
  */
 
 #include "daemon/context.h"

@@ -4,7 +4,7 @@
 
 /*
  * This module does the storage fencing for disks=reserved. See
- * docs/design/storage-fencing.md.
+ * docs/design/ownership.md.
  */
 
 #include "daemon/vm.h"

@@ -5,7 +5,7 @@
 /*
  * The device table, which classifies every QEMU device type by whether a
  * protected VM may contain it. The entries are in devices.table and are
- * compiled in, so these functions do no I/O. See docs/reference/devices.md.
+ * compiled in, so these functions do no I/O. See docs/limits.md.
  *
  * A protected VM is replicated to a standby QEMU by checkpoints, so a device is
  * safe only if they capture its state. `kemarictl check` applies the table to a

@@ -5,7 +5,7 @@
 /*
  * Sets the host's side of a domain's devices to what protection needs. The
  * guest sees none of these changes, so the user is not asked to make them.
- * docs/reference/devices.md lists them.
+ * docs/limits.md lists them.
  */
 
 #include <stdbool.h>
@@ -27,7 +27,7 @@ void kmr_domxml_backends_fit_displays(xmlNode *root);
 
 /*
  * Finds a setting that works only if libvirt itself resumes or migrates the
- * guest (docs/design/network.md). `node` is an <interface>, a <network>, or
+ * guest (kemarid/README.md). `node` is an <interface>, a <network>, or
  * <devices>, or NULL. Returns the setting's name as a static string, or NULL.
  */
 const char *kmr_domxml_backends_unsupported_nic(const xmlNode *node);

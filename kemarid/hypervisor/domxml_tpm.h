@@ -3,7 +3,7 @@
 #define KMR_HYPERVISOR_DOMXML_TPM_H
 
 /*
- * Gives a domain with a TPM its TPM state image; see docs/design/tpm.md.
+ * Gives a domain with a TPM its state image; see docs/design/checkpoints.md.
  *
  * The image is the <disk> with the target KMR_DOMXML_TPM_TARGET, so it is
  * replicated, fenced and backed up like any other. QEMU attaches it to the

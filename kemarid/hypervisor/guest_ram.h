@@ -11,7 +11,7 @@
 
 /*
  * Returns a descriptor for the RAM of the QEMU `proc`, or -errno. -ENOENT means
- * that QEMU does not keep its memory (docs/design/kept-memory.md), and -ESRCH
+ * that QEMU does not keep its memory (docs/design/checkpoints.md), and -ESRCH
  * that it has exited.
  */
 int kmr_guest_ram_open(const struct kmr_proc *proc);

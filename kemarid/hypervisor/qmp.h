@@ -4,7 +4,7 @@
 
 /*
  * Builds and parses the QMP messages of QEMU and its Kemari engine
- * (docs/reference/qmp.md). qmp_client.h does the I/O.
+ * (the QAPI schema). qmp_client.h does the I/O.
  *
  * Parsers take an event's "data" object, or a command's complete reply. They
  * return 0, or -EBADMSG for a missing or mistyped member, an unknown state, a

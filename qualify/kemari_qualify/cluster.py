@@ -43,7 +43,7 @@ def poll(timeout_s=TIMEOUT_S):
 
 
 def request(*words):
-    """Returns kemarid's reply; see docs/develop/internal-interfaces.md."""
+    """Returns kemarid's reply; see kemarid/README.md."""
     return json.loads(run("kemarictl", "request", text=json.dumps(words))
                       or "null")
 

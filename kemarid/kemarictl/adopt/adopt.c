@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Moves a domain of this node's libvirt into the cluster, as adopt_plan.c has
- * planned; see docs/design/adoption.md. All that can fail harmlessly comes
+ * planned; see docs/design/operations.md. All that can fail harmlessly comes
  * first. Then the guest leaves its QEMU, by a live migration, a save or a
  * shutdown, and Pacemaker promotes the resource. After a failure, release.c
  * gives the guest back.

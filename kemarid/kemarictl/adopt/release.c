@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Gives a VM back to plain libvirt on this node; see docs/design/adoption.md.
+ * Gives a VM back to plain libvirt on this node; see docs/design/operations.md.
  * The guest first leaves kemarid's QEMU, by a save or a shutdown. The second
  * half, which starts it in libvirt, also undoes a failed adoption.
  */

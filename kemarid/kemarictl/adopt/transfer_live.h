@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_ADOPT_TRANSFER_LIVE_H
 
 /*
- * Saves a guest by a live migration; see docs/design/adoption.md. The result is
+ * Saves a guest by a live migration (docs/design/operations.md). The result is
  * a split state: its file lacks the RAM (ram_stream.h), which the new QEMU maps
  * without a copy.
  *

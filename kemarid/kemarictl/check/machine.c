@@ -178,7 +178,7 @@ static bool may_have_feature(const xmlNode *cpu, const char *name)
     return is_passthrough(cpu) || kmr_xml_prop_is(cpu, "mode", "host-model");
 }
 
-/* Names the state that no checkpoint has: see docs/design/cpu-state.md. */
+/* Names the state that no checkpoint has: see docs/design/checkpoints.md. */
 static void check_cpu_state(struct kmr_check *check)
 {
     const xmlNode *cpu = kmr_xml_child(check->root, "cpu");

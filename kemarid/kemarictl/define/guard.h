@@ -4,7 +4,7 @@
 
 /*
  * Keeps libvirt's other clients from starting a second copy of a VM, or another
- * domain on its disks. See docs/design/guard.md. The functions block.
+ * domain on its disks. See docs/design/operations.md. The functions block.
  */
 
 #include <stdbool.h>

@@ -6,7 +6,7 @@
  * Detects whether the disk images of a replica were modified or replaced while
  * Kemari was not using them, for example by restoring a backup. To that end,
  * each image has a stamp: a hash of its file attributes, or of sample blocks
- * for a block device. See docs/design/replicas.md.
+ * for a block device. See docs/design/disks.md.
  *
  * A list of images is a JSON object. `recorded` is the list in the replica's
  * metadata, and `found` is the list from the current domain XML. The keys are

@@ -2,7 +2,7 @@
 /*
  * Checks this node's networks for `kemarictl doctor`: the path MTU to the other
  * nodes, the bonds on those paths, the guests' bridges, and the results of
- * kemarid's probes of the guests' networks (docs/design/network.md).
+ * kemarid's probes of the guests' networks (docs/design/failover.md).
  *
  * The probes are frames between the bridges of the node that runs a guest and
  * of its standby's node. They show whether clients would still reach the guest

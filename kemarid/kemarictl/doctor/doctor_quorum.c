@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Describes the arrangements of docs/install/two-hosts.md and planning.md. */
+/* Describes the arrangements of docs/two-hosts.md and install.md. */
 #include "kemarictl/doctor/doctor_quorum.h"
 
 #include "cluster/cmap.h"

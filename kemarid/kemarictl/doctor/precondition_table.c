@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Lists what protection needs. docs/reference/preconditions.md has each row. */
+/* Lists what protection needs. docs/preconditions.md has each row. */
 #include "kemarictl/doctor/precondition_table.h"
 
 #include "kemarictl/doctor/needs_cluster.h"

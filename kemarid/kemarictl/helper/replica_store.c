@@ -6,7 +6,7 @@
  *
  * kemarid runs this command as a child process, because disks can hang. It
  * executes one struct kmr_store_request; all decisions are made in core/. The
- * formats are in docs/develop/internal-interfaces.md.
+ * formats are in kemarid/README.md.
  *
  * A stamp is a hash of one image's file attributes, which reveals changes made
  * outside Kemari. A fingerprint is a hash of all stamps and of the replica's

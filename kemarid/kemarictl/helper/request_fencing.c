@@ -2,7 +2,7 @@
 /*
  * Asks the fencer for what Pacemaker's scheduler would ask, if it did not have
  * to wait for a pending action, or for the timeout of a stop that cannot end.
- * See docs/design/pacemaker.md.
+ * See docs/design/failover.md.
  */
 #include <stdio.h>
 

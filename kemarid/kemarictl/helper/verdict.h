@@ -10,7 +10,7 @@
  *   "leave"                     It is handed over, as soon as that is possible.
  *   "stay"                      It keeps running here, and so does a standby.
  *
- * The arguments are in docs/develop/internal-interfaces.md.
+ * The arguments are in kemarid/README.md.
  */
 
 /*

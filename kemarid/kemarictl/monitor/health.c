@@ -2,7 +2,7 @@
 /*
  * Prints what kemari-mced has reported about each node: its color (green,
  * yellow or red), its sources of hardware errors, and its recent verdicts. See
- * docs/design/hardware-health.md.
+ * docs/design/failover.md.
  *
  * kemari-mced is the daemon that monitors a node's hardware. A verdict is the
  * action that it recommends after an error, such as moving the guests away.

@@ -7,7 +7,7 @@
 #include <jansson.h>
 
 /*
- * Returns a new overview (docs/reference/json.md). A failure is reported in its
+ * Returns a new overview (docs/interfaces.md). A failure is reported in its
  * member `problem`. This needs root, and can block for several seconds.
  */
 json_t *kmr_ctl_overview_collect(void);

@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_UTIL_JSON_H
 
 /*
- * Accessors for the JSON replies of kemarid (docs/reference/json.md). They
+ * Accessors for the JSON replies of kemarid (docs/interfaces.md). They
  * accept a NULL `object`, and treat a member of the wrong type as absent.
  */
 

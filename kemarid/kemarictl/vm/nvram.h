@@ -4,7 +4,7 @@
 
 /*
  * Lets the UEFI variables of a VM with shared or reserved disks follow it from
- * host to host; see docs/design/uefi.md. The functions block, and follow
+ * host to host; see docs/design/disks.md. The functions block, and follow
  * util/error.h.
  */
 

@@ -4,7 +4,7 @@
 
 /*
  * Interprets kemarid's reply to `status`. A pair is the entry for one VM in
- * that reply (docs/reference/json.md). All functions accept a NULL pair, and
+ * that reply (docs/interfaces.md). All functions accept a NULL pair, and
  * return pointers that the reply owns.
  *
  * A pair is named for the VM's two QEMUs: the primary runs the guest, and the

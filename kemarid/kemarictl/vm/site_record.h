@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_VM_SITE_RECORD_H
 
 /*
- * A site's record of a VM that two clusters share; see docs/design/sites.md.
+ * A site's record of a VM that two clusters share (docs/design/operations.md).
  *
  * The record directs root's timer, so it has a resource template of its own,
  * for the same reasons as a definition (definition.c). A site also publishes it
@@ -49,7 +49,7 @@ const char *kmr_ctl_site_record_role(const struct kmr_ctl_site *site);
 /* Returns true if the role lets the VM run. */
 bool kmr_ctl_site_record_is_primary(const struct kmr_ctl_site *site);
 
-/* Gets all records as a new array (docs/reference/json.md). */
+/* Gets all records as a new array (docs/interfaces.md). */
 int kmr_ctl_site_record_list(json_t **ret_records, char **ret_error);
 
 /* Returns that array, or NULL, from a cache that lasts 30 s and owns it. */

@@ -5,7 +5,7 @@
 /*
  * A transfer moves a VM between plain libvirt and the cluster, on one node:
  * `kemarictl adopt` in one direction, and `release` in the other. See
- * docs/design/adoption.md.
+ * docs/design/operations.md.
  *
  * Two things outlast a command that is killed. The file VM.transfer has what is
  * needed to finish or undo the transfer. A location constraint, the pin, keeps

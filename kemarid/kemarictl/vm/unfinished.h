@@ -51,7 +51,7 @@ int kmr_ctl_unfinished_get(const char *vm, struct kmr_ctl_unfinished *ret_found,
                            char **ret_error);
 
 /*
- * Returns those of all VMs (docs/reference/json.md), or NULL if Pacemaker does
+ * Returns those of all VMs (docs/interfaces.md), or NULL if Pacemaker does
  * not answer. A cache owns the array until the next call, and lasts 5 s.
  */
 json_t *kmr_ctl_unfinished_cached(void);

@@ -5,7 +5,7 @@
 /*
  * Takes a VM from its VirtualDomain resource, and gives it back. Neither the
  * guest nor the resources that depend on it stop: during the transfer, a Dummy
- * resource has the VM's constraints. See docs/design/adoption.md.
+ * resource has the VM's constraints. See docs/design/operations.md.
  *
  * The functions block, follow error.h, and may be repeated. They do nothing for
  * a VM that has never had such a resource.

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-# This is the procedure of docs/operate/upgrade.md.
+# This is the procedure of docs/maintenance.md.
 ---
 - name: Check the nodes
   ansible.builtin.import_tasks: inspect.yml
