@@ -481,13 +481,14 @@ static void add_from_pacemaker(json_t *reply)
 static int request_status(const struct kmr_ctl_args *args,
                           kmr_ctl_client_printer print_text)
 {
-    return kmr_ctl_client_request_amended(args, KMR_CTL_CLIENT_TIMEOUT_MS,
-                                          kmr_ctl_command_flag(args, "--full")
-                                              ? add_from_pacemaker
-                                          : args->format == KMR_CTL_TEXT
-                                              ? add_critical_nodes
-                                              : NULL,
-                                          print_text);
+    return kmr_ctl_client_request_amended(
+        args, KMR_CTL_CLIENT_TIMEOUT_MS,
+        kmr_ctl_command_flag(args, "--full") ||
+                kmr_ctl_command_flag(args, "--backups")
+            ? add_from_pacemaker
+        : args->format == KMR_CTL_TEXT ? add_critical_nodes
+                                       : NULL,
+        print_text);
 }
 
 /* kemarid answers "no such VM" until Pacemaker has told it of the VM. */
@@ -563,6 +564,7 @@ static const struct kmr_ctl_option status_options[] = {
     { "--all", NULL, "Include VMs whose resource was deleted", false },
     { "--full", NULL, "Add risks, backups, sites, operations to JSON or XML",
       false },
+    { "--backups", NULL, NULL, false },
     { 0 },
 };
 
