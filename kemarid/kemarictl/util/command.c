@@ -79,7 +79,10 @@ static void print_command_help(const struct kmr_ctl_command *command)
     for (unsigned i = 0; (o = option_at(command, i)); i++) {
         g_autofree char *synopsis = g_strjoin("=", o->name, o->value, NULL);
 
-        printf("%s  %-22s %s\n", i ? "" : "\nOptions:\n", synopsis, o->help);
+        if (o->help) {
+            printf("%s  %-22s %s\n", i ? "" : "\nOptions:\n", synopsis,
+                   o->help);
+        }
     }
 }
 

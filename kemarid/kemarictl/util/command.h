@@ -27,8 +27,8 @@ enum kmr_ctl_format { KMR_CTL_TEXT, KMR_CTL_JSON, KMR_CTL_XML };
 struct kmr_ctl_option {
     const char *name;  /* for example "--all" */
     const char *value; /* placeholder of its value; NULL for a flag */
-    const char *help;
-    bool forward; /* whether it is passed on to kemarid */
+    const char *help;  /* NULL for a hidden alias */
+    bool forward;      /* whether it is passed on to kemarid */
 };
 
 /* A parsed command line. Its strings last as long as the command runs. */

@@ -125,7 +125,7 @@ def test_scattered_changes_of_a_large_disk(guest):
     scatter(2, 64)
     began = int(time.time())
     assert back_up(guest, "node1", "inc").compared_mib == 11
-    status = pair.kemarictl("node3", "status", guest.name, "--full")
+    status = pair.kemarictl("node3", "status", guest.name, "--backups")
     assert began <= status["pairs"][0]["last_backup"] <= time.time()
 
 

@@ -73,7 +73,7 @@ def copy_time(site):
     """Returns the time of the copy, on which metrics and status must agree."""
     metric = re.search(r"site_copy_timestamp_seconds\{.*\} (\d+)",
                        site.pair.on("node3", "kemarictl", "metrics"))
-    record, = site.pair.kemarictl("node3", "status", "--full")["sites"]
+    record, = site.pair.kemarictl("node3", "status", "--backups")["sites"]
     assert record["copied"] == int(metric[1])
     age = r"\d+ min ago" if record["copied"] else "NONE"
     assert re.search(f"last copy between the sites: {age}",

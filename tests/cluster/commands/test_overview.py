@@ -43,7 +43,7 @@ def test_healthy_cluster(vm):
     assert "boot" in [incident["kind"] for incident in now["incidents"]]
     assert_kemarictl(vm.third, "overview", 0, "1 VM would lose the standby")
     for command in ("health", "events", "doctor", "doctor --here",
-                    "fence --list", "status --full"):
+                    "fence --list", "status --backups"):
         words = command.split()
         assert schema.parse(words[0], cluster.in_node(
             vm.third, "kemarictl", *words, "--output-as=json").stdout)
