@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Implements `kemarictl define`, `edit`, `dumpxml` and `undefine`. Each changes
- * the CIB in one step at most, so it may be killed at any time.
+ * a definition in one step at most, so it may be killed at any time.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -21,6 +21,7 @@
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/virtual_domain.h"
@@ -375,7 +376,12 @@ static int store(struct kmr_ctl_operation *op, char **ret_error)
     struct request *request = op->state;
     int err = 0;
 
-    if (request->new &&
+    /* The next boot may follow a failure, without `kemarictl start`. */
+    if (request->new && op->vm.has_resource) {
+        err = kmr_ctl_boot_time_prepare(op->vm.name, request->new->xml,
+                                        ret_error);
+    }
+    if (request->new && !err &&
         !(err = kmr_ctl_definition_set(request->new, ret_error))) {
         print_next_step(request->new, &op->vm.resource);
     }

@@ -15,15 +15,12 @@
 #define MARGIN_S 60u        /* for the claim, and for the images' inspection */
 #define TIMEOUT_MAX_S 3600u /* The agent accepts no more. */
 
-static uint32_t defined_mib(const char *vm)
+static uint32_t memory_mib(const char *vm, const char *xml)
 {
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     struct kmr_domxml *dom = NULL;
     uint64_t bytes = 0;
 
-    if (kmr_ctl_definition_get(vm, &definition, NULL) == 0 &&
-        kmr_domxml_read_text(definition->xml, strlen(definition->xml), vm, &dom,
-                             NULL) == 0) {
+    if (xml && kmr_domxml_read_text(xml, strlen(xml), vm, &dom, NULL) == 0) {
         bytes = kmr_domxml_memory_bytes(dom);
     }
     kmr_domxml_free(dom);
@@ -72,10 +69,10 @@ static int raise_timeout(const char *vm, unsigned timeout_s, char **ret_error)
     return kmr_ctl_cib_commit(&cib, ret_error);
 }
 
-int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
-                            char **ret_error)
+static int allow(const char *vm, const char *xml, bool restores,
+                 uint32_t *ret_ms, char **ret_error)
 {
-    uint32_t mib = defined_mib(vm);
+    uint32_t mib = memory_mib(vm, xml);
     uint32_t boot_ms =
         kmr_config_for_vm(kmr_ctl_settings(), vm, mib).timeouts.qemu_start_ms +
         (restores ? kmr_saved_state_load_ms(mib) : 0);
@@ -87,4 +84,19 @@ int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
     return boot_ms / 1000 > kmr_ctl_settings_start_ms(vm) / 1000
                ? raise_timeout(vm, timeout_s, ret_error)
                : 0;
+}
+
+int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
+                            char **ret_error)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+
+    kmr_ctl_definition_get(vm, &definition, NULL);
+    return allow(vm, definition ? definition->xml : NULL, restores, ret_ms,
+                 ret_error);
+}
+
+int kmr_ctl_boot_time_prepare(const char *vm, const char *xml, char **ret_error)
+{
+    return allow(vm, xml, false, NULL, ret_error);
 }

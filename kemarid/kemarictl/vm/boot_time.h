@@ -18,4 +18,8 @@
 int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
                             char **ret_error);
 
+/* Does that for the domain `xml`, before it becomes the VM's definition. */
+int kmr_ctl_boot_time_prepare(const char *vm, const char *xml,
+                              char **ret_error);
+
 #endif
