@@ -110,7 +110,7 @@ kemarictl_SOURCES = \
 	%D%/operate/device_change.c %D%/operate/device_change.h \
 	%D%/operate/drain.c \
 	%D%/operate/force_quorum.c \
-	%D%/operate/grow.c \
+	%D%/operate/grow.c %D%/operate/grow.h \
 	%D%/operate/handover.c \
 	%D%/operate/hotplug.c \
 	%D%/operate/move_disk.c %D%/operate/move_disk.h \

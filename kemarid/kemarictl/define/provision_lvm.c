@@ -113,22 +113,26 @@ static int create(const struct kmr_ctl_provision_lvm *disk, char **ret_text)
     return 1;
 }
 
-/* Another node extends its volume when it gets the standby (image_size.h). */
+/*
+ * Another node extends its volume when it gets the standby (image_size.h). That
+ * can be months later, so it reserves the space.
+ */
 static int extend(const struct kmr_ctl_provision_lvm *disk,
                   const struct kmr_ctl_lvm_volume *volume, char **ret_error)
 {
     uint64_t bytes = wanted(disk, "bytes");
-    int err;
+    bool grows = volume->bytes < bytes;
+    uint64_t room = grows && !volume->pool[0] ? bytes - volume->bytes : 0;
+    uint64_t reserved = room ? kmr_ctl_lvm_reserved(volume) : 0;
+    int err =
+        grows ? claim(disk, volume, room - MIN(room, reserved), ret_error) : 0;
 
-    if (volume->bytes >= bytes) {
-        return 0;
+    if (!err && disk->apply) {
+        err = grows && disk->is_source
+                  ? kmr_ctl_lvm_extend(disk->path, bytes, ret_error)
+                  : kmr_ctl_lvm_reserve(volume, room, ret_error);
     }
-    err = claim(disk, volume, volume->pool[0] ? 0 : bytes - volume->bytes,
-                ret_error);
-    if (!err && disk->apply && disk->is_source) {
-        err = kmr_ctl_lvm_extend(disk->path, bytes, ret_error);
-    }
-    return err ? err : 1;
+    return err ? err : grows;
 }
 
 int kmr_ctl_provision_lvm(const struct kmr_ctl_provision_lvm *disk,

@@ -19,6 +19,7 @@
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define BLANK_MARK "%016" PRIx64 ".blank"
 #define DRAFT_SUFFIX ".kemari-new"
+#define RESERVATION "/dev/%s/%s.kemari-grow"
 
 /*
  * kemarid's unit forbids its children to write to devices and to /etc/lvm.
@@ -246,9 +247,45 @@ int kmr_ctl_lvm_create(const struct kmr_ctl_lvm_volume *volume,
                ret_error);
 }
 
+uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume)
+{
+    g_autofree char *path =
+        g_strdup_printf(RESERVATION, volume->group, volume->name);
+    struct kmr_ctl_lvm_volume reservation = { 0 };
+
+    kmr_ctl_lvm_find(path, &reservation, NULL);
+    return reservation.bytes;
+}
+
+int kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume, uint64_t bytes,
+                        char **ret_error)
+{
+    g_autofree char *path =
+        g_strdup_printf(RESERVATION, volume->group, volume->name);
+    g_autofree char *size = g_strdup_printf("%" PRIu64 "b", bytes);
+    uint64_t reserved = kmr_ctl_lvm_reserved(volume);
+    int err = 0;
+
+    if (reserved != bytes && reserved > 0) {
+        err = lvm(KMR_ARGV("lvremove", "--yes", path), NULL, ret_error);
+    }
+    if (reserved != bytes && bytes > 0 && !err) {
+        err = lvm(KMR_ARGV("lvcreate", "--yes", "--activate=n", "--zero=n",
+                           "--setactivationskip=y", "--size", size, "--name",
+                           strrchr(path, '/') + 1, volume->group),
+                  NULL, ret_error);
+    }
+    return err;
+}
+
 int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error)
 {
     g_autofree char *size = g_strdup_printf("%" PRIu64 "b", bytes);
+    struct kmr_ctl_lvm_volume volume;
 
+    /* If this fails, the group may still have enough other space. */
+    if (kmr_ctl_lvm_find(path, &volume, NULL) == 0) {
+        kmr_ctl_lvm_reserve(&volume, 0, NULL);
+    }
     return lvm(KMR_ARGV("lvextend", "--size", size, path), NULL, ret_error);
 }

@@ -62,7 +62,18 @@ bool kmr_ctl_lvm_is_blank(uint64_t stamp);
 /* Removes the mark, if any, before QEMU writes. Returns 0 or -errno. */
 int kmr_ctl_lvm_clear_blank(uint64_t stamp);
 
-/* Extends the volume `path` to `bytes`. */
+/*
+ * Sets `bytes` of the group aside for an extension of the thick `volume`, in
+ * place of any earlier reservation. They form the inactive volume
+ * NAME.kemari-grow. With 0, there is none.
+ */
+int kmr_ctl_lvm_reserve(const struct kmr_ctl_lvm_volume *volume, uint64_t bytes,
+                        char **ret_error);
+
+/* Returns the bytes that are set aside for `volume`. */
+uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume);
+
+/* Extends the volume `path` to `bytes`, and ends its reservation. */
 int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error);
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "kemarictl/disk/restore_image.h"
+#include "kemarictl/operate/grow.h"
 #include "kemarictl/operate/move_disk.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/protection.h"
@@ -26,7 +27,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if ((err = kmr_ctl_virtual_domain_is_moving(vm->name, ret_error))) {
         return err < 0 ? err : kmr_ctl_operation_refuse(op, ret_error);
     }
-    if ((err = kmr_ctl_device_change_check_cancel(op, ret_error))) {
+    if ((err = kmr_ctl_device_change_check_cancel(op, ret_error)) ||
+        (err = kmr_ctl_grow_cancel(op, false, ret_error))) {
         return err;
     }
     if (moves) {
@@ -60,7 +62,8 @@ static int cancel(struct kmr_ctl_operation *op, char **ret_error)
         err = kmr_ctl_operation_watch_guests(op, ret_error);
         return err ? err : kmr_ctl_move_disk_undo(op, ret_error);
     }
-    if ((err = kmr_ctl_virtual_domain_end(op->vm.name, ret_error))) {
+    if ((err = kmr_ctl_grow_cancel(op, true, ret_error)) ||
+        (err = kmr_ctl_virtual_domain_end(op->vm.name, ret_error))) {
         return err;
     }
     if (op->vm.definition) {

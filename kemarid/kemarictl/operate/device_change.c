@@ -218,9 +218,24 @@ int kmr_ctl_device_change_suspend(struct kmr_ctl_device_change *change,
 
 /* ---- The frame ---- */
 
+int kmr_ctl_device_change_load(struct kmr_ctl_operation *op,
+                               struct kmr_ctl_device_change *change,
+                               char **ret_error)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err = parse(vm->definition->xml, &change->defined, ret_error);
+
+    change->op = op;
+    change->vm = vm->name;
+    change->provision.source = vm->primary;
+    change->provision.replicated =
+        vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
+    change->provision.disk = "";
+    return err ? err : kmr_ctl_device_change_reload(change, ret_error);
+}
+
 int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error)
 {
-    struct kmr_ctl_device_change *change = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
     int err;
 
@@ -230,17 +245,8 @@ int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error)
         return kmr_ctl_operation_refuse(op, ret_error);
     }
     op->unfinished = op->resuming;
-    change->op = op;
-    change->vm = vm->name;
-    change->provision.source = vm->primary;
-    change->provision.replicated =
-        vm->definition->storage == KMR_CTL_STORAGE_REPLICATED;
-    change->provision.disk = "";
-    if ((err = kmr_ctl_protection_check_memory(vm, vm->standby, ret_error)) ||
-        (err = parse(vm->definition->xml, &change->defined, ret_error))) {
-        return err;
-    }
-    return kmr_ctl_device_change_reload(change, ret_error);
+    err = kmr_ctl_protection_check_memory(vm, vm->standby, ret_error);
+    return err ? err : kmr_ctl_device_change_load(op, op->state, ret_error);
 }
 
 int kmr_ctl_device_change_end(struct kmr_ctl_device_change *change, int err,
@@ -321,7 +327,7 @@ int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
                                        char **ret_error)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
-    struct kmr_ctl_device_change change = { .op = op, .vm = vm->name };
+    struct kmr_ctl_device_change change = { 0 };
     const xmlNode *disk = NULL;
     int err;
 
@@ -332,8 +338,7 @@ int kmr_ctl_device_change_check_cancel(struct kmr_ctl_operation *op,
                                             vm->unfinished.command)) {
         return 0;
     }
-    err = parse(vm->definition->xml, &change.defined, ret_error);
-    err = err ? err : kmr_ctl_device_change_reload(&change, ret_error);
+    err = kmr_ctl_device_change_load(op, &change, ret_error);
     while (!err && (disk = kmr_domxml_next_writable(change.defined, disk))) {
         if (kmr_ctl_device_change_name(disk, change.name) &&
             !kmr_ctl_device_change_find(change.live, change.name)) {

@@ -36,6 +36,9 @@ struct kmr_ctl_device_change {
         provision;  /* `disk` and the sizes are the command's. */
     bool done;      /* The guest has the change already. */
     bool suspended; /* This command has suspended the protection. */
+    /* Only `grow` sets these. */
+    bool is_device; /* The disk is a replicated block device. */
+    bool extended;  /* The primary's device has the new size already. */
 };
 
 /* All these commands have this in their declaration. */
@@ -48,6 +51,11 @@ struct kmr_ctl_device_change {
     .clear = kmr_ctl_device_change_clear
 
 void kmr_ctl_device_change_clear(void *state);
+
+/* Fills in the zeroed `change` for the operation's running VM. */
+int kmr_ctl_device_change_load(struct kmr_ctl_operation *op,
+                               struct kmr_ctl_device_change *change,
+                               char **ret_error);
 
 /* Begins the phase `check`, and fills in the operation's state. */
 int kmr_ctl_device_change_begin(struct kmr_ctl_operation *op, char **ret_error);

@@ -3,7 +3,13 @@
  * Enlarges a disk of a running VM. Only the primary's image is resized here.
  * Each other node grows its replica when it gets the standby (image_size.h), so
  * the change is atomic.
+ *
+ * A logical volume takes three steps: each host reserves the space, the primary
+ * extends its volume, and QEMU takes over the size. Only the first is undone,
+ * because a resize that seems to have failed may yet take effect.
  */
+#include "kemarictl/operate/grow.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,6 +21,9 @@
 #include "kemarictl/util/program.h"
 
 #define SIZE_MAX_BYTES (UINT64_C(1) << 50)
+/* These are positions in "kemarictl grow VM DISK SIZE". */
+#define WORD_DISK 3u
+#define WORD_SIZE 4u
 
 /*
  * Returns the bytes of a text such as "200G" or "200GiB", or 0 if invalid.
@@ -36,14 +45,26 @@ static uint64_t parse_size(const char *text)
     return count <= SIZE_MAX_BYTES >> shift ? count << shift : 0;
 }
 
-/* Gets the size that the guest sees. A block device may be larger already. */
-static int get_capacity(const struct kmr_ctl_device_change *change,
-                        const char *target, uint64_t *ret_bytes,
-                        char **ret_error)
+/* The lines of `stats` have the form "block.0.name=vda", grouped by disk. */
+static uint64_t statistic(const char *stats, const char *target,
+                          const char *key)
 {
-    g_autofree char *stats = NULL;
     g_autofree char *name = g_strdup_printf(".name=%s\n", target);
-    const char *disk, *capacity, *next;
+    const char *disk = strstr(stats, name);
+    const char *line = disk ? strstr(disk, key) : NULL;
+    const char *next = disk ? strstr(disk + 1, ".name=") : NULL;
+
+    return line && !(next && next < line)
+               ? g_ascii_strtoull(line + strlen(key), NULL, 10)
+               : 0;
+}
+
+/* Finds out how far the disk has grown. */
+static int measure(struct kmr_ctl_device_change *change, const char *target,
+                   char **ret_error)
+{
+    struct kmr_ctl_provision *plan = &change->provision;
+    g_autofree char *stats = NULL;
     int err =
         kmr_ctl_device_change_virsh(change,
                                     KMR_ARGV("domstats", "--block", change->vm),
@@ -52,16 +73,21 @@ static int get_capacity(const struct kmr_ctl_device_change *change,
     if (err) {
         return err;
     }
-    /* The lines have the form "block.0.name=vda", grouped by disk. */
-    disk = strstr(stats, name);
-    capacity = disk ? strstr(disk, ".capacity=") : NULL;
-    next = disk ? strstr(disk + 1, ".name=") : NULL;
-    if (!capacity || (next && next < capacity)) {
+    plan->disk = target;
+    plan->old_bytes = statistic(stats, target, ".capacity=");
+    if (plan->old_bytes == 0) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
             "libvirt reports no size for disk %s; try again", target);
     }
-    *ret_bytes = g_ascii_strtoull(capacity + strlen(".capacity="), NULL, 10);
+    change->done = plan->grow_bytes == plan->old_bytes;
+    change->is_device =
+        plan->replicated &&
+        kmr_xml_prop_is(kmr_ctl_device_change_find(change->live, target),
+                        "type", "block");
+    change->extended =
+        change->is_device &&
+        statistic(stats, target, ".physical=") >= plan->grow_bytes;
     return 0;
 }
 
@@ -110,6 +136,12 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
                      size);
 }
 
+/* No standby can start now, so no other host may prevent the last step. */
+static bool must_finish(const struct kmr_ctl_device_change *change)
+{
+    return change->op->resuming && change->extended && !change->done;
+}
+
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *target = op->args->operands[1], *size = op->args->operands[2];
@@ -120,7 +152,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if ((err = kmr_ctl_device_change_begin(op, ret_error)) ||
         (err = kmr_ctl_device_change_select(change, target, ret_error)) ||
         (err = check_disk(change, target, ret_error)) ||
-        (err = get_capacity(change, target, &plan->old_bytes, ret_error))) {
+        (err = measure(change, target, ret_error))) {
         return err;
     }
     if (plan->grow_bytes < plan->old_bytes) {
@@ -132,27 +164,50 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     }
     printf("Plan: disk %s of %s grows from %" PRIu64 " MiB to %s.\n", target,
            change->vm, plan->old_bytes >> 20, size);
-    plan->disk = target;
     /* An offline host grows its file, too, when it gets the standby. */
     plan->only_online =
         kmr_xml_prop_is(kmr_ctl_device_change_find(change->live, target),
                         "type", "file");
-    change->done = plan->grow_bytes == plan->old_bytes;
-    return change->done
+    return change->done || must_finish(change)
                ? 0
                : kmr_ctl_device_change_provision(change, false, ret_error);
 }
 
-/* QEMU cannot resize a logical volume. It only takes over the new size. */
-static int extend_volume(struct kmr_ctl_device_change *change, char **ret_error)
+/* Has each host hold the space for a volume of `bytes`, and no more. */
+static int reserve(const struct kmr_ctl_device_change *change, uint64_t bytes,
+                   char **ret_error)
 {
-    if (!change->provision.replicated ||
-        !kmr_xml_prop_is(kmr_ctl_device_change_find(change->live, change->name),
-                         "type", "block")) {
-        return 0;
+    struct kmr_ctl_device_change each = *change;
+
+    each.provision.source = ""; /* A source would extend its volume. */
+    each.provision.grow_bytes = bytes;
+    each.provision.only_online = bytes == each.provision.old_bytes;
+    return kmr_ctl_device_change_provision(&each, true, ret_error);
+}
+
+static int undo(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_device_change *change = op->state;
+
+    return reserve(change, change->provision.old_bytes, ret_error);
+}
+
+/* QEMU cannot resize a logical volume. It only takes over the new size. */
+static int prepare(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_device_change *change = op->state;
+    int err;
+
+    if (!change->is_device || must_finish(change)) {
+        return kmr_ctl_device_change_suspend(change, ret_error);
+    }
+    if ((err = reserve(change, change->provision.grow_bytes, ret_error)) ||
+        (err = kmr_ctl_device_change_suspend(change, ret_error))) {
+        op->wants_undo = !change->extended;
+        return err;
     }
     /* No standby can start while the volume is larger than the disk. */
-    change->op->unfinished = true;
+    op->unfinished = true;
     return kmr_ctl_device_change_provision(change, true, ret_error);
 }
 
@@ -163,9 +218,7 @@ static int grow(struct kmr_ctl_operation *op, char **ret_error)
         g_strdup_printf("%" PRIu64 "B", change->provision.grow_bytes);
     int err = 0;
 
-    if (!change->done &&
-        !(err = kmr_ctl_device_change_suspend(change, ret_error)) &&
-        !(err = extend_volume(change, ret_error))) {
+    if (!change->done && !(err = prepare(op, ret_error))) {
         printf("Growing disk %s\n", change->name);
         err = kmr_ctl_device_change_virsh(change,
                                           KMR_ARGV("blockresize", change->vm,
@@ -180,6 +233,37 @@ static int grow(struct kmr_ctl_operation *op, char **ret_error)
     return kmr_ctl_device_change_end(change, err, ret_error);
 }
 
+int kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply,
+                        char **ret_error)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+    g_auto(GStrv) words = g_strsplit(vm->unfinished.finish, " ", -1);
+    g_autofree char *error = NULL;
+    struct kmr_ctl_device_change change = { 0 };
+    int err;
+
+    /* A boot takes the size of the volume. */
+    if (strcmp(vm->unfinished.command, "grow") != 0 || !vm->primary[0] ||
+        !vm->definition || g_strv_length(words) <= WORD_SIZE) {
+        return 0;
+    }
+    change.provision.grow_bytes = parse_size(words[WORD_SIZE]);
+    err = kmr_ctl_device_change_load(op, &change, ret_error);
+    err = err ? err : measure(&change, words[WORD_DISK], ret_error);
+    if (!err && must_finish(&change)) {
+        err = kmr_ctl_error_set(
+            ret_error, -EBUSY,
+            "the device of disk %s on %s is already extended, so %s gets no "
+            "standby until you run: %s",
+            words[WORD_DISK], vm->primary, vm->name, vm->unfinished.finish);
+    } else if (!err && apply && change.is_device &&
+               reserve(&change, change.provision.old_bytes, &error) != 0) {
+        printf("warning: the space may still be reserved, because %s\n", error);
+    }
+    kmr_ctl_device_change_clear(&change);
+    return err;
+}
+
 KMR_CTL_COMMAND(grow) = {
     .name = "grow",
     .operands = "VM DISK SIZE",
@@ -189,4 +273,5 @@ KMR_CTL_COMMAND(grow) = {
     .parse = parse,
     .check = check,
     .run = grow,
+    .undo = undo,
 };

@@ -163,16 +163,24 @@ def test_lvm_runs_outside_of_kemarids_unit():
 
 
 def test_thick_volume_loses_its_stale_data_and_grows():
+    def reserved_mib():
+        return shell("lvs --noheadings --units=m --nosuffix -o lv_size "
+                     "-S lv_name=thick.kemari-grow").split()
+
     guest = Guest("thick")
     assert "created the linear volume" in provision(guest.name, 64)
     guest.qemu_io(NODE, "read -P 0xcd 1M 8M", "-r")
     guest.deploy()
     guest.write()
+    for mib in 72, 64, 80, 80:
+        assert not provision(guest.name, mib, grow=True)
+        assert reserved_mib() == ([f"{mib - 64}.00"] if mib > 64 else [])
     guest.kemarictl(PEER, "unprotect", "--for=10m")
     pair.shell(PEER, "virsh blockresize thick vda 80M")
     guest.kemarictl(PEER, "protect")
     guest.write()
     guest.assert_identical()
+    assert not reserved_mib()
     guest.delete()
 
 

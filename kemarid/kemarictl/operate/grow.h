@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_OPERATE_GROW_H
+#define KMR_KEMARICTL_OPERATE_GROW_H
+
+/* The undo of `kemarictl grow`, which `cancel` shares. */
+
+#include "kemarictl/vm/operation.h"
+
+/*
+ * Fails if the VM has an unfinished growth that can only go forward. Otherwise
+ * `apply` frees the space that it has reserved. This follows error.h.
+ */
+int kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply,
+                        char **ret_error);
+
+#endif
