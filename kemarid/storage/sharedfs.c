@@ -93,6 +93,9 @@ static bool read_mount(const char *line, unsigned long long id,
     }
     if (g_str_has_prefix(fs->type, "nfs")) {
         fs->unsafe_option = find_unsafe_option(type);
+        fs->hides_changes =
+            !(strstr(type, ",soft,") || strstr(type, ",softerr,")) ||
+            !strstr(type, ",lookupcache=none");
     }
     return true;
 }

@@ -20,6 +20,7 @@ struct kmr_sharedfs {
     enum kmr_shared shared;
     char type[KMR_SHAREDFS_TEXT]; /* "ext4", "nfs4", "fuse.glusterfs" */
     const char *unsafe_option;    /* of an NFS mount, for an image; or NULL */
+    bool hides_changes; /* NFS waits for a lost server, or caches its names. */
 };
 
 /*

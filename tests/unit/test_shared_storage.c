@@ -93,6 +93,10 @@ static void nfs_options(void **state)
                         "soft");
     assert_string_equal(file_on("nfs", "hard,nolock").unsafe_option, "nolock");
     assert_null(file_on("cifs", "soft").unsafe_option);
+    assert_false(file_on("nfs4", "rw,soft,lookupcache=none").hides_changes);
+    assert_true(file_on("nfs4", "rw,soft,retrans=2").hides_changes);
+    assert_true(file_on("nfs", "rw,softreval,lookupcache=none").hides_changes);
+    assert_false(file_on("xfs", "rw").hides_changes);
 }
 
 static void check_disk(const char *number, enum kmr_shared shared,

@@ -10,12 +10,21 @@
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/root_dir.h"
+#include "storage/sharedfs.h"
 
 static int set_directory(const char *directory, const char *vm, char *ret_path,
                          size_t size, char **ret_error)
 {
     g_autofree char *path = kmr_ctl_backup_store_path(directory, vm);
+    struct kmr_sharedfs fs;
 
+    if (kmr_sharedfs_find(directory, NULL, &fs) == 0 && fs.hides_changes) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "a copy to %s could hang, or seem outdated; on each host, mount it "
+            "with soft,lookupcache=none",
+            directory);
+    }
     if (!g_utf8_validate(path, -1, NULL) ||
         g_strlcpy(ret_path, path, size) >= size) {
         return kmr_ctl_error_set(ret_error, -EINVAL,
