@@ -14,6 +14,7 @@
 #include "daemon/node_load.h"
 #include "daemon/stream_setup.h"
 #include "daemon/vm.h"
+#include "hypervisor/stream_address.h"
 #include "hypervisor/virt.h"
 
 #define SURVEY_ID "6b656d61-7269-4000-8000-737572766579"
@@ -48,6 +49,7 @@ struct kmr_host_survey {
 static bool needs_repair(const json_t *found)
 {
     return json_array_size(json_object_get(found, "lacks")) > 0 ||
+           json_array_size(json_object_get(found, "unreachable")) > 0 ||
            json_is_true(json_object_get(found, "state_full")) ||
            json_is_true(json_object_get(found, "link_down")) ||
            json_is_true(json_object_get(found, "lock_manager"));
@@ -106,6 +108,16 @@ static json_t *demands_json(const struct kmr_daemon *daemon)
     return demands;
 }
 
+/* The other hosts try this port. No QEMU listens there, to be disturbed. */
+static json_t *listener_json(const struct kmr_config *config)
+{
+    return json_pack("{s:s, s:i}", "addresses", config->replication_address,
+                     "port",
+                     (int)kmr_stream_address_last_free(
+                         config->replication_address, config->port_first,
+                         config->port_last));
+}
+
 static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
 {
     const struct kmr_host_survey *state = daemon->survey;
@@ -125,6 +137,9 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                         json_sprintf("port %u every %u ms",
                                      (unsigned)daemon->config.heartbeat_port,
                                      daemon->config.heartbeat_interval_ms));
+    if (!daemon->config.vote_only) {
+        json_object_set_new(survey, "listener", listener_json(&daemon->config));
+    }
     json_object_update(survey, state->inspected);
     return survey;
 }

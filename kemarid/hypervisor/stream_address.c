@@ -34,6 +34,16 @@ int kmr_stream_address_probe(const char *host, uint16_t port)
     return err ? -EADDRINUSE : 0;
 }
 
+unsigned kmr_stream_address_last_free(const char *host, unsigned first,
+                                      unsigned last)
+{
+    while (last > first &&
+           kmr_stream_address_probe(host, (uint16_t)last) != 0) {
+        last--;
+    }
+    return last;
+}
+
 int kmr_stream_address_uri(const char *host, uint16_t port, char *ret_uri,
                            size_t size)
 {

@@ -17,6 +17,10 @@
  */
 int kmr_stream_address_probe(const char *host, uint16_t port);
 
+/* Returns the highest port above `first` that is free, or else `first`. */
+unsigned kmr_stream_address_last_free(const char *host, unsigned first,
+                                      unsigned last);
+
 /* Formats QEMU's migration URI. Returns 0 or -ENAMETOOLONG. */
 int kmr_stream_address_uri(const char *host, uint16_t port, char *ret_uri,
                            size_t size);

@@ -109,6 +109,7 @@ def define(workdir):
        ignore=(dict(no_quorum_policy="ignore"), "quorum-policy",
                "pcs property set no-quorum-policy=freeze"),
        suicide=(dict(no_quorum_policy="suicide"), "quorum-policy", "=suicide"),
+       fence=(dict(no_quorum_policy="fence"), "quorum-policy", "=fence"),
        rule=(dict(sets=WEEKEND.format(nvpairs("w", no_quorum_policy="stop"))),
              "quorum-policy", "--id w-no-quorum-policy --update freeze"),
        no_fencing=(dict(stonith_enabled="off"), "fencing-disabled",
@@ -173,7 +174,9 @@ def test_boot_sets_the_quorum_policy(cluster, sets):
        full=({"state_full": True}, "state-directory-full"),
        uefi=({"uncopied_nvram": ["vm0"]}, "uefi-not-copied"),
        name=({"names": [{"name": "nas", "resolves": False}]},
-             "name-unresolved"))
+             "name-unresolved"),
+       multipath=({"lacks": [{"resource": "vm0", "kind": "multipath",
+                              "name": "/dev/mapper/lun"}]}, "multipath-key"))
 def test_status_knows_the_other_nodes(cluster, survey, row):
     cluster()
     assert not unmet()
@@ -214,6 +217,41 @@ def test_pacemaker_must_know_where_a_primitive_runs(cluster, node, simulate,
             "score='100'/>")
     set_status(resource="vm1", state="unprotected", standby=None)
     assert list(unmet()) == ["guest-unmonitored"] * warns
+
+
+@cases("source", primary="node1", standby="node2")
+def test_third_host_must_be_reachable(cluster, source):
+    cluster()
+    set_status({source: {"unreachable": ["node3"]}})
+    assert f"node3: {source} cannot reach" in unmet()["no-next-standby"]
+    set_status({"node3": {"unreachable": [source]}})
+    assert not unmet()
+
+
+@cases("disks", replicated=REPLICATED, reserved={"reserved": True})
+def test_clone_max_must_cover_the_hosts(cluster, disks):
+    def limit(count):
+        run("crm_resource", "--resource=vm0-clone", "--meta",
+            "--set-parameter=clone-max", f"--parameter-value={count}")
+
+    cluster()
+    limit(2)
+    assert not unmet(), "shared disks wait for fencing anyway"
+    set_status(**disks)
+    assert "pcs resource meta vm0-clone clone-max=" in unmet()["clone-max"]
+    limit(3)
+    assert not unmet()
+    cluster(constraints=BAN + "resource-discovery='never'/>")
+    limit(2)
+    assert not unmet()
+
+
+def test_exposed_settings_refuse_a_new_vm(cluster, settings_file, workdir):
+    cluster()
+    settings_file.chmod(0o646)
+    assert re.search(r"node1: .*\[settings-exposed]", define(workdir))
+    settings_file.chmod(0o644)
+    assert "settings-exposed" not in define(workdir)
 
 
 def test_maintenance_mode_is_a_warning(cluster):

@@ -26,7 +26,8 @@ quorum {\nprovider: corosync_votequorum\n}
 logging {\nto_syslog: no\nto_stderr: yes\n}
 """
 DOMAIN = ("<domain type='qemu'><name>vm0</name><memory>16384</memory>"
-          "<os><type>hvm</type></os><devices/></domain>")
+          "<os><type>hvm</type></os><features><acpi/></features><devices/>"
+          "</domain>")
 AGENT = "class='ocf' provider='kemari' type='vm'"
 CIB = """<cib validate-with='pacemaker-3.5' epoch='1' num_updates='0'
  admin_epoch='0' have-quorum='1'><configuration><crm_config/>
@@ -254,3 +255,56 @@ def test_large_guest_gets_time_to_boot(state, cib, spawn):
         "timeout='90s'/></operations></primitive>"))
     spawn(program("kemarictl"), "start", "vm0")
     wait_for("the timeout", lambda: 'timeout="330s"' in cib.read_text(), 60)
+
+
+@cases("state", finished=State("", set(), parameters="""<operations>
+       <op id='o' name='promote' interval='0' timeout='90s'/></operations>"""))
+def test_promote_timeout_follows_an_edit(state, cib, settings_file,
+                                         monkeypatch):
+    def timeout_s():
+        return int(re.search(r"timeout=.(\d+)s", cib.read_text())[1])
+
+    Path("/run/stub-status.json").write_text('{"node": "node1", "pairs": []}')
+    cib.write_text(cib.read_text().replace("id='disks'",
+                                           "id='kemari-attributes-vm0'"))
+    kemarictl("edit", "vm0")
+    assert timeout_s() == 90
+    monkeypatch.setenv("VISUAL", f"sed -i s/32768/{256 << 20}/")
+    kemarictl("edit", "vm0", "--dry-run")
+    assert timeout_s() == 90
+    kemarictl("edit", "vm0")
+    assert timeout_s() > 256
+
+
+@pytest.fixture
+def volume(cib, fake_command):
+    """Runs vm0 on a block device, and returns a setter of that one's size."""
+    def set_mib(mib):
+        fake_command("virsh", f"""case "$*" in
+            *dumpxml*) cat /run/vm0.xml ;;
+            *domstats*) printf 'block.0.%s\\n' name=vda capacity={64 << 20} \\
+                physical={mib << 20} ;;
+            esac""")
+
+    disk = ("<devices><disk type='block'><source dev='/dev/vg/vm0'/>"
+            "<target dev='vda'/></disk></devices>")
+    cib.write_text(cib.read_text().replace(escape("<devices/>"), escape(disk)))
+    Path("/run/vm0.xml").write_text(DOMAIN.replace("<devices/>", disk))
+    Path("/run/stub-status.json").write_text(json.dumps(dict(
+        node="node1", pairs=[dict(name="vm0", state="degraded",
+                                  primary=dict(node="node1"))])))
+    return set_mib
+
+
+@cases("state", grow=State("", set(), record(16, "grow", " vda 96M")))
+def test_growth_goes_back_only_before_the_extension(state, cib, volume):
+    """No other host answers here, which must not prevent either way out."""
+    grow = "grow", "vm0", "vda", "96M", "--dry-run"
+    volume(96)
+    assert "until you run: kemarictl grow vm0 vda 96M" in kemarictl(
+        "cancel", "vm0", status=1)
+    kemarictl(*grow)
+    volume(64)
+    assert "Checking all hosts" in kemarictl(*grow, status=1)
+    kemarictl("cancel", "vm0")
+    assert "kemari-operation-vm0" not in cib.read_text()

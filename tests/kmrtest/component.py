@@ -216,6 +216,18 @@ def empty_state(isolated):
 
 
 @pytest.fixture
+def settings_file(isolated):
+    """Gives the test a kemari.conf that names the emulator, and returns it."""
+    path = Path("/etc/kemari/kemari.conf")
+    run("mkdir", "/run/etc", "/run/etc.work")
+    run("mount", "-t", "overlay", "kemari-test", "/etc", "-o",
+        "lowerdir=/etc,upperdir=/run/etc,workdir=/run/etc.work")
+    mount_tmpfs(path.parent)
+    path.write_text(f"[engine]\nemulator = {build.emulator()}\n")
+    return path
+
+
+@pytest.fixture
 def kemarid_stub(isolated, spawn):
     """Answers kemarictl with the fixed replies of unit/ctl_server.c."""
     server = spawn(program("tests/unit/ctl_server"))

@@ -99,7 +99,8 @@ static int offer(const struct task *task, int fd, char **ret_error)
     const char *addresses = kmr_ctl_json_str(health, "replication_address");
     const struct kmr_config *config = kmr_ctl_settings();
     uint64_t stamp = kmr_imagewatch_stat(KMR_CTL_FD_PATH(fd)).stamp;
-    unsigned port = config->port_last;
+    unsigned port = kmr_stream_address_last_free(addresses, config->port_first,
+                                                 config->port_last);
     struct stat file;
 
     if (fstat(fd, &file) != 0 || !S_ISREG(file.st_mode)) {
@@ -110,10 +111,6 @@ static int offer(const struct task *task, int fd, char **ret_error)
         stamp != kmr_json_u64(task->request, "stamp")) {
         return kmr_ctl_error_set(ret_error, -ESTALE,
                                  "it has changed meanwhile; try again");
-    }
-    while (port > config->port_first &&
-           kmr_stream_address_probe(addresses, (uint16_t)port) != 0) {
-        port--;
     }
     json_object_update_new(task->result,
                            json_pack("{s:I, s:I, s:i, s:s, s:i}", "bytes",

@@ -3,29 +3,59 @@
 #include "kemarictl/disk/reservation.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 #include "hypervisor/domxml_disks.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 
 #define RESERVE_TIMEOUT_MS 120000u
+#define MULTIPATHD_TIMEOUT_MS 3000u
 #define WHY_MAX 256
 
-int kmr_ctl_reservation_run(const char *action, const char *xml,
-                            char **ret_error)
+int kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks,
+                              char **ret_error)
 {
     g_autofree char *list = NULL;
-    g_auto(GStrv) disks = NULL;
     char why[WHY_MAX];
     int err = kmr_domxml_reservable(xml, &list, why, sizeof(why));
 
     if (err) {
         return kmr_ctl_error_set(ret_error, err, "%s", why);
     }
-    disks = g_strsplit(g_strchomp(list), "\n", -1);
+    *ret_disks = g_strsplit(g_strchomp(list), "\n", -1);
+    return 0;
+}
+
+bool kmr_ctl_reservation_has_multipath_key(const char *disk)
+{
+    g_autofree char *device = realpath(disk, NULL), *key = NULL;
+    const char *name = device ? strrchr(device, '/') + 1 : "";
+
+    return g_str_has_prefix(name, "dm-") &&
+           kmr_ctl_program_run(KMR_ARGV("multipathd", "getprkey", "map", name),
+                               NULL, MULTIPATHD_TIMEOUT_MS, &key, NULL) == 0 &&
+           g_str_has_prefix(key, "0x");
+}
+
+int kmr_ctl_reservation_run(const char *action, const char *xml,
+                            char **ret_error)
+{
+    g_auto(GStrv) disks = NULL;
+    int err = kmr_ctl_reservation_disks(xml, &disks, ret_error);
+
     for (char **disk = disks; !err && *disk; disk++) {
-        err = kmr_ctl_program_run(KMR_ARGV("kemari-reserve", action, *disk),
-                                  NULL, RESERVE_TIMEOUT_MS, NULL, ret_error);
+        if (strcmp(action, "show") == 0 &&
+            kmr_ctl_reservation_has_multipath_key(*disk)) {
+            return kmr_ctl_error_set(
+                ret_error, -EBUSY,
+                "multipathd could undo the fencing of %s; %s", *disk,
+                KMR_CTL_RESERVATION_KEY_ADVICE);
+        }
+        if (kmr_ctl_program_run(KMR_ARGV("kemari-reserve", action, *disk), NULL,
+                                RESERVE_TIMEOUT_MS, NULL, ret_error) != 0) {
+            return -EIO;
+        }
     }
-    return err ? -EIO : 0;
+    return err;
 }

@@ -2,6 +2,24 @@
 #ifndef KMR_KEMARICTL_DISK_RESERVATION_H
 #define KMR_KEMARICTL_DISK_RESERVATION_H
 
+#include <stdbool.h>
+
+#include <glib.h>
+
+#define KMR_CTL_RESERVATION_KEY_ADVICE                          \
+    "remove its reservation_key from multipath.conf, and run: " \
+    "multipathd reconfigure"
+
+/* Gets the names of the domain's disks for kemari-reserve. Follows error.h. */
+int kmr_ctl_reservation_disks(const char *xml, GStrv *ret_disks,
+                              char **ret_error);
+
+/*
+ * Returns true if multipathd has a key for `disk`. It would register each path
+ * that returns, and could so undo a preemption. This blocks.
+ */
+bool kmr_ctl_reservation_has_multipath_key(const char *disk);
+
 /*
  * Runs the `action` "show" or "release" of kemari-reserve(8) on each writable
  * disk of the domain `xml`. Both fail for a disk that cannot be reserved. The

@@ -72,12 +72,11 @@ static bool has_option(const xmlNode *primitive, const char *name,
                : strpbrk(value, "123456789") != NULL;
 }
 
-static void check_clone(json_t *findings, const xmlNode *primitive,
-                        bool replicated)
+static void check_clone(json_t *findings, const xmlNode *primitive)
 {
     g_auto(GStrv) options = g_strsplit(KMR_CTL_META, " ", -1);
     g_autoptr(GString) missing = g_string_new(NULL);
-    char id[TEXT_MAX], limit[TEXT_MAX];
+    char id[TEXT_MAX];
 
     kmr_xml_prop(primitive->parent, "id", id, sizeof(id));
     for (char **option = options; *option; option++) {
@@ -92,14 +91,6 @@ static void check_clone(json_t *findings, const xmlNode *primitive,
                               "Pacemaker may move or stop %s "
                               "needlessly; run: pcs resource meta %s%s",
                               id, id, missing->str);
-    }
-    get_meta(primitive->parent, "clone-max", limit);
-    if (replicated && limit[0]) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_WARNING, "resources",
-            "clone-max can keep %s off the node with the current replica; run: "
-            "pcs resource meta %s clone-max=",
-            id, id);
     }
 }
 
@@ -210,7 +201,7 @@ static void check_primitive(json_t *findings, const xmlNode *primitive)
                     : is_promotable ? "is promotable"
                                     : NULL);
     if (is_promotable) {
-        check_clone(findings, primitive, replicated);
+        check_clone(findings, primitive);
     } else if (replicated) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_ERROR, "resources",
                               "%s has replicated disks, but is not promotable; "

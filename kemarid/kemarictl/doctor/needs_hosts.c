@@ -137,6 +137,11 @@ void kmr_ctl_needs_hosts_no_lock_manager(struct kmr_ctl_facts *facts)
     forbid(facts, HOSTS, "lock_manager", true);
 }
 
+void kmr_ctl_needs_hosts_private_settings(struct kmr_ctl_facts *facts)
+{
+    forbid(facts, ALL_NODES, "settings_exposed", true);
+}
+
 void kmr_ctl_needs_hosts_libvirt(struct kmr_ctl_facts *facts)
 {
     forbid(facts, HOSTS, "libvirt", false);
@@ -210,6 +215,11 @@ void kmr_ctl_needs_hosts_images(struct kmr_ctl_facts *facts)
 void kmr_ctl_needs_hosts_files(struct kmr_ctl_facts *facts)
 {
     report_lacks(facts, "file");
+}
+
+void kmr_ctl_needs_hosts_no_multipath_key(struct kmr_ctl_facts *facts)
+{
+    report_lacks(facts, "multipath");
 }
 
 void kmr_ctl_needs_hosts_configs(struct kmr_ctl_facts *facts)

@@ -11,6 +11,8 @@
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
+#define CLONE_MAX "/meta_attributes/nvpair[@name='clone-max']/@value"
+
 typedef void visitor(struct kmr_ctl_facts *facts, const json_t *pair,
                      const char *node);
 
@@ -117,6 +119,43 @@ void kmr_ctl_needs_standby_in_service(struct kmr_ctl_facts *facts)
     }
 }
 
+/* Whichever of the two QEMUs survives has to connect to the new standby. */
+static void check_port(struct kmr_ctl_facts *facts, const json_t *pair,
+                       const char *node)
+{
+    const char *const sources[] = { kmr_ctl_pair_status_node(pair, "primary"),
+                                    kmr_ctl_pair_status_node(pair, "standby") };
+    const char *vm = kmr_ctl_json_str(pair, "name");
+    json_auto_t *name = json_string(node);
+
+    for (size_t i = 0; i < G_N_ELEMENTS(sources); i++) {
+        const json_t *survey = json_object_get(facts->surveys, sources[i]);
+
+        if (kmr_ctl_json_contains(json_object_get(survey, "unreachable"),
+                                  name) &&
+            !find_obstacle(facts, node, vm)) {
+            KMR_CTL_UNMET(facts, .node = node, .vm = vm, .name = sources[i]);
+            return;
+        }
+    }
+}
+
+void kmr_ctl_needs_standby_port(struct kmr_ctl_facts *facts)
+{
+    visit_third_hosts(facts, check_port);
+}
+
+/* Returns the value of clone-max for the primitive `id`, or NULL. */
+static const xmlNode *find_clone_max(const struct kmr_ctl_facts *facts,
+                                     const char *id)
+{
+    const xmlNode *own =
+        kmr_xml_findf(facts->config,
+                      "resources/*[primitive/@id='%s']" CLONE_MAX, id);
+
+    return own ? own : kmr_xml_find(facts->config, "rsc_defaults" CLONE_MAX);
+}
+
 /* With clone-max, Pacemaker starts an instance there only when one is lost. */
 static void check_instance(struct kmr_ctl_facts *facts, const json_t *pair,
                            const char *node)
@@ -127,11 +166,7 @@ static void check_instance(struct kmr_ctl_facts *facts, const json_t *pair,
     if (kmr_xml_findf(resources, ".//resource[@id='%s']/node", id) &&
         !kmr_xml_findf(resources, ".//resource[@id='%s']/node[@name='%s']", id,
                        node) &&
-        !kmr_xml_findf(facts->config,
-                       "resources/*[primitive/@id='%s']/meta_attributes"
-                       "/nvpair[@name='clone-max']",
-                       id) &&
-        !find_obstacle(facts, node, vm)) {
+        !find_clone_max(facts, id) && !find_obstacle(facts, node, vm)) {
         KMR_CTL_UNMET(facts, .node = node, .vm = vm, .name = id);
     }
 }
@@ -241,7 +276,38 @@ void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
     }
 }
 
-/* ---- Colocations ---- */
+/* ---- The resources ---- */
+
+/*
+ * Pacemaker does not know which replicas are current, and moves the instance of
+ * a lost node only after its fencing. Shared disks wait for that anyway.
+ */
+void kmr_ctl_needs_standby_clone_max(struct kmr_ctl_facts *facts)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+    const json_t *pair;
+    size_t i;
+
+    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
+        const char *id = resource_of(pair);
+        g_autofree char *limit = kmr_xml_text(find_clone_max(facts, id));
+        g_autofree char *clone = kmr_xml_text(
+            kmr_xml_findf(facts->config, "resources/*[primitive/@id='%s']/@id",
+                          id));
+        unsigned hosts = 0;
+
+        for (char **node = nodes; limit && *node; node++) {
+            hosts += is_host(facts, *node, id);
+        }
+        if (clone && limit && g_ascii_isdigit(*limit) &&
+            g_ascii_strtoull(limit, NULL, 10) < hosts &&
+            (kmr_ctl_pair_status_disks(pair) ||
+             kmr_ctl_json_bool(pair, "reserved"))) {
+            KMR_CTL_UNMET(facts, .vm = kmr_ctl_json_str(pair, "name"),
+                          .name = clone, .value = limit);
+        }
+    }
+}
 
 void kmr_ctl_needs_standby_colocation(struct kmr_ctl_facts *facts)
 {

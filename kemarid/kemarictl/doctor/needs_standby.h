@@ -8,9 +8,13 @@
 
 kmr_ctl_facts_check kmr_ctl_needs_standby_online;
 kmr_ctl_facts_check kmr_ctl_needs_standby_in_service;
+kmr_ctl_facts_check kmr_ctl_needs_standby_port;
 kmr_ctl_facts_check kmr_ctl_needs_standby_instance;
 kmr_ctl_facts_check kmr_ctl_needs_standby_replica;
 kmr_ctl_facts_check kmr_ctl_needs_standby_memory;
+
+/* Reports a clone that has fewer instances than its VM needs. */
+kmr_ctl_facts_check kmr_ctl_needs_standby_clone_max;
 
 /* Reports a guest that a colocation keeps from being promoted. */
 kmr_ctl_facts_check kmr_ctl_needs_standby_colocation;

@@ -2,6 +2,7 @@
 /* Lists what protection needs. docs/preconditions.md has each row. */
 #include "kemarictl/doctor/precondition_table.h"
 
+#include "kemarictl/disk/reservation.h"
 #include "kemarictl/doctor/needs_cluster.h"
 #include "kemarictl/doctor/needs_fencing.h"
 #include "kemarictl/doctor/needs_hosts.h"
@@ -197,6 +198,15 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "run: kemarictl rebalance",
     },
     {
+        .id = "clone-max",
+        .topic = "resources",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .check = kmr_ctl_needs_standby_clone_max,
+        .cause = "clone-max={value} can keep {vm} off the host that it needs "
+                 "for a boot or a new standby",
+        .action = "run: pcs resource meta {name} clone-max=",
+    },
+    {
         .id = "two-nodes",
         .topic = "quorum",
         .severity = KMR_CTL_PRECONDITION_ERROR,
@@ -320,6 +330,24 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                   "systemctl restart libvirtd",
     },
     {
+        .id = "settings-exposed",
+        .topic = "nodes",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .refuses = KMR_CTL_OCCASION_ADOPT | KMR_CTL_OCCASION_DEFINE,
+        .check = kmr_ctl_needs_hosts_private_settings,
+        .cause = "users other than root can write kemari.conf, which names "
+                 "programs that root runs",
+        .action = "check that file, and use `chown root` and `chmod go-w`",
+    },
+    {
+        .id = "multipath-key",
+        .topic = "storage",
+        .severity = KMR_CTL_PRECONDITION_ERROR,
+        .check = kmr_ctl_needs_hosts_no_multipath_key,
+        .cause = "multipathd could undo the fencing of {name}",
+        .action = KMR_CTL_RESERVATION_KEY_ADVICE,
+    },
+    {
         .id = "name-unresolved",
         .topic = "names",
         .severity = KMR_CTL_PRECONDITION_WARNING,
@@ -374,6 +402,15 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_link,
         .cause = "no replication address is on a working link",
         .action = "check its cable, and replication_address in kemari.conf",
+    },
+    {
+        .id = "host-port-blocked",
+        .topic = "replication",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
+        .check = kmr_ctl_needs_standby_port,
+        .cause = "{name} cannot reach its replication ports",
+        .action = "check the link, and open replication_ports in the firewall",
     },
     {
         .id = "host-storage-hangs",

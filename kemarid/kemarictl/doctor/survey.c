@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Inspects this node's settings, and the VMs' files, bridges and names. */
+/* Inspects this node's settings, its peers' ports, and what the VMs need. */
 #include "kemarictl/doctor/survey.h"
 
 #include <errno.h>
 #include <ifaddrs.h>
+#include <linux/capability.h>
 #include <net/if.h>
 #include <netdb.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
@@ -16,12 +19,16 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/replica_images.h"
+#include "kemarictl/disk/reservation.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/fd.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/vm_resource.h"
 #include "storage/image.h"
 
@@ -30,6 +37,7 @@
 #define STATE_FREE_MIN_FILES 16u
 #define SBD_DEFAULT_TIMEOUT_S 5
 #define LOOKUP_TIMEOUT_MS 3000u
+#define CONNECT_TIMEOUT_S 4 /* for three SYNs */
 /* These keep a survey within kemarid's limit. */
 #define LACKS_MAX 48u
 #define NAMES_MAX 8u
@@ -63,13 +71,16 @@ static long sbd_timeout_s(const char *path)
 
 json_t *kmr_ctl_survey_settings(void)
 {
+    struct stat file;
+    bool exposed = stat(KMR_CTL_CONFIG_FILE, &file) == 0 &&
+                   kmr_ctl_definition_file_is_exposed(&file);
     long debian_s = sbd_timeout_s("/etc/default/sbd");
     long others_s = sbd_timeout_s("/etc/sysconfig/sbd");
 
-    return json_pack("{s:I, s:b, s:b}", "sbd_s",
+    return json_pack("{s:I, s:b, s:b, s:b}", "sbd_s",
                      (json_int_t)MAX(debian_s, others_s), "vote_only",
                      kmr_ctl_settings()->vote_only, "lock_manager",
-                     kmr_image_has_lock_manager());
+                     kmr_image_has_lock_manager(), "settings_exposed", exposed);
 }
 
 /* ---- What the VMs need ---- */
@@ -133,6 +144,31 @@ static void inspect_file(json_t *survey,
     }
 }
 
+/* Inspects what kemari-reserve needs, without a command to the storage. */
+static void inspect_reserved(json_t *survey,
+                             const struct kmr_ctl_definition *definition)
+{
+    g_auto(GStrv) disks = NULL;
+
+    kmr_ctl_reservation_disks(definition->xml, &disks, NULL);
+    for (char **disk = disks; disk && *disk; disk++) {
+        bool is_scsi = g_str_has_prefix(*disk, "/");
+        const char *tool = is_scsi ? "sg_persist" : "nbdinfo";
+        g_autofree char *found = g_find_program_in_path(tool);
+
+        if (!found && !g_str_has_prefix(*disk, "rbd:")) {
+            add_lack(survey, definition->vm, "file", tool);
+        }
+        if (is_scsi && prctl(PR_CAPBSET_READ, CAP_SYS_RAWIO) == 0) {
+            add_lack(survey, definition->vm, "file",
+                     "CAP_SYS_RAWIO in kemarid's unit");
+        }
+        if (kmr_ctl_reservation_has_multipath_key(*disk)) {
+            add_lack(survey, definition->vm, "multipath", *disk);
+        }
+    }
+}
+
 static void inspect_vm(json_t *survey, const xmlNode *primitive)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
@@ -157,13 +193,14 @@ static void inspect_vm(json_t *survey, const xmlNode *primitive)
 
         look_up(survey, server);
     }
+    if (definition->storage == KMR_CTL_STORAGE_RESERVED) {
+        inspect_reserved(survey, definition);
+    }
 }
 
 /* Only a running guest shows the bridge behind a network of libvirt. */
-static void inspect_bridges(json_t *survey)
+static void inspect_bridges(json_t *survey, const json_t *status)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
     const json_t *pair, *bridge;
     size_t i, k;
 
@@ -220,6 +257,73 @@ static bool are_all_down(char **links)
     return down;
 }
 
+/*
+ * Nothing listens on the port, so the host's kernel answers with a reset. A
+ * firewall answers with ICMP, or not at all. Any other doubt counts as open.
+ */
+static bool is_blocked(const char *host, const char *port)
+{
+    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
+    const struct timeval timeout = { .tv_sec = CONNECT_TIMEOUT_S };
+    const struct linger reset = { .l_onoff = 1 };
+    const int on = 1, off = 0;
+    KMR_CTL_FD_AUTO int fd = -1;
+    struct addrinfo *at;
+    bool blocked;
+
+    if (getaddrinfo(host, port, &hints, &at) != 0) {
+        return false;
+    }
+    fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout));
+    setsockopt(fd, SOL_IP, IP_RECVERR, &on, sizeof(on));
+    setsockopt(fd, SOL_IPV6, IPV6_RECVERR, &on, sizeof(on));
+    /* A QEMU that has just taken the port gets a reset for the last ACK. */
+    setsockopt(fd, SOL_TCP, TCP_QUICKACK, &off, sizeof(off));
+    setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+    blocked = fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) != 0 &&
+              (errno != ECONNREFUSED || recv(fd, NULL, 0, MSG_ERRQUEUE) >= 0);
+    freeaddrinfo(at);
+    return blocked;
+}
+
+/* Returns the member if none of its replication addresses admits a stream. */
+static void *try_member(void *member)
+{
+    const json_t *listener =
+        json_object_get(json_object_get(member, "survey"), "listener");
+    g_auto(GStrv) links =
+        kmr_links_split(kmr_ctl_json_str(listener, "addresses"));
+    g_autofree char *port =
+        g_strdup_printf("%lld", kmr_ctl_json_int(listener, "port"));
+    bool blocked = *links;
+
+    for (char **link = links; blocked && *link; link++) {
+        blocked = is_blocked(g_strstrip(g_strdelimit(*link, "[]", ' ')), port);
+    }
+    return blocked ? member : NULL;
+}
+
+/* The tries run in parallel, because each blocked one takes seconds. */
+static json_t *list_unreachable(const json_t *status, const char *node)
+{
+    g_autoptr(GPtrArray) threads = g_ptr_array_new();
+    json_t *names = json_array(), *member;
+    size_t i;
+
+    json_array_foreach(json_object_get(status, "members"), i, member) {
+        if (!kmr_ctl_json_is(member, "name", node)) {
+            g_ptr_array_add(threads, g_thread_new("port", try_member, member));
+        }
+    }
+    for (i = 0; i < threads->len; i++) {
+        if ((member = g_thread_join(threads->pdata[i]))) {
+            json_array_append(names, json_object_get(member, "name"));
+        }
+    }
+    return names;
+}
+
 /* kemarid runs as root, so the reserved blocks count as free. */
 static bool is_state_full(void)
 {
@@ -237,8 +341,8 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
     g_auto(GStrv) links =
         kmr_links_split(kmr_ctl_settings()->replication_address);
     json_t *survey = kmr_ctl_survey_settings();
+    json_auto_t *status = NULL;
 
-    (void)node;
     (void)request;
     json_object_update_new(survey,
                            json_pack("{s:b, s:[], s:[]}", "state_full",
@@ -250,7 +354,9 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
         look_up(survey, *link);
     }
     json_object_set_new(survey, "link_down", json_boolean(are_all_down(links)));
-    inspect_bridges(survey);
+    status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    json_object_set_new(survey, "unreachable", list_unreachable(status, node));
+    inspect_bridges(survey, status);
     kmr_ctl_cib_read(&cib, NULL);
     for (const xmlNode *n = kmr_xml_find(cib.config, ".//" KMR_CTL_CIB_VM); n;
          n = kmr_xml_find(n, "following::" KMR_CTL_CIB_VM "[1]")) {

@@ -18,6 +18,12 @@
 /* Many files may be on one hung server, and their timeouts would add up. */
 #define PROBE_AFTER_HANG_MS 100u
 
+bool kmr_ctl_definition_file_is_exposed(const struct stat *file)
+{
+    return file->st_uid != 0 || (file->st_mode & S_IWOTH) ||
+           (file->st_gid != 0 && (file->st_mode & S_IWGRP));
+}
+
 /* Returns why the open file is refused, or NULL. */
 static const char *find_objection(int fd)
 {
@@ -30,8 +36,7 @@ static const char *find_objection(int fd)
     if (!S_ISREG(status.st_mode) || status.st_size == 0) {
         return "the file is empty, or is not a regular file";
     }
-    if (status.st_uid != 0 || (status.st_mode & S_IWOTH) ||
-        (status.st_gid != 0 && (status.st_mode & S_IWGRP))) {
+    if (kmr_ctl_definition_file_is_exposed(&status)) {
         return "users other than root can write this file; if you trust it, "
                "use `chown root` and `chmod go-w`";
     }

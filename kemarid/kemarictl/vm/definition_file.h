@@ -8,7 +8,12 @@
  * parameter (SECURITY.md). So only a file that root has written is accepted.
  */
 
+#include <sys/stat.h>
+
 #include "hypervisor/domxml.h"
+
+/* Returns true if users other than root can write the file. */
+bool kmr_ctl_definition_file_is_exposed(const struct stat *file);
 
 /*
  * Gets the text and the parsed domain; either output may be NULL. The call may

@@ -1,0 +1,113 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests what a node's survey finds out, in the test's own namespaces."""
+
+import json
+import os
+import socket
+from pathlib import Path
+from xml.sax.saxutils import quoteattr
+
+import pytest
+
+from kmrtest.component import cases, kemarictl, mount_tmpfs, program, run
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel,
+              pytest.mark.usefixtures("kemarid_stub")]
+
+PORT = 49363
+DOMAIN = """<domain type='qemu'><name>vm0</name><memory>16384</memory>
+<os><type>hvm</type></os><features><acpi/></features>
+<devices><disk type='block'>
+<driver name='qemu' type='raw' cache='none'/><source dev='/dev/shm/lun'/>
+<target dev='vda' bus='virtio'/></disk></devices></domain>"""
+AGENT = "class='ocf' provider='kemari' type='vm'"
+CIB = f"""<cib validate-with='pacemaker-3.7' epoch='1' num_updates='0'
+admin_epoch='0'><configuration><crm_config/><nodes/><resources>
+<template id='kemari-definition-vm0' {AGENT}><instance_attributes id='a'>
+<nvpair id='kemari-disks-vm0' name='disks' value='reserved'/>
+<nvpair id='kemari-domain-vm0' name='domain' value={quoteattr(DOMAIN)}/>
+</instance_attributes></template><primitive id='vm0' {AGENT}/></resources>
+<constraints/></configuration><status/></cib>"""
+
+
+@pytest.fixture(autouse=True)
+def cib(workdir, monkeypatch):
+    (workdir / "cib.xml").write_text(CIB)
+    monkeypatch.setenv("CIB_file", str(workdir / "cib.xml"))
+
+
+def survey(**addresses):
+    Path("/run/stub-status.json").write_text(json.dumps({
+        "node": "node1", "pairs": [], "members": [
+            {"name": name, "survey": each and {
+                "listener": {"addresses": each, "port": PORT}}}
+            for name, each in addresses.items()]}))
+    return json.loads(kemarictl("node-task", "node1",
+                                input='{"task": "survey"}'))
+
+
+@cases("verdict", drop="drop", reject="reject",
+       firewalld="reject with icmpx admin-prohibited")
+def test_firewall_is_noticed(verdict):
+    hosts = dict(node1="127.0.0.2", node2="127.0.0.2", node3="[::1]",
+                 second_link="127.0.0.2 127.0.0.3", old_release=None)
+    assert survey(**hosts)["unreachable"] == []
+    run("nft", "-f", "-", input=f"""table inet firewall {{ chain input {{
+        type filter hook input priority 0
+        ip daddr 127.0.0.2 tcp dport {PORT} {verdict}
+        ip6 daddr ::1 tcp dport {PORT} {verdict}
+        }}
+        }}""")
+    assert survey(**hosts)["unreachable"] == ["node2", "node3"]
+
+
+def test_listener_is_reachable():
+    with socket.create_server(("127.0.0.2", PORT)):
+        assert survey(node2="127.0.0.2")["unreachable"] == []
+
+
+@pytest.fixture
+def multipath(fake_command, workdir):
+    """Makes the disk a multipath device, and returns a setter of its key."""
+    def set_key(key):
+        fake_command("multipathd",
+                     f'[ "$*" = "getprkey map dm-7" ] && echo {key}')
+
+    run("truncate", "-s", "1M", workdir / "disk", "/dev/shm/dm-7")
+    Path("/dev/shm/lun").symlink_to("dm-7")
+    fake_command("sg_persist", "exit 1")
+    device = run("losetup", "--find", "--show", workdir / "disk").strip()
+    # The kernel detaches the device when it is closed, even after a kill.
+    with open(device, "rb"):
+        run("losetup", "--detach", device)
+        run("mount", "--bind", device, "/dev/shm/dm-7")
+        number = os.stat(device).st_rdev
+        mount_tmpfs("/sys/dev/block")
+        sysfs = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}")
+        (sysfs / "dm").mkdir(parents=True)
+        (sysfs / "dm/uuid").write_text("mpath-36001405\n")
+        yield set_key
+
+
+def test_reservation_key_of_multipath(multipath, settings_file, workdir):
+    def lacks():
+        return [lack["name"] for lack in survey()["lacks"]
+                if lack["kind"] == "multipath"]
+
+    def check():
+        return kemarictl("check", "--disks=reserved", xml, status=1)
+
+    xml = workdir / "vm0.xml"
+    xml.write_text(DOMAIN)
+    multipath("none")
+    assert not lacks() and "reservation_key" not in check()
+    multipath("0x123abc")
+    assert lacks() == ["/dev/shm/lun"]
+    assert "remove its reservation_key" in check()
+
+
+def test_reserved_disk_needs_its_capability():
+    found = json.loads(run("setpriv", "--bounding-set=-sys_rawio",
+                           program("kemarictl"), "node-task", "node1",
+                           input='{"task": "survey"}'))
+    assert any("CAP_SYS_RAWIO" in lack["name"] for lack in found["lacks"])
