@@ -63,9 +63,15 @@ def undo_killed_adoption(stored):
 
     path.write_text(json.dumps(transfer | {"format": 9}))
     assert_kemarictl("node1", "release adopted", 1, UNKNOWN)
+    path.write_text(json.dumps(transfer | {"format": 2, "step": "flying"}))
+    assert_kemarictl("node1", "release adopted", 1, "no known step")
     stored.install(path.name, path.parent)
 
-    # The transfer's evidence names the inode of the original image.
+    # The transfer's evidence names the inode of the original image. Only an
+    # adoption that goes on, rather than back, leaves the file as it is.
+    assert_kemarictl("node1", "adopt adopted", 1,
+                     "disk0.qcow2 has changed since")
+    assert json.loads(path.read_text()) == transfer
     assert_kemarictl("node1", "release adopted", 1,
                      "disk0.qcow2 has changed since")
     pair.on("node1", "virsh", "restore", f"{STATE}/adopted.save")
