@@ -12,6 +12,7 @@
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/node_load.h"
+#include "daemon/nvram_watch.h"
 #include "daemon/stream_setup.h"
 #include "daemon/vm.h"
 #include "hypervisor/stream_address.h"
@@ -92,6 +93,18 @@ static void inspect(struct kmr_daemon *daemon, uint64_t now_ms)
     }
 }
 
+static json_t *uncopied_nvram_json(const struct kmr_daemon *daemon)
+{
+    json_t *vms = json_array();
+
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        if (kmr_nvram_watch_is_failing(daemon->vms[i])) {
+            json_array_append_new(vms, json_string(daemon->vms[i]->pair.vm));
+        }
+    }
+    return vms;
+}
+
 static json_t *demands_json(const struct kmr_daemon *daemon)
 {
     json_t *demands = json_array();
@@ -133,6 +146,7 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                   (json_int_t)load.memory_mib - (json_int_t)load.used_mib,
                   "demands", demands_json(daemon));
 
+    json_object_set_new(survey, "uncopied_nvram", uncopied_nvram_json(daemon));
     json_object_set_new(survey, "heartbeat",
                         json_sprintf("port %u every %u ms",
                                      (unsigned)daemon->config.heartbeat_port,
