@@ -110,7 +110,6 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
 	kemarid/daemon/host_survey.c kemarid/daemon/host_survey.h \
-	kemarid/daemon/json_text.c kemarid/daemon/json_text.h \
 	kemarid/daemon/memory_keeper.c kemarid/daemon/memory_keeper.h \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
 	kemarid/daemon/move_request.c kemarid/daemon/move_request.h \

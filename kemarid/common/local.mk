@@ -9,10 +9,13 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/file.c kemarid/common/file.h \
 	kemarid/common/format.c kemarid/common/format.h \
 	kemarid/common/health_limits.c kemarid/common/health_limits.h \
+	kemarid/common/info.c kemarid/common/info.h \
+	kemarid/common/info_fields.h \
 	kemarid/common/ipc.c kemarid/common/ipc.h \
 	kemarid/common/ipc_async.c kemarid/common/ipc_async.h \
 	kemarid/common/ipc_wire.h \
 	kemarid/common/job.c kemarid/common/job.h \
+	kemarid/common/json_text.c kemarid/common/json_text.h \
 	kemarid/common/log.c kemarid/common/log.h \
 	kemarid/common/loop.c kemarid/common/loop.h \
 	kemarid/common/proc.c kemarid/common/proc.h \

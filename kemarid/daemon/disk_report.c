@@ -15,12 +15,10 @@
 #include <stdio.h>
 
 #include <glib.h>
-#include <jansson.h>
 
 #include "core/replica.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
-#include "daemon/json_text.h"
 #include "daemon/replica_admin.h"
 
 static unsigned percent_of(uint64_t done, uint64_t total)
@@ -69,42 +67,43 @@ static char *describe(const struct kmr_disk_status *disk)
                            total, copied, left);
 }
 
-json_t *kmr_disk_report_json(const struct kmr_vm *vm,
-                             const struct kmr_pair_status *status)
+struct kmr_info_replicated_disks kmr_disk_report_info(
+    GPtrArray *pool, const struct kmr_vm *vm,
+    const struct kmr_pair_status *status)
 {
     const struct kmr_record *record = &status->record;
-    json_t *current, *list, *all;
-
     /* Before the first boot, only the resource's parameters have the mode. */
-    if (!record->replicated && !vm->pair.disks.replicated) {
-        return json_null();
+    struct kmr_info_replicated_disks all = {
+        .present = record->replicated || vm->pair.disks.replicated,
+    };
+
+    if (!all.present) {
+        return all;
     }
     /* The nodes of the owner and of its standby have the current replicas. */
-    current = record->replicated
-                  ? json_pack("[o]", kmr_json_text(record->owner.node))
-                  : json_array();
-    if (record->replicated && record->standby.node[0]) {
-        json_array_append_new(current, kmr_json_text(record->standby.node));
+    if (record->replicated) {
+        KMR_INFO_APPEND(pool, all.current, record->owner.node);
     }
-    list = json_array();
+    if (record->replicated && record->standby.node[0]) {
+        KMR_INFO_APPEND(pool, all.current, record->standby.node);
+    }
     for (unsigned i = 0; i < status->disks.count; i++) {
         const struct kmr_disk_status *disk = &status->disks.list[i];
-        g_autofree char *text = describe(disk);
+        struct kmr_info_disk info = {
+            .name = disk->name,
+            .state = kmr_disk_state_text(disk->state),
+            .total = disk->total,
+            .done = disk->done,
+            .copied = disk->copied,
+            .dirty = disk->dirty,
+            .left_ms = disk->left_ms,
+            .unreadable = disk->unreadable,
+            .text = kmr_info_keep(pool, describe(disk)),
+        };
 
-        json_array_append_new(
-            list,
-            json_pack("{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:o}", "name",
-                      kmr_json_text(disk->name), "state",
-                      kmr_disk_state_text(disk->state), "total",
-                      (json_int_t)disk->total, "done", (json_int_t)disk->done,
-                      "copied", (json_int_t)disk->copied, "dirty",
-                      (json_int_t)disk->dirty, "left_ms",
-                      (json_int_t)disk->left_ms, "unreadable",
-                      (json_int_t)disk->unreadable, "text",
-                      kmr_json_text(text)));
+        KMR_INFO_APPEND_COPY(pool, all.disks, info);
     }
-    all = json_pack("{s:o, s:o}", "current", current, "disks", list);
-    kmr_replica_admin_json(vm, all);
+    kmr_replica_admin_info(pool, vm, &all);
     return all;
 }
 

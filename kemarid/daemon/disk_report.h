@@ -7,19 +7,19 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include <jansson.h>
-
+#include "common/info.h"
 #include "core/disks.h"
 #include "core/wire.h"
 #include "daemon/status.h"
 #include "daemon/vm.h"
 
 /*
- * Returns a new JSON object that describes the disks in `status` and all
- * replicas. Returns JSON null if the VM has no replicated disks.
+ * Describes the disks in `status` and all replicas, if the VM has replicated
+ * disks. The result points into the arguments.
  */
-json_t *kmr_disk_report_json(const struct kmr_vm *vm,
-                             const struct kmr_pair_status *status);
+struct kmr_info_replicated_disks kmr_disk_report_info(
+    GPtrArray *pool, const struct kmr_vm *vm,
+    const struct kmr_pair_status *status);
 
 /* Writes the state of the local replica into the `size` bytes of `ret_text`. */
 void kmr_disk_report_attribute(const struct kmr_vm *vm,

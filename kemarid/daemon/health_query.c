@@ -13,12 +13,12 @@
 
 #include <jansson.h>
 
+#include "common/json_text.h"
 #include "core/group.h"
 #include "core/health_color.h"
 #include "core/health_verdict.h"
 #include "core/wire.h"
 #include "daemon/host_health.h"
-#include "daemon/json_text.h"
 #include "hypervisor/virt.h"
 #include "state/eventlog.h"
 

@@ -259,6 +259,6 @@ json_t *kmr_host_survey_get(const struct kmr_daemon *daemon,
     return node->present && last->nodeid == node->nodeid &&
                    json_is_object(last->survey) &&
                    kmr_now_ms() < last->time_ms + VALID_MS
-               ? json_incref(last->survey)
-               : json_null();
+               ? last->survey
+               : NULL;
 }

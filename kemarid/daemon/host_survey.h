@@ -30,7 +30,7 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
                                 const struct kmr_member *node,
                                 const struct kmr_msg *msg);
 
-/* Returns a new reference to the survey of `node`, or JSON's null. */
+/* Returns the survey of `node`, or NULL. It is valid during this work item. */
 json_t *kmr_host_survey_get(const struct kmr_daemon *daemon,
                             const struct kmr_member *node);
 

@@ -18,12 +18,12 @@
 
 #include "common/child.h"
 #include "common/job.h"
+#include "common/json_text.h"
 #include "common/loop.h"
 #include "core/disks.h"
 #include "core/replica.h"
 #include "core/text.h"
 #include "daemon/domain_config.h"
-#include "daemon/json_text.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
 #include "hypervisor/xmltree.h"

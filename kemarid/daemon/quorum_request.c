@@ -7,10 +7,10 @@
 #include <glib.h>
 #include <jansson.h>
 
+#include "common/json_text.h"
 #include "core/force_quorum.h"
 #include "daemon/audit_log.h"
 #include "daemon/broadcast.h"
-#include "daemon/json_text.h"
 
 /* Returns a text to g_free(). */
 static char *list_risks(const struct kmr_pair *pair)

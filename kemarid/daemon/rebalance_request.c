@@ -7,9 +7,9 @@
 
 #include <jansson.h>
 
+#include "common/json_text.h"
 #include "core/rebalance.h"
 #include "core/text.h"
-#include "daemon/json_text.h"
 #include "daemon/status.h"
 
 /* Replies with an error, and returns false, unless all loads are known. */

@@ -24,7 +24,6 @@
 #include "core/replica.h"
 #include "daemon/audit_log.h"
 #include "daemon/broadcast.h"
-#include "daemon/json_text.h"
 #include "daemon/local_replica.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
@@ -218,9 +217,23 @@ static bool needs_choice(const struct kmr_pair *pair)
     return true;
 }
 
+G_GNUC_PRINTF(3, 4)
+static void add_choice(GPtrArray *pool, struct kmr_info_replica *info,
+                       const char *format, ...)
+{
+    const char *text;
+    va_list args;
+
+    va_start(args, format);
+    text = kmr_info_keep(pool, g_strdup_vprintf(format, args));
+    va_end(args);
+    KMR_INFO_APPEND(pool, info->choices, text);
+}
+
 /* Appends the commands that the operator could use on this replica. */
-static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
-                        json_t *choices)
+static void add_choices(GPtrArray *pool, const struct kmr_vm *vm,
+                        const struct entry *entry,
+                        struct kmr_info_replica *info)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_replica *replica = entry->replica;
@@ -234,60 +247,51 @@ static void add_choices(const struct kmr_vm *vm, const struct entry *entry,
      *   But the boot is blocked, or the images do not match their metadata.
      */
     if (is_kept(pair, entry)) {
-        json_array_append_new(
-            choices,
-            json_sprintf("to overwrite it, on %s: kemarictl discard %s", node,
-                         pair->vm));
-        json_array_append_new(
-            choices, json_sprintf("to boot it instead, disable the resource; "
-                                  "then on %s: kemarictl force-boot %s",
-                                  node, pair->vm));
+        add_choice(pool, info, "to overwrite it, on %s: kemarictl discard %s",
+                   node, pair->vm);
+        add_choice(pool, info,
+                   "to boot it instead, disable the resource; "
+                   "then on %s: kemarictl force-boot %s",
+                   node, pair->vm);
     } else if (replica->meta.open && replica->meta.tainted) {
-        json_array_append_new(
-            choices,
-            json_sprintf("it cannot be a resync source; disable the resource, "
-                         "then on the node with the right data: "
-                         "kemarictl force-boot %s",
-                         pair->vm));
+        add_choice(pool, info,
+                   "it cannot be a resync source; disable the resource, "
+                   "then on the node with the right data: "
+                   "kemarictl force-boot %s",
+                   pair->vm);
     } else if (!is_running(&pair->consensus.record) && replica->stamp != 0 &&
                !replica->empty && replica->images != KMR_IMAGES_UNUSABLE &&
                (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
-        json_array_append_new(
-            choices, json_sprintf("to boot it, on %s: kemarictl force-boot %s",
-                                  node, pair->vm));
+        add_choice(pool, info, "to boot it, on %s: kemarictl force-boot %s",
+                   node, pair->vm);
     }
 }
 
-void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks)
+void kmr_replica_admin_info(GPtrArray *pool, const struct kmr_vm *vm,
+                            struct kmr_info_replicated_disks *disks)
 {
-    json_t *list = json_array();
     struct entry entry;
-    int kept = 0;
 
     for (unsigned i = 0; i <= KMR_PEERS_MAX; i++) {
         if (entry_at(&vm->pair, i, &entry)) {
-            g_autofree char *text = describe(&vm->pair, &entry);
-            json_t *choices = json_array();
+            const struct kmr_replica *replica = entry.replica;
+            struct kmr_info_replica info = {
+                .node = entry.node,
+                .open = replica->meta.open,
+                .unusable = replica->images == KMR_IMAGES_UNUSABLE,
+                .intact = kmr_replica_is_intact(replica),
+                .empty = replica->empty && !replica->meta.open,
+                .diverged = has_diverged(&vm->pair, &entry),
+                .kept = is_kept(&vm->pair, &entry),
+                .written = replica->written_s,
+                .text = kmr_info_keep(pool, describe(&vm->pair, &entry)),
+            };
 
-            add_choices(vm, &entry, choices);
-            kept += is_kept(&vm->pair, &entry);
-            json_array_append_new(
-                list,
-                json_pack("{s:s, s:b, s:b, s:b, s:b, s:b, s:b, s:I, s:o, s:o}",
-                          "node", entry.node, "open", entry.replica->meta.open,
-                          "unusable",
-                          entry.replica->images == KMR_IMAGES_UNUSABLE,
-                          "intact", kmr_replica_is_intact(entry.replica),
-                          "empty",
-                          entry.replica->empty && !entry.replica->meta.open,
-                          "diverged", has_diverged(&vm->pair, &entry), "kept",
-                          is_kept(&vm->pair, &entry), "written",
-                          (json_int_t)entry.replica->written_s, "text",
-                          kmr_json_text(text), "choices", choices));
+            add_choices(pool, vm, &entry, &info);
+            KMR_INFO_APPEND_COPY(pool, disks->replicas, info);
+            disks->kept += info.kept;
         }
     }
-    json_object_set_new(disks, "replicas", list);
-    json_object_set_new(disks, "kept", json_integer(kept));
 }
 
 /* ---- the commands ---- */

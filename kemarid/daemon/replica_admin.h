@@ -9,16 +9,16 @@
 
 #include <stdbool.h>
 
-#include <jansson.h>
-
+#include "common/info.h"
 #include "common/ipc.h"
 #include "daemon/vm.h"
 
 /*
- * Adds two keys to `disks`: the list "replicas", and "kept", the number of
- * replicas that no resync may overwrite without the operator's consent.
+ * Fills in the `replicas` of `disks`, and `kept`, the number of those that no
+ * resync may overwrite without the operator's consent. Allocates from `pool`.
  */
-void kmr_replica_admin_json(const struct kmr_vm *vm, json_t *disks);
+void kmr_replica_admin_info(GPtrArray *pool, const struct kmr_vm *vm,
+                            struct kmr_info_replicated_disks *disks);
 
 /*
  * Declares the VM stopped on all nodes, so that it can boot from this node's

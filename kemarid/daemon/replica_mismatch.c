@@ -26,7 +26,6 @@
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
-#include "daemon/json_text.h"
 #include "daemon/new_uuid.h"
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/qmp_client.h"
@@ -318,22 +317,25 @@ char *kmr_mismatch_text(const char *vm, const struct kmr_verify_status *status)
                            vm);
 }
 
-json_t *kmr_mismatch_json(const char *vm,
-                          const struct kmr_verify_status *status)
+struct kmr_info_verify kmr_mismatch_info(GPtrArray *pool, const char *vm,
+                                         const struct kmr_verify_status *status)
 {
     const struct kmr_verify_run *run = &status->run;
-    g_autofree char *text = kmr_mismatch_text(vm, status);
 
-    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:o, s:I, s:I, s:I, s:o}",
-                     "state", kmr_verify_state_text(run->state), "repair",
-                     run->repair, "total", (json_int_t)run->total, "done",
-                     (json_int_t)run->done, "skipped", (json_int_t)run->skipped,
-                     "requests", (json_int_t)run->requests, "error",
-                     kmr_json_text(run->error), "verified",
-                     (json_int_t)status->verified_s, "mismatch_bytes",
-                     (json_int_t)status->mismatch_bytes, "lost_bytes",
-                     (json_int_t)status->lost_bytes, "mismatch",
-                     kmr_json_text(text));
+    return (struct kmr_info_verify){
+        .present = true,
+        .state = kmr_verify_state_text(run->state),
+        .repair = run->repair,
+        .total = run->total,
+        .done = run->done,
+        .skipped = run->skipped,
+        .requests = run->requests,
+        .error = kmr_info_keep(pool, g_strdup(run->error)),
+        .verified = status->verified_s,
+        .mismatch_bytes = status->mismatch_bytes,
+        .lost_bytes = status->lost_bytes,
+        .mismatch = kmr_info_keep(pool, kmr_mismatch_text(vm, status)),
+    };
 }
 
 void kmr_mismatch_attach(struct kmr_vm *vm)

@@ -16,6 +16,7 @@
 
 #include <jansson.h>
 
+#include "common/info.h"
 #include "core/verify.h"
 #include "daemon/vm.h"
 
@@ -68,8 +69,8 @@ void kmr_mismatch_status(const struct kmr_vm *vm,
  */
 char *kmr_mismatch_text(const char *vm, const struct kmr_verify_status *status);
 
-/* Returns `status` as a new JSON object, for `kemarictl status`. */
-json_t *kmr_mismatch_json(const char *vm,
-                          const struct kmr_verify_status *status);
+/* Converts `status` for `kemarictl status`. Its texts are in `pool`. */
+struct kmr_info_verify kmr_mismatch_info(
+    GPtrArray *pool, const char *vm, const struct kmr_verify_status *status);
 
 #endif

@@ -13,7 +13,6 @@
 #include "common/loop.h"
 #include "core/disks.h"
 #include "daemon/base_digest.h"
-#include "daemon/json_text.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "state/replicajson.h"

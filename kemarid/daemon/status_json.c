@@ -16,7 +16,9 @@
 #include <jansson.h>
 
 #include "common/clock.h"
+#include "common/info.h"
 #include "common/ipc.h"
+#include "common/json_text.h"
 #include "core/group.h"
 #include "core/network.h"
 #include "core/verify.h"
@@ -24,7 +26,6 @@
 #include "core/wire.h"
 #include "daemon/disk_report.h"
 #include "daemon/host_survey.h"
-#include "daemon/json_text.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "daemon/storage_watch.h"
@@ -94,122 +95,134 @@ static void follow_record(const struct kmr_vm *vm, struct kmr_status_view *view)
     }
 }
 
-static json_t *quantiles_json(const struct kmr_quantiles *values)
+static struct kmr_info_quantiles quantiles_info(
+    const struct kmr_quantiles *values)
 {
-    return json_pack("{s:I, s:I, s:I, s:I}", "p50", (json_int_t)values->p50,
-                     "p95", (json_int_t)values->p95, "p99",
-                     (json_int_t)values->p99, "max", (json_int_t)values->max);
+    return (struct kmr_info_quantiles){
+        .p50 = values->p50,
+        .p95 = values->p95,
+        .p99 = values->p99,
+        .max = values->max,
+    };
 }
 
-static json_t *instance_json(const struct kmr_vm *vm, const char *node,
-                             const struct kmr_pair_status *report)
+/* `report` is NULL if there is no such QEMU. */
+static struct kmr_info_instance instance_info(
+    GPtrArray *pool, const struct kmr_vm *vm, const char *node,
+    const struct kmr_pair_status *report)
 {
-    const struct kmr_binary *binary = &report->binary;
-    bool outdated = binary->replaced;
-    json_t *version = json_null();
+    struct kmr_info_instance info = { .node = node };
+    const struct kmr_binary *binary;
 
-    if (report->instance[0] == '\0') {
-        return json_null();
+    if (!report || report->instance[0] == '\0') {
+        return info;
     }
+    binary = &report->binary;
+    info.present = true;
+    info.instance = kmr_info_keep(pool, g_strdup(report->instance));
+    info.replaced = info.outdated = binary->replaced;
+    info.health = kmr_side_fault_text(report->side.fault);
+    info.run_state = kmr_info_keep(pool, g_strdup(report->run_state));
     if (binary->release != 0) {
-        version =
-            json_sprintf(KMR_RELEASE_FORMAT ".%d",
-                         KMR_RELEASE_ARGS(binary->release), binary->micro);
-        outdated |=
+        info.qemu =
+            kmr_info_keep(pool,
+                          g_strdup_printf(KMR_RELEASE_FORMAT ".%d",
+                                          KMR_RELEASE_ARGS(binary->release),
+                                          binary->micro));
+        info.outdated |=
             binary->release < kmr_group_newest_release(&vm->daemon->group);
     }
-    return json_pack("{s:o, s:o, s:o, s:b, s:b, s:s, s:o}", "node",
-                     kmr_json_text(node), "instance",
-                     kmr_json_text(report->instance), "qemu", version,
-                     "replaced", binary->replaced, "outdated", outdated,
-                     "health", kmr_side_fault_text(report->side.fault),
-                     "run_state",
-                     report->run_state[0] ? kmr_json_text(report->run_state)
-                                          : json_null());
+    return info;
 }
 
 /* The owner may know a spare whose node does not report, and the other way. */
-static json_t *spare_json(const struct kmr_vm *vm,
-                          const struct kmr_status_view *view)
+static struct kmr_info_instance spare_info(GPtrArray *pool,
+                                           const struct kmr_vm *vm,
+                                           const struct kmr_status_view *view)
 {
     const struct kmr_spare_status *spare = &view->best->spare;
     const char *state = kmr_status_spare_state(spare);
     struct kmr_pair_status unreported = { 0 };
     const struct kmr_pair_status *report =
         state ? kmr_status_of_instance(vm, spare->choice.id) : view->spare;
-    json_t *json;
+    struct kmr_info_instance info;
 
-    if (!state && !report) {
-        return json_null();
-    }
     strcpy(unreported.instance, spare->choice.id);
-    json = instance_json(vm, state ? spare->choice.node : view->spare_node,
-                         report ? report : &unreported);
-    json_object_update_new(json, json_pack("{s:s, s:i, s:I}", "state",
-                                           state ? state : "disconnected",
-                                           "progress", spare->percent, "lag_ms",
-                                           (json_int_t)spare->lag_ms));
-    return json;
+    info =
+        instance_info(pool, vm, state ? spare->choice.node : view->spare_node,
+                      state && !report ? &unreported : report);
+    KMR_INFO_SET(&info, state, state ? state : "disconnected");
+    KMR_INFO_SET(&info, progress, spare->percent);
+    KMR_INFO_SET(&info, lag_ms, spare->lag_ms);
+    return info;
 }
 
-static json_t *spare_plan_json(const struct kmr_status_view *view)
+static struct kmr_info_spare_plan spare_plan_info(
+    const struct kmr_spare_status *spare)
 {
-    struct kmr_spare_status spare = view->best->spare;
-
-    return json_pack("{s:b, s:s, s:o, s:I, s:I}", "permanent", spare.permanent,
-                     "obstacle", kmr_spare_obstacle_text(spare.obstacle),
-                     "reason", kmr_json_text(spare.reason), "failures",
-                     (json_int_t)spare.failures, "gap_ms",
-                     (json_int_t)spare.gap_ms);
+    return (struct kmr_info_spare_plan){
+        .permanent = spare->permanent,
+        .obstacle = kmr_spare_obstacle_text(spare->obstacle),
+        .reason = spare->reason,
+        .failures = spare->failures,
+        .gap_ms = spare->gap_ms,
+    };
 }
 
-static json_t *network_json(const struct kmr_status_view *view)
+static struct kmr_info_network network_info(GPtrArray *pool,
+                                            const struct kmr_status_view *view)
 {
     const struct kmr_network_report *report = &view->best->network;
-    json_t *bridges = json_array();
+    struct kmr_info_network info = { 0 };
     struct kmr_network_verdict verdict;
 
     for (unsigned i = 0; i < report->count; i++) {
         if (report->nics[i].bridge[0] != '\0') {
-            json_array_append_new(bridges,
-                                  kmr_json_text(report->nics[i].bridge));
+            KMR_INFO_APPEND(pool, info.bridges, report->nics[i].bridge);
         }
     }
     kmr_status_evaluate_network(view, &verdict);
-    return json_pack("{s:s, s:o, s:o}", "state",
-                     kmr_network_state_text(verdict.state), "reason",
-                     kmr_json_text(verdict.reason), "bridges", bridges);
+    info.state = kmr_network_state_text(verdict.state);
+    info.reason = kmr_info_keep(pool, g_strdup(verdict.reason));
+    return info;
 }
 
-static json_t *transport_json(const struct kmr_status_view *view)
+static struct kmr_info_transport transport_info(
+    GPtrArray *pool, const struct kmr_status_view *view)
 {
     const struct kmr_transport_status *transport = &view->best->transport;
     bool is_tcp = transport->used == KMR_TRANSPORT_TCP;
     uint32_t code = transport->fallback;
+    struct kmr_info_transport info = {
+        .present =
+            view->standby && (is_tcp || transport->used == KMR_TRANSPORT_SMC_R),
+        .used = is_tcp ? "tcp" : "smc-r",
+    };
 
-    if (!view->standby || (!is_tcp && transport->used != KMR_TRANSPORT_SMC_R)) {
-        return json_null();
+    if (code) {
+        info.fallback =
+            kmr_info_keep(pool,
+                          g_strdup_printf("%s (0x%08x)",
+                                          kmr_smc_fallback_text(code), code));
     }
-    return json_pack("{s:s, s:o}", "used", is_tcp ? "tcp" : "smc-r", "fallback",
-                     code ? json_sprintf("%s (0x%08x)",
-                                         kmr_smc_fallback_text(code), code)
-                          : json_null());
+    return info;
 }
 
-static json_t *stream_json(const struct kmr_vm *vm)
+static struct kmr_info_stream stream_info(const struct kmr_vm *vm)
 {
-    struct kmr_status_stream stream;
+    struct kmr_status_stream stream = { 0 };
+    bool present = kmr_status_get_stream(vm, &stream);
 
-    if (!kmr_status_get_stream(vm, &stream)) {
-        return json_null();
-    }
-    return json_pack("{s:o, s:I, s:I}", "hold_us",
-                     quantiles_json(&stream.hold_us), "bytes",
-                     (json_int_t)stream.bytes, "mono_ms",
-                     (json_int_t)stream.mono_ms);
+    return (struct kmr_info_stream){
+        .present = present,
+        .hold_us = quantiles_info(&stream.hold_us),
+        .bytes = stream.bytes,
+        .mono_ms = stream.mono_ms,
+    };
 }
 
-static json_t *bottleneck_json(const struct kmr_stream_load *load)
+static struct kmr_info_bottleneck bottleneck_info(
+    const struct kmr_stream_load *load)
 {
     static const char *const texts[KMR_BOTTLENECK_COUNT] = {
         [KMR_BOTTLENECK_LINK] = "the replication link",
@@ -218,9 +231,12 @@ static json_t *bottleneck_json(const struct kmr_stream_load *load)
     };
     const char *cause = kmr_qmp_bottleneck_text(load->bottleneck);
 
-    return cause ? json_pack("{s:s, s:i, s:s}", "cause", cause, "percent",
-                             load->percent, "text", texts[load->bottleneck])
-                 : json_null();
+    return (struct kmr_info_bottleneck){
+        .present = cause != NULL,
+        .cause = cause,
+        .percent = load->percent,
+        .text = cause ? texts[load->bottleneck] : NULL,
+    };
 }
 
 static bool abstains(const struct kmr_vm *vm, const char *node)
@@ -240,79 +256,27 @@ static bool abstains(const struct kmr_vm *vm, const char *node)
 }
 
 /* The local record is newer than the one in the owner's last report. */
-static json_t *voters_json(const struct kmr_vm *vm, bool only_missing)
+static const char **list_voters(GPtrArray *pool, const struct kmr_vm *vm,
+                                bool only_missing)
 {
     const struct kmr_pair *pair = &vm->pair;
     const struct kmr_record *record = &pair->consensus.record;
-    json_t *voters = json_array();
+    const char **voters = NULL;
 
     for (unsigned i = 0; i < kmr_record_voters(record); i++) {
         if (!only_missing || !kmr_pair_can_vote(pair, &record->voters[i]) ||
             abstains(vm, record->voters[i].node)) {
-            json_array_append_new(voters,
-                                  kmr_json_text(record->voters[i].node));
+            KMR_INFO_APPEND(pool, voters, record->voters[i].node);
         }
     }
     return voters;
-}
-
-static json_t *pair_json(struct kmr_vm *vm)
-{
-    const struct kmr_pair_status *best, *standby, *sender, *cause;
-    struct kmr_status_view view;
-    char since[64] = "";
-    bool stale, hung;
-
-    kmr_status_get_view(vm, &view);
-    stale = is_stale(vm->daemon, &view);
-    if (stale) {
-        follow_record(vm, &view);
-    }
-    best = view.best;
-    standby = view.standby;
-    sender = view.source ? view.source : best;
-    hung = standby && standby->reason_code == KMR_REASON_STANDBY_STORAGE;
-    cause = hung && sender->reason_code == KMR_REASON_OTHER ? standby : sender;
-    /* `view.node` is the primary's node, or "" if there is no primary. */
-    if (view.node[0] && best->since_us != 0) {
-        kmr_eventlog_format_time(best->since_us, since, sizeof(since));
-    }
-    return json_pack(
-        "{s:o, s:o, s:s, s:o, s:i, s:o, s:I, s:o,"
-        " s:o, s:o, s:I, s:o, s:o, s:I, s:i, s:o, s:b, s:o, s:s, s:I, s:I,"
-        " s:b, s:o, s:o, s:o, s:b, s:i, s:o, s:o, s:o}",
-        "name", kmr_json_text(vm->pair.vm), "resource",
-        kmr_json_text(kmr_status_resource(vm)), "state",
-        kmr_vm_state_text(view.state), "since",
-        since[0] ? json_string(since) : json_null(), "progress",
-        view.state == KMR_VM_STATE_PROTECTED ? 100 : (int)sender->progress,
-        "reason", kmr_json_text(cause->reason), "generation",
-        (json_int_t)best->record.generation, "transport", transport_json(&view),
-        "primary",
-        view.node[0] ? instance_json(vm, view.node, best) : json_null(),
-        "standby",
-        standby ? instance_json(vm, view.standby_node, standby) : json_null(),
-        "checkpoints", (json_int_t)best->checkpoints, "freeze_us",
-        quantiles_json(&best->freeze_us), "ack_us",
-        quantiles_json(&best->ack_us), "lag_ms", (json_int_t)best->lag_ms,
-        "throttle", (int)best->throttle, "replicated_disks",
-        kmr_disk_report_json(vm, best), "reserved", best->record.reserved,
-        "network", network_json(&view), "reason_code",
-        kmr_reason_code_text(cause->reason_code), "suspended_s",
-        (json_int_t)best->suspended_s, "left_s", (json_int_t)sender->left_s,
-        "stale", stale, "stream", stream_json(vm), "voters",
-        voters_json(vm, false), "bottleneck", bottleneck_json(&best->stream),
-        "compressed", best->stream.compressed, "checkpoint_period_ms",
-        best->stream.period_ms, "spare", spare_json(vm, &view), "spare_plan",
-        spare_plan_json(&view), "standby_storage_fault",
-        kmr_json_text(hung ? standby->reason : ""));
 }
 
 /*
  * Returns the state of the online verify. The primary's report counts. Without
  * a primary, the nodes with a current replica know the mismatches.
  */
-static json_t *verify_json(struct kmr_vm *vm)
+static struct kmr_info_verify verify_info(GPtrArray *pool, struct kmr_vm *vm)
 {
     struct kmr_verify_status status = { 0 };
     uint64_t verified_s = 0;
@@ -320,7 +284,7 @@ static json_t *verify_json(struct kmr_vm *vm)
 
     kmr_status_get_view(vm, &view);
     if (!view.best->record.replicated) {
-        return json_null();
+        return (struct kmr_info_verify){ 0 };
     }
     /*
      * Take the latest verify time of any node, and the report of the current
@@ -348,88 +312,142 @@ static json_t *verify_json(struct kmr_vm *vm)
         status = view.best->verify;
     }
     status.verified_s = verified_s;
-    return kmr_mismatch_json(vm->pair.vm, &status);
+    return kmr_mismatch_info(pool, vm->pair.vm, &status);
 }
 
-static json_t *local_json(const struct kmr_vm *vm)
+static struct kmr_info_local local_info(const struct kmr_vm *vm)
 {
-    return json_pack("{s:s, s:I, s:o}", "phase", kmr_phase_text(vm->pair.phase),
-                     "boot_ended_mono_us", (json_int_t)vm->boot.ended_mono_us,
-                     "boot_failure", kmr_json_text(vm->boot.failure));
+    return (struct kmr_info_local){
+        .phase = kmr_phase_text(vm->pair.phase),
+        .boot_ended_mono_us = vm->boot.ended_mono_us,
+        .boot_failure = vm->boot.failure,
+    };
 }
 
-static json_t *members_json(const struct kmr_daemon *daemon)
+static const char *format_since(GPtrArray *pool,
+                                const struct kmr_status_view *view)
 {
-    json_t *members = json_array();
+    char since[64] = "";
 
-    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *member = &daemon->group.members[i];
-
-        if (member->nodeid && member->name[0]) {
-            json_array_append_new(
-                members,
-                json_pack("{s:o, s:o, s:I, s:b, s:b, s:b, s:i, s:b}", "survey",
-                          kmr_host_survey_get(daemon, member), "name",
-                          kmr_json_text(member->name), "id",
-                          (json_int_t)member->nodeid, "corosync", member->up,
-                          "responsive", is_responsive(daemon, member),
-                          "refused", member->refused, "protocol",
-                          member->latest, "vote_only",
-                          member->releases.known &&
-                              member->releases.count == 0));
-        }
+    /* `view->node` is the primary's node, or "" if there is no primary. */
+    if (view->node[0] && view->best->since_us != 0) {
+        kmr_eventlog_format_time(view->best->since_us, since, sizeof(since));
     }
-    return members;
+    return kmr_info_keep(pool, g_strdup(since));
+}
+
+static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
+{
+    /* The result points into the view. */
+    struct kmr_status_view *view =
+        kmr_info_keep(pool, g_new(struct kmr_status_view, 1));
+    const struct kmr_pair_status *best, *standby, *sender, *cause;
+    bool stale, hung;
+
+    kmr_status_get_view(vm, view);
+    stale = is_stale(vm->daemon, view);
+    if (stale) {
+        follow_record(vm, view);
+    }
+    best = view->best;
+    standby = view->standby;
+    sender = view->source ? view->source : best;
+    hung = standby && standby->reason_code == KMR_REASON_STANDBY_STORAGE;
+    cause = hung && sender->reason_code == KMR_REASON_OTHER ? standby : sender;
+    return (struct kmr_info_pair){
+        .name = vm->pair.vm,
+        .resource = kmr_status_resource(vm),
+        .state = kmr_vm_state_text(view->state),
+        .stale = stale,
+        .since = format_since(pool, view),
+        .reason = cause->reason,
+        .reason_code = kmr_reason_code_text(cause->reason_code),
+        .progress =
+            view->state == KMR_VM_STATE_PROTECTED ? 100 : sender->progress,
+        .left_s = sender->left_s,
+        .suspended_s = best->suspended_s,
+        .unprotected_ms = kmr_unprotected_total_ms(&vm->pair, kmr_now_ms()),
+        .unmanaged_on = kmr_pair_unmanaged_node(&vm->pair),
+        .local = local_info(vm),
+
+        .generation = best->record.generation,
+        .voters = list_voters(pool, vm, false),
+        .missing_voters = list_voters(pool, vm, true),
+        .primary =
+            instance_info(pool, vm, view->node, view->node[0] ? best : NULL),
+        .standby = instance_info(pool, vm, view->standby_node, standby),
+        .spare = spare_info(pool, vm, view),
+        .spare_plan = spare_plan_info(&best->spare),
+        .network = network_info(pool, view),
+
+        .transport = transport_info(pool, view),
+        .stream = stream_info(vm),
+        .checkpoints = best->checkpoints,
+        .freeze_us = quantiles_info(&best->freeze_us),
+        .ack_us = quantiles_info(&best->ack_us),
+        .lag_ms = best->lag_ms,
+        .throttle = best->throttle,
+        .bottleneck = bottleneck_info(&best->stream),
+        .compressed = best->stream.compressed,
+        .checkpoint_period_ms = best->stream.period_ms,
+
+        .reserved = best->record.reserved,
+        .replicated_disks = kmr_disk_report_info(pool, vm, best),
+        .verify = verify_info(pool, vm),
+        .used_percent = vm->used_percent,
+        .standby_storage_fault = hung ? standby->reason : "",
+    };
+}
+
+static void add_member(struct kmr_info_status *status,
+                       const struct kmr_daemon *daemon,
+                       const struct kmr_member *member)
+{
+    struct kmr_info_member info = {
+        .name = member->name,
+        .id = member->nodeid,
+        .corosync = member->up,
+        .responsive = is_responsive(daemon, member),
+        .refused = member->refused,
+        .protocol = member->latest,
+        .vote_only = member->releases.known && member->releases.count == 0,
+        .survey = kmr_host_survey_get(daemon, member),
+    };
+
+    if (member->name[0]) {
+        KMR_INFO_APPEND_COPY(status->pool, status->members, info);
+    }
+    if (member->present) {
+        KMR_INFO_APPEND(status->pool, status->nodes, member->name);
+    }
 }
 
 char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
 {
-    json_t *pairs = json_array();
-    json_t *nodes = json_array();
-    json_t *root;
-    char *result;
+    KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(NULL);
+    json_auto_t *json = NULL;
 
+    status->node = daemon->config.node_name;
+    status->vote_only = daemon->config.vote_only;
+    status->quorate = daemon->group.quorate;
+    status->corosync = daemon->group.joined;
+    status->libvirt = kmr_virt_is_connected();
+    status->fencer = daemon->fencer_connected;
+    status->connected_mono_us = daemon->connected_mono_us;
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         if (!vm || strcmp(vm, daemon->vms[i]->pair.vm) == 0) {
-            json_t *pair = pair_json(daemon->vms[i]);
-            uint64_t unprotected_ms =
-                kmr_unprotected_total_ms(&daemon->vms[i]->pair, kmr_now_ms());
-            const char *unmanaged =
-                kmr_pair_unmanaged_node(&daemon->vms[i]->pair);
+            struct kmr_info_pair pair = pair_info(status->pool, daemon->vms[i]);
 
-            json_object_set_new(pair, "unmanaged_on",
-                                kmr_json_text(unmanaged ? unmanaged : ""));
-            json_object_set_new(pair, "missing_voters",
-                                voters_json(daemon->vms[i], true));
-            json_object_set_new(pair, "verify", verify_json(daemon->vms[i]));
-            json_object_set_new(pair, "unprotected_ms",
-                                json_integer((json_int_t)unprotected_ms));
-            json_object_set_new(pair, "used_percent",
-                                json_integer(daemon->vms[i]->used_percent));
-            json_object_set_new(pair, "local", local_json(daemon->vms[i]));
-            json_array_append_new(pairs, pair);
+            KMR_INFO_APPEND_COPY(status->pool, status->pairs, pair);
         }
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        if (daemon->group.members[i].nodeid &&
-            daemon->group.members[i].present) {
-            json_array_append_new(nodes,
-                                  kmr_json_text(daemon->group.members[i].name));
+        if (daemon->group.members[i].nodeid) {
+            add_member(status, daemon, &daemon->group.members[i]);
         }
     }
-    root = json_pack("{s:o, s:b, s:b, s:b, s:b, s:o, s:o}", "node",
-                     kmr_json_text(daemon->config.node_name), "quorate",
-                     daemon->group.quorate, "corosync", daemon->group.joined,
-                     "libvirt", kmr_virt_is_connected(), "fencer",
-                     daemon->fencer_connected, "nodes", nodes, "pairs", pairs);
-    json_object_set_new(root, "members", members_json(daemon));
-    json_object_set_new(root, "vote_only",
-                        json_boolean(daemon->config.vote_only));
-    json_object_set_new(root, "connected_mono_us",
-                        json_integer((json_int_t)daemon->connected_mono_us));
-    result = json_dumps(root, JSON_COMPACT);
-    json_decref(root);
-    return result;
+    json = kmr_info_status_write(status);
+    return json_dumps(json, JSON_COMPACT);
 }
 
 /* Formats the entries of the event log from index `first` on. */

@@ -53,6 +53,7 @@ unit_tests = \
 	tests/unit/test_group \
 	tests/unit/test_health \
 	tests/unit/test_image \
+	tests/unit/test_info \
 	tests/unit/test_process \
 	tests/unit/test_loop \
 	tests/unit/test_mismatch \
@@ -136,6 +137,7 @@ tests_unit_test_eventlog_LDADD = $(io_test_libs)
 tests_unit_test_events_LDADD = $(io_test_libs)
 tests_unit_test_fencewatch_LDADD = $(io_test_libs)
 tests_unit_test_image_LDADD = $(io_test_libs)
+tests_unit_test_info_LDADD = $(io_test_libs)
 tests_unit_test_loop_LDADD = $(io_test_libs)
 tests_unit_test_mismatch_LDADD = $(io_test_libs)
 tests_unit_test_qmp_client_LDADD = $(io_test_libs)
@@ -159,6 +161,7 @@ tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 
 tests_unit_test_config_docs_CFLAGS = $(AM_CFLAGS) \
 	-DTOP_SRCDIR='"$(abs_top_srcdir)"'
+tests_unit_test_info_CFLAGS = $(tests_unit_test_config_docs_CFLAGS)
 tests_unit_test_dump_limit_SOURCES = tests/unit/test_dump_limit.c \
 	kemarid/daemon/guest_agent.c kemarid/daemon/guest_watch.c
 tests_unit_test_events_SOURCES = tests/unit/test_events.c \
@@ -168,7 +171,6 @@ tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
 tests_unit_test_mismatch_SOURCES = tests/unit/test_mismatch.c \
-	kemarid/daemon/replica_mismatch.c kemarid/daemon/json_text.c \
-	kemarid/daemon/new_uuid.c
+	kemarid/daemon/replica_mismatch.c kemarid/daemon/new_uuid.c
 tests_unit_test_mismatch_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=kmr_statefile_write
 endif

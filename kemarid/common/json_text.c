@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Converts text of unknown encoding to JSON. */
-#include "daemon/json_text.h"
+#include "common/json_text.h"
 
 json_t *kmr_json_text(const char *value)
 {

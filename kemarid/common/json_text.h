@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_DAEMON_JSON_TEXT_H
-#define KMR_DAEMON_JSON_TEXT_H
+#ifndef KMR_COMMON_JSON_TEXT_H
+#define KMR_COMMON_JSON_TEXT_H
 
 #include <jansson.h>
 
