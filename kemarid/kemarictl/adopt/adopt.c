@@ -22,11 +22,11 @@
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/doctor/precondition.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
 
@@ -43,31 +43,29 @@ struct adoption {
 
 /* ---- Waiting for kemarid ---- */
 
-/* Returns kemarid's news of the VM on this node, or NULL without an answer. */
-static const json_t *ask_kemarid(struct kmr_ctl_vm *vm)
+/* Returns kemarid's news of the VM on this node; without an answer, none. */
+static const struct kmr_info_local *ask_kemarid(struct kmr_ctl_vm *vm)
 {
     return kmr_ctl_vm_refresh(vm, NULL) == 0
-               ? json_object_get(vm->pair, "local")
-               : NULL;
+               ? &vm->pair->local
+               : &kmr_ctl_pair_status_none()->local;
 }
 
-static bool has_phase(const json_t *local, enum kmr_phase phase)
+static bool has_phase(const struct kmr_info_local *local, enum kmr_phase phase)
 {
-    return kmr_ctl_json_is(local, "phase", kmr_phase_text(phase));
+    return g_str_equal(local->phase, kmr_phase_text(phase));
 }
 
 static int time_out(struct kmr_ctl_vm *vm, const char *action, char **ret_error)
 {
     kmr_ctl_vm_load(vm, NULL);
-    return kmr_ctl_error_set(ret_error, -ETIMEDOUT,
-                             "Pacemaker does not %s %s on %s: %s", action,
-                             vm->name, vm->node,
-                             vm->resource.failure[0] ? vm->resource.failure
-                             : vm->resource.active &&
-                                     kmr_ctl_json_is(vm->pair, "reason_code",
-                                                     "blocked")
-                                 ? kmr_ctl_json_str(vm->pair, "reason")
-                                 : "see `pcs status` and `kemarictl doctor`");
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT, "Pacemaker does not %s %s on %s: %s", action,
+        vm->name, vm->node,
+        vm->resource.failure[0] ? vm->resource.failure
+        : vm->resource.active && g_str_equal(vm->pair->reason_code, "blocked")
+            ? vm->pair->reason
+            : "see `pcs status` and `kemarictl doctor`");
 }
 
 /*
@@ -106,8 +104,8 @@ static int promote(const struct adoption *adoption, char **ret_error)
                             REQUEST_TIMEOUT_MS, NULL, NULL);
     }
     while (!err && kmr_ctl_wait_next(&wait)) {
-        const json_t *local = ask_kemarid(adoption->vm);
-        const char *failure = kmr_ctl_json_str(local, "boot_failure");
+        const struct kmr_info_local *local = ask_kemarid(adoption->vm);
+        const char *failure = local->boot_failure;
 
         if (has_phase(local, KMR_PHASE_DEGRADED)) {
             return 0;
@@ -115,8 +113,7 @@ static int promote(const struct adoption *adoption, char **ret_error)
         if (has_phase(local, KMR_PHASE_BOOTING) ||
             has_phase(local, KMR_PHASE_KILLING)) {
             kmr_ctl_wait_restart(&wait);
-        } else if (*failure &&
-                   kmr_ctl_json_int(local, "boot_ended_mono_us") > began_us) {
+        } else if (*failure && local->boot_ended_mono_us > began_us) {
             return kmr_ctl_error_set(ret_error, -EIO,
                                      "kemarid cannot start %s: %s",
                                      adoption->vm->name, failure);

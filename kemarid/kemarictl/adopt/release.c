@@ -248,10 +248,9 @@ static int check_cluster(struct kmr_ctl_vm *vm, char **ret_former,
             vm->name, vm->name);
     }
     /* Under libvirt, the guest would read old data in place of an error. */
-    if (kmr_ctl_pair_status_has_lost(vm->pair)) {
+    if (vm->pair->verify.lost_bytes > 0) {
         return kmr_ctl_error_set(ret_error, -EIO, "%s is not released: %s",
-                                 vm->name,
-                                 kmr_ctl_pair_status_mismatch(vm->pair));
+                                 vm->name, vm->pair->verify.mismatch);
     }
     err = kmr_ctl_vm_check_images(vm, ret_error);
     err = err ? err : kmr_ctl_virtual_domain_check(vm, ret_former, ret_error);

@@ -109,10 +109,9 @@ int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
     int err;
 
     /* Only QEMU knows that the image has old data in place of a lost sector. */
-    if (!vm->primary[0] && kmr_ctl_pair_status_has_lost(vm->pair)) {
+    if (!vm->primary[0] && vm->pair->verify.lost_bytes > 0) {
         return kmr_ctl_error_set(ret_error, -EIO, "%s is not backed up: %s",
-                                 vm->name,
-                                 kmr_ctl_pair_status_mismatch(vm->pair));
+                                 vm->name, vm->pair->verify.mismatch);
     }
     if ((err = kmr_ctl_vm_check_data(vm, ret_error)) ||
         (err = kmr_ctl_backup_check_store(store, ret_error)) ||
@@ -314,9 +313,9 @@ int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
                    : copy_stopped(&op->vm, path, link, ret_error)) ||
         (err = kmr_ctl_backup_store_commit(path, parent, &final, ret_error))) {
         kmr_ctl_backup_store_clean(store);
-        if (kmr_ctl_pair_status_has_lost(op->vm.pair)) {
+        if (op->vm.pair->verify.lost_bytes > 0) {
             kmr_ctl_error_prefix(ret_error, err, "%s; ",
-                                 kmr_ctl_pair_status_mismatch(op->vm.pair));
+                                 op->vm.pair->verify.mismatch);
         }
         return kmr_ctl_error_prefix(ret_error, err,
                                     "%s was not backed up: ", vm);

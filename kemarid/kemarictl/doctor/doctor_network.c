@@ -227,15 +227,10 @@ static void check_paths(json_t *findings, const json_t *nodes,
 
 /* ---- The guests' networks ---- */
 
-static json_t *query_status(void)
+static void check_guest(json_t *findings, const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_client_query("status", STATUS_TIMEOUT_MS, NULL);
-}
-
-static void check_guest(json_t *findings, const json_t *pair)
-{
-    const char *name = kmr_ctl_json_str(pair, "name");
-    const char *fault = kmr_ctl_pair_status_network_fault(pair);
+    const char *name = pair->name;
+    const char *fault = pair->network.reason;
 
     if (*fault) {
         kmr_ctl_diagnosis_add(findings,
@@ -247,7 +242,7 @@ static void check_guest(json_t *findings, const json_t *pair)
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "network",
                               "%s: both nodes are on its network", name);
     } else if (kmr_ctl_pair_status_network_is(pair, "unchecked") &&
-               kmr_ctl_json_is(pair, "state", "protected")) {
+               kmr_ctl_pair_status_is(pair, "protected")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "network",
                               "%s: its network is not probed; run `kemarictl "
                               "drill %s`, and test the guest from a client",
@@ -269,24 +264,16 @@ static void check_bridge(json_t *findings, const char *bridge)
 }
 
 /* Checks the guests that run on this node, and the bridges of all guests. */
-static void check_guests(json_t *findings, const json_t *status)
+static void check_guests(json_t *findings, const struct kmr_info_status *status)
 {
     json_auto_t *seen = json_object();
-    const json_t *pair, *item;
-    size_t i, k;
 
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        const json_t *network = json_object_get(pair, "network");
-        const json_t *primary = json_object_get(pair, "primary");
-
-        if (strcmp(kmr_ctl_json_str(primary, "node"),
-                   kmr_ctl_json_str(status, "node")) == 0) {
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (strcmp(pair->primary.node, status->node) == 0) {
             check_guest(findings, pair);
         }
-        json_array_foreach(json_object_get(network, "bridges"), k, item) {
-            const char *bridge = json_string_value(item);
-
-            if (bridge && !json_object_get(seen, bridge)) {
+        KMR_INFO_EACH(bridge, pair->network.bridges) {
+            if (!json_object_get(seen, bridge)) {
                 json_object_set_new(seen, bridge, json_true());
                 check_bridge(findings, bridge);
             }
@@ -294,15 +281,10 @@ static void check_guests(json_t *findings, const json_t *status)
     }
 }
 
-static bool has_bridges(const json_t *status)
+static bool has_bridges(const struct kmr_info_status *status)
 {
-    const json_t *pair;
-    size_t i;
-
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        const json_t *network = json_object_get(pair, "network");
-
-        if (json_array_size(json_object_get(network, "bridges")) > 0) {
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (kmr_info_count(pair->network.bridges) > 0) {
             return true;
         }
     }
@@ -313,22 +295,22 @@ void kmr_ctl_doctor_network_check(json_t *findings, const json_t *health,
                                   const struct kmr_config *config,
                                   uint64_t start_ms)
 {
-    json_t *status;
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
     uint64_t elapsed_ms;
 
     if (geteuid() == 0) {
         check_paths(findings, json_object_get(health, "nodes"), config);
     }
-    status = health ? query_status() : NULL;
+    status = health ? kmr_ctl_client_status(STATUS_TIMEOUT_MS)
+                    : kmr_info_status_new(NULL);
     elapsed_ms = kmr_now_ms() - start_ms;
     /* The probes need time to detect a change made just before this run. */
     if (has_bridges(status) && elapsed_ms < KMR_NETWORK_DETECT_MS) {
         poll(NULL, 0, (int)(KMR_NETWORK_DETECT_MS - elapsed_ms));
-        json_decref(status);
-        status = query_status();
+        kmr_info_status_clear(&status);
+        status = kmr_ctl_client_status(STATUS_TIMEOUT_MS);
     }
-    if (!json_is_true(json_object_get(status, "vote_only"))) {
+    if (!status->vote_only) {
         check_guests(findings, status);
     }
-    json_decref(status);
 }

@@ -83,11 +83,18 @@ GStrv kmr_ctl_facts_nodes(const struct kmr_ctl_facts *facts)
     return g_strv_builder_end(names);
 }
 
-const json_t *kmr_ctl_facts_member(const struct kmr_ctl_facts *facts,
-                                   const char *node)
+const struct kmr_info_member *kmr_ctl_facts_member(
+    const struct kmr_ctl_facts *facts, const char *node)
 {
-    return kmr_ctl_json_find(json_object_get(facts->status, "members"), "name",
-                             node);
+    return KMR_INFO_FIND(facts->status->members, name, node);
+}
+
+bool kmr_ctl_facts_only_votes(const struct kmr_ctl_facts *facts,
+                              const char *node)
+{
+    const struct kmr_info_member *member = kmr_ctl_facts_member(facts, node);
+
+    return member && member->vote_only;
 }
 
 /* libcmap has no timeout, and would wait forever for a hung Corosync. */

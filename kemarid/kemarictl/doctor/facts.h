@@ -14,13 +14,15 @@
 #include <jansson.h>
 #include <libxml/tree.h>
 
+#include "common/info.h"
+
 struct kmr_ctl_facts {
     const xmlNode *config; /* the CIB's <configuration>, or NULL */
-    const json_t *status;  /* kemarid's reply, or NULL */
-    const char *local;     /* this node's name, or "" */
-    json_t *surveys;       /* by the name of their node; see survey.h */
-    json_t *cases;         /* what the current check has reported */
-    json_t *unmet;         /* the results of the earlier rows */
+    const struct kmr_info_status *status; /* empty without kemarid */
+    const char *local;                    /* this node's name, or "" */
+    json_t *surveys;               /* by the name of their node; see survey.h */
+    json_t *cases;                 /* what the current check has reported */
+    struct kmr_info_unmet **unmet; /* from earlier rows, in the status's pool */
 };
 
 /* The members fill in the texts of a row. Each may be NULL. */
@@ -65,8 +67,12 @@ void kmr_ctl_facts_report_property(struct kmr_ctl_facts *facts,
 GStrv kmr_ctl_facts_nodes(const struct kmr_ctl_facts *facts);
 
 /* Returns kemarid's view of `node`, or NULL. */
-const json_t *kmr_ctl_facts_member(const struct kmr_ctl_facts *facts,
-                                   const char *node);
+const struct kmr_info_member *kmr_ctl_facts_member(
+    const struct kmr_ctl_facts *facts, const char *node);
+
+/* Returns true if kemarid knows that `node` only votes. */
+bool kmr_ctl_facts_only_votes(const struct kmr_ctl_facts *facts,
+                              const char *node);
 
 /* Returns a number in corosync's configuration, 0 for a text, or `unset`. */
 long kmr_ctl_facts_corosync(const char *key, long unset);

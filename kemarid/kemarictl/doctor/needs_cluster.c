@@ -76,12 +76,9 @@ void kmr_ctl_needs_cluster_running(struct kmr_ctl_facts *facts)
 /* A guest outlives a stop that nobody has asked for (core/guest_end.h). */
 void kmr_ctl_needs_cluster_monitored(struct kmr_ctl_facts *facts)
 {
-    const json_t *pair;
-    size_t i;
-
-    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
-        const char *node = kmr_ctl_pair_status_node(pair, "primary");
-        const char *id = kmr_ctl_json_str(pair, "resource");
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        const char *node = pair->primary.node;
+        const char *id = pair->resource;
 
         if (*node &&
             kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONPROMOTABLE &&
@@ -91,8 +88,7 @@ void kmr_ctl_needs_cluster_monitored(struct kmr_ctl_facts *facts)
                           "[@active='false' or @failed='true' or "
                           "(node and not(node/@name='%s'))]",
                           id, node)) {
-            KMR_CTL_UNMET(facts, .vm = kmr_ctl_json_str(pair, "name"),
-                          .name = id, .value = node);
+            KMR_CTL_UNMET(facts, .vm = pair->name, .name = id, .value = node);
         }
     }
 }

@@ -127,8 +127,7 @@ void kmr_ctl_needs_fencing_power(struct kmr_ctl_facts *facts)
             kmr_fence_devices_find_fabric(facts->config, *node,
                                           kmr_ctl_settings()->fabric);
 
-        if (device && !kmr_ctl_json_bool(kmr_ctl_facts_member(facts, *node),
-                                         "vote_only")) {
+        if (device && !kmr_ctl_facts_only_votes(facts, *node)) {
             KMR_CTL_UNMET(facts, .name = *node, .value = device);
         }
     }

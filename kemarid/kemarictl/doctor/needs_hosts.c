@@ -9,11 +9,6 @@
 
 enum scope { ALL_NODES, HOSTS };
 
-static bool is_host(const struct kmr_ctl_facts *facts, const char *node)
-{
-    return !kmr_ctl_json_bool(kmr_ctl_facts_member(facts, node), "vote_only");
-}
-
 /* Reports the nodes whose survey has the boolean `key` with the value `bad`. */
 static void forbid(struct kmr_ctl_facts *facts, enum scope scope,
                    const char *key, bool bad)
@@ -23,7 +18,7 @@ static void forbid(struct kmr_ctl_facts *facts, enum scope scope,
 
     json_object_foreach(facts->surveys, node, survey) {
         if (json_object_get(survey, key) == json_boolean(bad) &&
-            (scope == ALL_NODES || is_host(facts, node))) {
+            (scope == ALL_NODES || !kmr_ctl_facts_only_votes(facts, node))) {
             KMR_CTL_UNMET(facts, .node = node);
         }
     }
@@ -32,19 +27,17 @@ static void forbid(struct kmr_ctl_facts *facts, enum scope scope,
 /* A kemarid with another key is a member, but none of its messages counts. */
 void kmr_ctl_needs_hosts_kemarid(struct kmr_ctl_facts *facts)
 {
-    const json_t *online = json_object_get(facts->status, "nodes");
     const xmlNode *name;
 
-    for (int i = 1;
-         online && (name = kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
-                                         "node[@online='true']"
-                                         "[not(@type='remote')][%d]/@name",
-                                         i));
+    for (int i = 1; facts->status->present &&
+                    (name = kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
+                                          "node[@online='true']"
+                                          "[not(@type='remote')][%d]/@name",
+                                          i));
          i++) {
         g_autofree char *node = kmr_xml_text(name);
-        json_auto_t *wanted = json_string(node);
 
-        if (!kmr_ctl_json_contains(online, wanted)) {
+        if (!kmr_info_contains(facts->status->nodes, node)) {
             KMR_CTL_UNMET(facts, .name = node);
         }
     }
@@ -53,13 +46,9 @@ void kmr_ctl_needs_hosts_kemarid(struct kmr_ctl_facts *facts)
 /* A node with Kemari 0.2 is refused only because of such a node. */
 void kmr_ctl_needs_hosts_known_protocol(struct kmr_ctl_facts *facts)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(json_object_get(facts->status, "members"), i, member) {
-        if (kmr_ctl_json_bool(member, "refused") &&
-            kmr_ctl_json_int(member, "protocol") < KMR_WIRE_OLDEST) {
-            KMR_CTL_UNMET(facts, .name = kmr_ctl_json_str(member, "name"));
+    KMR_INFO_EACH(member, facts->status->members) {
+        if (member->refused && member->protocol < KMR_WIRE_OLDEST) {
+            KMR_CTL_UNMET(facts, .name = member->name);
         }
     }
 }
@@ -87,7 +76,8 @@ static void require_equal(struct kmr_ctl_facts *facts, enum scope scope,
         const char *value =
             kmr_ctl_json_str(json_object_get(facts->surveys, *node), key);
 
-        if (*value && (scope == ALL_NODES || is_host(facts, *node))) {
+        if (*value &&
+            (scope == ALL_NODES || !kmr_ctl_facts_only_votes(facts, *node))) {
             g_string_append_printf(list, "%s%s: %s", first ? ", " : "", *node,
                                    value);
             first = first ? first : value;
@@ -182,11 +172,10 @@ void kmr_ctl_needs_hosts_static_names(struct kmr_ctl_facts *facts)
 static const char *vm_of(const struct kmr_ctl_facts *facts,
                          const char *resource)
 {
-    const json_t *pair =
-        kmr_ctl_json_find(json_object_get(facts->status, "pairs"), "resource",
-                          resource);
+    const struct kmr_info_pair *pair =
+        KMR_INFO_FIND(facts->status->pairs, resource, resource);
 
-    return pair ? kmr_ctl_json_str(pair, "name") : resource;
+    return pair ? pair->name : resource;
 }
 
 static void report_lacks(struct kmr_ctl_facts *facts, const char *kind)

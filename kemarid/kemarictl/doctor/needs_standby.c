@@ -13,14 +13,13 @@
 
 #define CLONE_MAX "/meta_attributes/nvpair[@name='clone-max']/@value"
 
-typedef void visitor(struct kmr_ctl_facts *facts, const json_t *pair,
-                     const char *node);
+typedef void visitor(struct kmr_ctl_facts *facts,
+                     const struct kmr_info_pair *pair, const char *node);
 
-static const char *resource_of(const json_t *pair)
+static const char *resource_of(const struct kmr_info_pair *pair)
 {
-    const char *id = kmr_ctl_json_str(pair, "resource");
+    const char *id = kmr_ctl_pair_status_resource(pair);
 
-    id = *id ? id : kmr_ctl_json_str(pair, "name");
     return kmr_text_is_name(id) ? id : "";
 }
 
@@ -28,7 +27,7 @@ static const char *resource_of(const json_t *pair)
 static bool is_host(const struct kmr_ctl_facts *facts, const char *node,
                     const char *resource)
 {
-    return !kmr_ctl_json_bool(kmr_ctl_facts_member(facts, node), "vote_only") &&
+    return !kmr_ctl_facts_only_votes(facts, node) &&
            !kmr_xml_findf(facts->config,
                           "constraints/rsc_location[@node='%s']"
                           "[@resource-discovery='never'][@rsc-pattern='.*' or "
@@ -36,22 +35,20 @@ static bool is_host(const struct kmr_ctl_facts *facts, const char *node,
                           node, resource);
 }
 
-static bool is_third_host(const struct kmr_ctl_facts *facts, const json_t *pair,
-                          const char *node)
+static bool is_third_host(const struct kmr_ctl_facts *facts,
+                          const struct kmr_info_pair *pair, const char *node)
 {
     return kmr_ctl_pair_status_is_fresh(pair, "protected") &&
-           strcmp(kmr_ctl_pair_status_node(pair, "primary"), node) != 0 &&
-           strcmp(kmr_ctl_pair_status_node(pair, "standby"), node) != 0 &&
+           strcmp(pair->primary.node, node) != 0 &&
+           strcmp(pair->standby.node, node) != 0 &&
            is_host(facts, node, resource_of(pair));
 }
 
 static void visit_third_hosts(struct kmr_ctl_facts *facts, visitor *visit)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
-    const json_t *pair;
-    size_t i;
 
-    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
+    KMR_INFO_EACH(pair, facts->status->pairs) {
         for (char **node = nodes; *node; node++) {
             if (is_third_host(facts, pair, *node)) {
                 visit(facts, pair, *node);
@@ -61,17 +58,12 @@ static void visit_third_hosts(struct kmr_ctl_facts *facts, visitor *visit)
 }
 
 /* Returns the first unmet row that keeps `vm` off `node`, or NULL. */
-static const json_t *find_obstacle(const struct kmr_ctl_facts *facts,
-                                   const char *node, const char *vm)
+static const struct kmr_info_unmet *find_obstacle(
+    const struct kmr_ctl_facts *facts, const char *node, const char *vm)
 {
-    const json_t *unmet;
-    size_t i;
-
-    json_array_foreach(facts->unmet, i, unmet) {
-        if (kmr_ctl_json_bool(unmet, "excludes_host") &&
-            kmr_ctl_json_is(unmet, "node", node) &&
-            (kmr_ctl_json_is(unmet, "vm", "") ||
-             kmr_ctl_json_is(unmet, "vm", vm))) {
+    KMR_INFO_EACH(unmet, facts->unmet) {
+        if (unmet->excludes_host && g_str_equal(unmet->node, node) &&
+            (!*unmet->vm || g_str_equal(unmet->vm, vm))) {
             return unmet;
         }
     }
@@ -91,10 +83,11 @@ void kmr_ctl_needs_standby_online(struct kmr_ctl_facts *facts)
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
 
     for (char **node = nodes; *node; node++) {
-        const json_t *member = kmr_ctl_facts_member(facts, *node);
+        const struct kmr_info_member *member =
+            kmr_ctl_facts_member(facts, *node);
 
         if (kmr_ctl_pacemaker_is_down_on(*node) ||
-            (member && !kmr_ctl_json_bool(member, "responsive"))) {
+            (member && !member->responsive)) {
             KMR_CTL_UNMET(facts, .node = *node);
         }
     }
@@ -120,12 +113,11 @@ void kmr_ctl_needs_standby_in_service(struct kmr_ctl_facts *facts)
 }
 
 /* Whichever of the two QEMUs survives has to connect to the new standby. */
-static void check_port(struct kmr_ctl_facts *facts, const json_t *pair,
-                       const char *node)
+static void check_port(struct kmr_ctl_facts *facts,
+                       const struct kmr_info_pair *pair, const char *node)
 {
-    const char *const sources[] = { kmr_ctl_pair_status_node(pair, "primary"),
-                                    kmr_ctl_pair_status_node(pair, "standby") };
-    const char *vm = kmr_ctl_json_str(pair, "name");
+    const char *const sources[] = { pair->primary.node, pair->standby.node };
+    const char *vm = pair->name;
     json_auto_t *name = json_string(node);
 
     for (size_t i = 0; i < G_N_ELEMENTS(sources); i++) {
@@ -157,11 +149,11 @@ static const xmlNode *find_clone_max(const struct kmr_ctl_facts *facts,
 }
 
 /* With clone-max, Pacemaker starts an instance there only when one is lost. */
-static void check_instance(struct kmr_ctl_facts *facts, const json_t *pair,
-                           const char *node)
+static void check_instance(struct kmr_ctl_facts *facts,
+                           const struct kmr_info_pair *pair, const char *node)
 {
     const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
-    const char *id = resource_of(pair), *vm = kmr_ctl_json_str(pair, "name");
+    const char *id = resource_of(pair), *vm = pair->name;
 
     if (kmr_xml_findf(resources, ".//resource[@id='%s']/node", id) &&
         !kmr_xml_findf(resources, ".//resource[@id='%s']/node[@name='%s']", id,
@@ -176,20 +168,16 @@ void kmr_ctl_needs_standby_instance(struct kmr_ctl_facts *facts)
     visit_third_hosts(facts, check_instance);
 }
 
-static void check_replica(struct kmr_ctl_facts *facts, const json_t *pair,
-                          const char *node)
+static void check_replica(struct kmr_ctl_facts *facts,
+                          const struct kmr_info_pair *pair, const char *node)
 {
-    const json_t *replica =
-        kmr_ctl_json_find(json_object_get(kmr_ctl_pair_status_disks(pair),
-                                          "replicas"),
-                          "node", node);
-    const char *vm = kmr_ctl_json_str(pair, "name");
+    const struct kmr_info_replica *replica =
+        KMR_INFO_FIND(pair->replicated_disks.replicas, node, node);
+    const char *vm = pair->name;
 
-    if ((kmr_ctl_json_bool(replica, "unusable") ||
-         kmr_ctl_json_bool(replica, "kept")) &&
+    if (replica && (replica->unusable || replica->kept) &&
         !find_obstacle(facts, node, vm)) {
-        KMR_CTL_UNMET(facts, .node = node, .vm = vm,
-                      .value = kmr_ctl_json_str(replica, "text"));
+        KMR_CTL_UNMET(facts, .node = node, .vm = vm, .value = replica->text);
     }
 }
 
@@ -198,14 +186,12 @@ void kmr_ctl_needs_standby_replica(struct kmr_ctl_facts *facts)
     visit_third_hosts(facts, check_replica);
 }
 
-static void check_memory(struct kmr_ctl_facts *facts, const json_t *pair,
-                         const char *node)
+static void check_memory(struct kmr_ctl_facts *facts,
+                         const struct kmr_info_pair *pair, const char *node)
 {
-    const char *vm = kmr_ctl_json_str(pair, "name");
+    const char *vm = pair->name;
     const json_t *third = json_object_get(facts->surveys, node);
-    const json_t *primary =
-        json_object_get(facts->surveys,
-                        kmr_ctl_pair_status_node(pair, "primary"));
+    const json_t *primary = json_object_get(facts->surveys, pair->primary.node);
     long long needed_mib =
         kmr_ctl_json_int(kmr_ctl_json_find(json_object_get(primary, "demands"),
                                            "vm", vm),
@@ -227,20 +213,18 @@ void kmr_ctl_needs_standby_memory(struct kmr_ctl_facts *facts)
 /* ---- The sums ---- */
 
 static void report_obstacle(struct kmr_ctl_facts *facts, const char *vm,
-                            const json_t *obstacle)
+                            const struct kmr_info_unmet *obstacle)
 {
     if (obstacle) {
-        KMR_CTL_UNMET(facts, .vm = vm,
-                      .name = kmr_ctl_json_str(obstacle, "node"),
-                      .value = kmr_ctl_json_str(obstacle, "cause"),
-                      .wanted = kmr_ctl_json_str(obstacle, "action"));
+        KMR_CTL_UNMET(facts, .vm = vm, .name = obstacle->node,
+                      .value = obstacle->cause, .wanted = obstacle->action);
     }
 }
 
 void kmr_ctl_needs_standby_first(struct kmr_ctl_facts *facts)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
-    const json_t *obstacle = NULL;
+    const struct kmr_info_unmet *obstacle = NULL;
 
     if (find_obstacle(facts, facts->local, "")) {
         report_obstacle(facts, NULL, find_obstacle(facts, facts->local, ""));
@@ -259,12 +243,10 @@ void kmr_ctl_needs_standby_first(struct kmr_ctl_facts *facts)
 void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
-    const json_t *pair;
-    size_t i;
 
-    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
-        const char *vm = kmr_ctl_json_str(pair, "name");
-        const json_t *obstacle = NULL;
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        const char *vm = pair->name;
+        const struct kmr_info_unmet *obstacle = NULL;
 
         for (char **node = nodes; *node; node++) {
             if (is_third_host(facts, pair, *node) &&
@@ -285,10 +267,8 @@ void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
 void kmr_ctl_needs_standby_clone_max(struct kmr_ctl_facts *facts)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
-    const json_t *pair;
-    size_t i;
 
-    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
+    KMR_INFO_EACH(pair, facts->status->pairs) {
         const char *id = resource_of(pair);
         g_autofree char *limit = kmr_xml_text(find_clone_max(facts, id));
         g_autofree char *clone = kmr_xml_text(
@@ -301,20 +281,16 @@ void kmr_ctl_needs_standby_clone_max(struct kmr_ctl_facts *facts)
         }
         if (clone && limit && g_ascii_isdigit(*limit) &&
             g_ascii_strtoull(limit, NULL, 10) < hosts &&
-            (kmr_ctl_pair_status_disks(pair) ||
-             kmr_ctl_json_bool(pair, "reserved"))) {
-            KMR_CTL_UNMET(facts, .vm = kmr_ctl_json_str(pair, "name"),
-                          .name = clone, .value = limit);
+            (pair->replicated_disks.present || pair->reserved)) {
+            KMR_CTL_UNMET(facts, .vm = pair->name, .name = clone,
+                          .value = limit);
         }
     }
 }
 
 void kmr_ctl_needs_standby_colocation(struct kmr_ctl_facts *facts)
 {
-    const json_t *pair;
-    size_t i;
-
-    json_array_foreach(json_object_get(facts->status, "pairs"), i, pair) {
+    KMR_INFO_EACH(pair, facts->status->pairs) {
         const char *id = resource_of(pair);
         g_autofree char *constraint = kmr_xml_text(kmr_xml_findf(
             facts->config,
@@ -328,8 +304,7 @@ void kmr_ctl_needs_standby_colocation(struct kmr_ctl_facts *facts)
                           "clone[resource/@id='%s']"
                           "[not(*[@role='Promoted' or @role='Master'])]",
                           id)) {
-            KMR_CTL_UNMET(facts, .vm = kmr_ctl_json_str(pair, "name"),
-                          .name = constraint);
+            KMR_CTL_UNMET(facts, .vm = pair->name, .name = constraint);
         }
     }
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Evaluates the table of preconditions. The result is an array of the schema's
- * "unmet" objects, in the order of the table.
+ * Evaluates the table of preconditions. The result is a list of struct
+ * kmr_info_unmet, in the order of the table.
  */
 #include "kemarictl/doctor/precondition.h"
 
@@ -47,28 +47,22 @@ static const xmlNode *read_config_if_answering(void)
 static void clear_facts(struct kmr_ctl_facts *facts)
 {
     json_decref(facts->surveys);
-    json_decref(facts->unmet);
 }
 #define FACTS_AUTO __attribute__((cleanup(clear_facts)))
 
 /* This takes `fresh`, which has newer facts about this node than kemarid. */
-static struct kmr_ctl_facts gather(const xmlNode *config, const json_t *status,
+static struct kmr_ctl_facts gather(const xmlNode *config,
+                                   const struct kmr_info_status *status,
                                    const char *local, json_t *fresh)
 {
     struct kmr_ctl_facts facts = { .config = config,
                                    .status = status,
                                    .local = local,
-                                   .surveys = json_object(),
-                                   .unmet = json_array() };
-    const json_t *member;
-    size_t i;
+                                   .surveys = json_object() };
 
-    json_array_foreach(json_object_get(status, "members"), i, member) {
-        json_t *survey = json_object_get(member, "survey");
-
-        if (json_is_object(survey) && kmr_ctl_json_bool(member, "responsive")) {
-            json_object_set(facts.surveys, kmr_ctl_json_str(member, "name"),
-                            survey);
+    KMR_INFO_EACH(member, status->members) {
+        if (json_is_object(member->survey) && member->responsive) {
+            json_object_set(facts.surveys, member->name, member->survey);
         }
     }
     json_object_update_missing(fresh, json_object_get(facts.surveys, local));
@@ -91,32 +85,38 @@ static char *fill_in(const char *pattern, const json_t *found)
     return g_string_free(text, FALSE);
 }
 
-static json_t *describe(const struct kmr_ctl_precondition *row,
-                        const json_t *found)
+static struct kmr_info_unmet describe(GPtrArray *pool,
+                                      const struct kmr_ctl_precondition *row,
+                                      const json_t *found)
 {
     static const char *const severities[] = {
         [KMR_CTL_PRECONDITION_ADVICE] = "advice",
         [KMR_CTL_PRECONDITION_WARNING] = "warning",
         [KMR_CTL_PRECONDITION_ERROR] = "error",
     };
-    g_autofree char *cause = fill_in(row->cause, found);
-    g_autofree char *action = fill_in(row->action, found);
+    const char *cause = kmr_info_keep(pool, fill_in(row->cause, found));
+    const char *action = kmr_info_keep(pool, fill_in(row->action, found));
     const char *node = kmr_ctl_json_str(found, "node");
 
-    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:o, s:b}", "id", row->id,
-                     "severity", severities[row->severity], "node", node, "vm",
-                     kmr_ctl_json_str(found, "vm"), "cause", cause, "action",
-                     action, "text",
-                     json_sprintf("%s%s%s; %s", node, *node ? ": " : "", cause,
-                                  action),
-                     "excludes_host",
-                     (row->flags & KMR_CTL_PRECONDITION_EXCLUDES_HOST) != 0);
+    return (struct kmr_info_unmet){
+        .id = row->id,
+        .severity = severities[row->severity],
+        .node = kmr_info_keep(pool, g_strdup(node)),
+        .vm = kmr_info_keep(pool, g_strdup(kmr_ctl_json_str(found, "vm"))),
+        .cause = cause,
+        .action = action,
+        .text = kmr_info_keep(pool, g_strdup_printf("%s%s%s; %s", node,
+                                                    *node ? ": " : "", cause,
+                                                    action)),
+        .excludes_host = (row->flags & KMR_CTL_PRECONDITION_EXCLUDES_HOST) != 0,
+    };
 }
 
 /* Appends to `facts->unmet`, and returns true if the row is met. */
 static bool evaluate_row(struct kmr_ctl_facts *facts,
                          const struct kmr_ctl_precondition *row)
 {
+    GPtrArray *pool = facts->status->pool;
     json_auto_t *cases = json_array();
     const json_t *found;
     size_t i;
@@ -125,7 +125,9 @@ static bool evaluate_row(struct kmr_ctl_facts *facts,
     row->check(facts);
     facts->cases = NULL;
     json_array_foreach(cases, i, found) {
-        json_array_append_new(facts->unmet, describe(row, found));
+        struct kmr_info_unmet unmet = describe(pool, row, found);
+
+        KMR_INFO_APPEND_COPY(pool, facts->unmet, unmet);
     }
     return json_array_size(cases) == 0;
 }
@@ -138,29 +140,29 @@ static void evaluate(struct kmr_ctl_facts *facts)
     }
 }
 
-static const struct kmr_ctl_precondition *row_of(const json_t *unmet)
+static const struct kmr_ctl_precondition *row_of(
+    const struct kmr_info_unmet *unmet)
 {
     const struct kmr_ctl_precondition *row = kmr_ctl_precondition_table;
 
-    while (row->id && !kmr_ctl_json_is(unmet, "id", row->id)) {
+    while (row->id && !g_str_equal(unmet->id, row->id)) {
         row++;
     }
     return row;
 }
 
-static bool concerns(const json_t *unmet, const char *vm, bool shared)
+static bool concerns(const struct kmr_info_unmet *unmet, const char *vm,
+                     bool shared)
 {
-    return (kmr_ctl_json_is(unmet, "vm", "") ||
-            kmr_ctl_json_is(unmet, "vm", vm)) &&
+    return (!*unmet->vm || g_str_equal(unmet->vm, vm)) &&
            (shared ||
             !(row_of(unmet)->flags & KMR_CTL_PRECONDITION_SHARED_ONLY));
 }
 
 /* Only fencing keeps the old primary from writing to shared disks (R6). */
-static bool has_shared_disks(const json_t *pair)
+static bool has_shared_disks(const struct kmr_info_pair *pair)
 {
-    return !kmr_ctl_pair_status_disks(pair) &&
-           !kmr_ctl_json_bool(pair, "reserved");
+    return !pair->replicated_disks.present && !pair->reserved;
 }
 
 /* ---- The commands and the agent ---- */
@@ -168,19 +170,16 @@ static bool has_shared_disks(const json_t *pair)
 int kmr_ctl_precondition_require(enum kmr_ctl_occasion occasion, const char *vm,
                                  bool shared, char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     FACTS_AUTO struct kmr_ctl_facts facts =
-        gather(read_config(), status, kmr_ctl_json_str(status, "node"),
-               kmr_ctl_survey_settings());
+        gather(read_config(), status, status->node, kmr_ctl_survey_settings());
     g_autoptr(GString) refusals = g_string_new(NULL);
-    const json_t *unmet;
-    size_t i;
 
     evaluate(&facts);
-    json_array_foreach(facts.unmet, i, unmet) {
+    KMR_INFO_EACH(unmet, facts.unmet) {
         const struct kmr_ctl_precondition *row = row_of(unmet);
-        const char *text = kmr_ctl_json_str(unmet, "text");
+        const char *text = unmet->text;
 
         if (!concerns(unmet, vm, shared)) {
             continue;
@@ -220,24 +219,25 @@ static int establish(struct kmr_ctl_facts *facts, FILE *log, char **ret_error)
 
 int kmr_ctl_precondition_establish(char **ret_error)
 {
+    KMR_INFO_AUTO struct kmr_info_status *empty = kmr_info_status_new(NULL);
     FACTS_AUTO struct kmr_ctl_facts facts =
-        gather(read_config(), NULL, "", json_object());
+        gather(read_config(), empty, "", json_object());
 
     return establish(&facts, stdout, ret_error);
 }
 
 int kmr_ctl_precondition_prepare_boot(const char *node, char **ret_error)
 {
+    KMR_INFO_AUTO struct kmr_info_status *empty = kmr_info_status_new(NULL);
     FACTS_AUTO struct kmr_ctl_facts facts =
-        gather(read_config(), NULL, node, kmr_ctl_survey_settings());
+        gather(read_config(), empty, node, kmr_ctl_survey_settings());
 
     for (const struct kmr_ctl_precondition *row = kmr_ctl_precondition_table;
          row->id; row++) {
         if ((row->refuses & KMR_CTL_OCCASION_BOOT) &&
             !evaluate_row(&facts, row)) {
-            return kmr_ctl_error_set(
-                ret_error, -EPERM, "%s",
-                kmr_ctl_json_str(json_array_get(facts.unmet, 0), "text"));
+            return kmr_ctl_error_set(ret_error, -EPERM, "%s",
+                                     facts.unmet[0]->text);
         }
     }
     /* After a failure, the status names what is still unset. */
@@ -247,53 +247,46 @@ int kmr_ctl_precondition_prepare_boot(const char *node, char **ret_error)
 
 /* ---- The status and the doctor ---- */
 
-static void mark_pair(json_t *pair, const json_t *all)
+static void mark_pair(struct kmr_info_pair *pair,
+                      const struct kmr_ctl_facts *facts)
 {
-    bool runs = *kmr_ctl_pair_status_node(pair, "primary");
+    bool runs = *pair->primary.node;
     bool shared = has_shared_disks(pair);
     bool awaits_fencing = shared && kmr_ctl_pair_status_is(pair, "protected");
-    json_t *own = json_array(), *unmet;
-    size_t i;
 
-    json_object_set_new(pair, "unmet", own);
-    json_array_foreach(all, i, unmet) {
+    KMR_INFO_SET(pair, unmet, NULL);
+    KMR_INFO_EACH(unmet, facts->unmet) {
         const struct kmr_ctl_precondition *row = row_of(unmet);
 
         if (!runs || row->severity == KMR_CTL_PRECONDITION_ADVICE ||
-            !concerns(unmet, kmr_ctl_json_str(pair, "name"), shared)) {
+            !concerns(unmet, pair->name, shared)) {
             continue;
         }
-        json_array_append(own, unmet);
-        if (!json_object_get(pair, "unsafe_fencing") &&
+        KMR_INFO_APPEND(facts->status->pool, pair->unmet, unmet);
+        if (!pair->has_unsafe_fencing &&
             ((row->refuses & KMR_CTL_OCCASION_BOOT) ||
              (awaits_fencing &&
               (row->flags & KMR_CTL_PRECONDITION_STALLS_FENCING)))) {
-            json_object_set(pair, "unsafe_fencing",
-                            json_object_get(unmet, "text"));
+            KMR_INFO_SET(pair, unsafe_fencing, unmet->text);
         }
     }
 }
 
-void kmr_ctl_precondition_mark(json_t *status)
+void kmr_ctl_precondition_mark(struct kmr_info_status *status)
 {
     FACTS_AUTO struct kmr_ctl_facts facts =
-        gather(read_config_if_answering(), status,
-               kmr_ctl_json_str(status, "node"), kmr_ctl_survey_settings());
-    json_t *pair;
-    size_t i;
+        gather(read_config_if_answering(), status, status->node,
+               kmr_ctl_survey_settings());
 
     evaluate(&facts);
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        mark_pair(pair, facts.unmet);
+    KMR_INFO_EACH(pair, status->pairs) {
+        mark_pair(pair, &facts);
     }
 }
 
-static bool any_has_shared_disks(const json_t *status)
+static bool any_has_shared_disks(const struct kmr_info_status *status)
 {
-    const json_t *pair;
-    size_t i;
-
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+    KMR_INFO_EACH(pair, status->pairs) {
         if (has_shared_disks(pair) && !kmr_ctl_pair_status_is_deleted(pair)) {
             return true;
         }
@@ -301,52 +294,49 @@ static bool any_has_shared_disks(const json_t *status)
     return false;
 }
 
-static void diagnose(json_t *findings, const json_t *unmet, bool is_own)
+static void diagnose(json_t *findings, const struct kmr_info_unmet *unmet,
+                     bool is_own)
 {
     const struct kmr_ctl_precondition *row = row_of(unmet);
     g_autofree char *own =
-        g_strdup_printf("%s; %s", kmr_ctl_json_str(unmet, "cause"),
-                        kmr_ctl_json_str(unmet, "action"));
+        g_strdup_printf("%s; %s", unmet->cause, unmet->action);
 
     kmr_ctl_diagnosis_add(findings,
                           row->severity == KMR_CTL_PRECONDITION_ERROR
                               ? KMR_DIAG_ERROR
                               : KMR_DIAG_WARNING,
-                          row->topic, "%s",
-                          is_own ? own : kmr_ctl_json_str(unmet, "text"));
+                          row->topic, "%s", is_own ? own : unmet->text);
     json_object_set_new(json_array_get(findings, json_array_size(findings) - 1),
                         "id", json_string(row->id));
 }
 
 void kmr_ctl_precondition_diagnose(json_t *findings)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const char *local = kmr_ctl_json_str(status, "node");
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+    const char *local = status->node;
     const xmlNode *config = read_config_if_answering();
     FACTS_AUTO struct kmr_ctl_facts facts =
         gather(config, status, local,
                config ? kmr_ctl_survey_node(local, NULL)
                       : kmr_ctl_survey_settings());
     bool shared = any_has_shared_disks(status);
-    const json_t *unmet;
-    size_t i;
 
     evaluate(&facts);
-    json_array_foreach(facts.unmet, i, unmet) {
+    KMR_INFO_EACH(unmet, facts.unmet) {
         const struct kmr_ctl_precondition *row = row_of(unmet);
-        const char *node = kmr_ctl_json_str(unmet, "node");
+        const char *node = unmet->node;
         bool is_own = !*node || strcmp(node, local) == 0;
+        const struct kmr_info_member *member =
+            kmr_ctl_facts_member(&facts, node);
         /* Each node that answers reports its own rows. */
-        bool is_foreign =
-            !is_own &&
-            kmr_ctl_json_bool(kmr_ctl_facts_member(&facts, node), "responsive");
+        bool is_foreign = !is_own && member && member->responsive;
 
         if (row->set && !kmr_xml_find(config, ".//" KMR_CTL_CIB_VM)) {
             kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, row->topic,
                                   "the first VM will set %s", row->setting);
         } else if (!is_foreign && !(row->flags & KMR_CTL_PRECONDITION_SUM) &&
-                   concerns(unmet, kmr_ctl_json_str(unmet, "vm"), shared)) {
+                   concerns(unmet, unmet->vm, shared)) {
             diagnose(findings, unmet, is_own);
         }
     }
@@ -354,8 +344,10 @@ void kmr_ctl_precondition_diagnose(json_t *findings)
 
 long kmr_ctl_precondition_watchdog_s(void)
 {
+    KMR_INFO_AUTO struct kmr_info_status *empty = kmr_info_status_new(NULL);
     FACTS_AUTO struct kmr_ctl_facts facts =
-        gather(read_config_if_answering(), NULL, "", kmr_ctl_survey_settings());
+        gather(read_config_if_answering(), empty, "",
+               kmr_ctl_survey_settings());
 
     return kmr_ctl_needs_fencing_watchdog_s(&facts);
 }

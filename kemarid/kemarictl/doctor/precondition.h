@@ -14,6 +14,8 @@
 
 #include <jansson.h>
 
+#include "common/info.h"
+
 /* These are the occasions that a row can refuse. */
 enum kmr_ctl_occasion {
     KMR_CTL_OCCASION_ADOPT = 1 << 0,
@@ -41,10 +43,10 @@ int kmr_ctl_precondition_establish(char **ret_error);
 int kmr_ctl_precondition_prepare_boot(const char *node, char **ret_error);
 
 /*
- * Gives each pair of kemarid's `status` the array "unmet", and "unsafe_fencing"
+ * Gives each pair of kemarid's `status` the list `unmet`, and `unsafe_fencing`
  * where that applies.
  */
-void kmr_ctl_precondition_mark(json_t *status);
+void kmr_ctl_precondition_mark(struct kmr_info_status *status);
 
 /*
  * Appends the rows about the cluster and about this node to the doctor's

@@ -199,19 +199,13 @@ static void inspect_vm(json_t *survey, const xmlNode *primitive)
 }
 
 /* Only a running guest shows the bridge behind a network of libvirt. */
-static void inspect_bridges(json_t *survey, const json_t *status)
+static void inspect_bridges(json_t *survey,
+                            const struct kmr_info_status *status)
 {
-    const json_t *pair, *bridge;
-    size_t i, k;
-
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        const json_t *network = json_object_get(pair, "network");
-
-        json_array_foreach(json_object_get(network, "bridges"), k, bridge) {
-            if (json_is_string(bridge) &&
-                if_nametoindex(json_string_value(bridge)) == 0) {
-                add_lack(survey, kmr_ctl_json_str(pair, "name"), "bridge",
-                         json_string_value(bridge));
+    KMR_INFO_EACH(pair, status->pairs) {
+        KMR_INFO_EACH(bridge, pair->network.bridges) {
+            if (if_nametoindex(bridge) == 0) {
+                add_lack(survey, pair->name, "bridge", bridge);
             }
         }
     }
@@ -288,10 +282,10 @@ static bool is_blocked(const char *host, const char *port)
 }
 
 /* Returns the member if none of its replication addresses admits a stream. */
-static void *try_member(void *member)
+static void *try_member(void *data)
 {
-    const json_t *listener =
-        json_object_get(json_object_get(member, "survey"), "listener");
+    const struct kmr_info_member *member = data;
+    const json_t *listener = json_object_get(member->survey, "listener");
     g_auto(GStrv) links =
         kmr_links_split(kmr_ctl_json_str(listener, "addresses"));
     g_autofree char *port =
@@ -301,24 +295,26 @@ static void *try_member(void *member)
     for (char **link = links; blocked && *link; link++) {
         blocked = is_blocked(g_strstrip(g_strdelimit(*link, "[]", ' ')), port);
     }
-    return blocked ? member : NULL;
+    return blocked ? data : NULL;
 }
 
 /* The tries run in parallel, because each blocked one takes seconds. */
-static json_t *list_unreachable(const json_t *status, const char *node)
+static json_t *list_unreachable(const struct kmr_info_status *status,
+                                const char *node)
 {
     g_autoptr(GPtrArray) threads = g_ptr_array_new();
-    json_t *names = json_array(), *member;
-    size_t i;
+    json_t *names = json_array();
 
-    json_array_foreach(json_object_get(status, "members"), i, member) {
-        if (!kmr_ctl_json_is(member, "name", node)) {
+    KMR_INFO_EACH(member, status->members) {
+        if (!g_str_equal(member->name, node)) {
             g_ptr_array_add(threads, g_thread_new("port", try_member, member));
         }
     }
-    for (i = 0; i < threads->len; i++) {
-        if ((member = g_thread_join(threads->pdata[i]))) {
-            json_array_append(names, json_object_get(member, "name"));
+    for (size_t i = 0; i < threads->len; i++) {
+        const struct kmr_info_member *member = g_thread_join(threads->pdata[i]);
+
+        if (member) {
+            json_array_append_new(names, json_string(member->name));
         }
     }
     return names;
@@ -341,7 +337,7 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
     g_auto(GStrv) links =
         kmr_links_split(kmr_ctl_settings()->replication_address);
     json_t *survey = kmr_ctl_survey_settings();
-    json_auto_t *status = NULL;
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
 
     (void)request;
     json_object_update_new(survey,
@@ -354,7 +350,7 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
         look_up(survey, *link);
     }
     json_object_set_new(survey, "link_down", json_boolean(are_all_down(links)));
-    status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    status = kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     json_object_set_new(survey, "unreachable", list_unreachable(status, node));
     inspect_bridges(survey, status);
     kmr_ctl_cib_read(&cib, NULL);

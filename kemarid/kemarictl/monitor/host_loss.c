@@ -53,42 +53,39 @@ static enum effect delay_of_fencing(const struct kmr_ctl_host_loss *loss)
  * majority of the voters needs no quorum of Corosync.
  */
 static enum effect delay_of_vote(const struct kmr_ctl_host_loss *loss,
-                                 const json_t *pair)
+                                 const struct kmr_info_pair *pair)
 {
-    const json_t *members = json_object_get(loss->status, "members");
-    const json_t *voters = json_object_get(pair, "voters"), *voter;
-    size_t left = 0, i;
+    size_t voters = kmr_info_count(pair->voters), left = 0;
     bool loses_voter = false;
 
-    json_array_foreach(voters, i, voter) {
-        const char *name = json_string_value(voter);
+    KMR_INFO_EACH(voter, pair->voters) {
+        const struct kmr_info_member *member =
+            KMR_INFO_FIND(loss->status->members, name, voter);
 
-        if (strcmp(name, loss->node) == 0) {
+        if (strcmp(voter, loss->node) == 0) {
             loses_voter = true;
-        } else if (!kmr_ctl_json_contains(json_object_get(pair,
-                                                          "missing_voters"),
-                                          voter)) {
-            left += kmr_ctl_json_bool(kmr_ctl_json_find(members, "name", name),
-                                      "responsive");
+        } else if (!kmr_info_contains(pair->missing_voters, voter)) {
+            left += member && member->responsive;
         }
     }
-    if (json_array_size(voters) == 2 && loses_voter && left == 1) {
+    if (voters == 2 && loses_voter && left == 1) {
         return delay_of_fencing(loss);
     }
-    return 2 * left > json_array_size(voters) ? NONE : WAITS;
+    return 2 * left > voters ? NONE : WAITS;
 }
 
 /* Returns true if another host is in service, and has the VM's data (R8). */
 static bool can_boot_elsewhere(const struct kmr_ctl_host_loss *loss,
-                               const json_t *pair)
+                               const struct kmr_info_pair *pair)
 {
-    const json_t *disks = kmr_ctl_pair_status_disks(pair), *host;
+    const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
+    const json_t *host;
     size_t i;
 
     json_array_foreach(loss->hosts, i, host) {
         bool has_data =
-            !disks || kmr_ctl_json_contains(json_object_get(disks, "current"),
-                                            json_object_get(host, "name"));
+            !disks->present ||
+            kmr_info_contains(disks->current, kmr_ctl_json_str(host, "name"));
 
         if (has_data && !kmr_ctl_json_is(host, "name", loss->node) &&
             kmr_ctl_json_is(host, "state", "online") &&
@@ -101,7 +98,7 @@ static bool can_boot_elsewhere(const struct kmr_ctl_host_loss *loss,
 }
 
 static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
-                                const json_t *pair)
+                                const struct kmr_info_pair *pair)
 {
     enum effect delay = delay_of_vote(loss, pair);
 
@@ -112,27 +109,25 @@ static enum effect lose_primary(const struct kmr_ctl_host_loss *loss,
                    : DOWN;
     }
     /* Only fencing keeps the old primary from writing to shared disks (R6). */
-    if (!kmr_ctl_pair_status_disks(pair) &&
-        !kmr_ctl_json_bool(pair, "reserved")) {
+    if (!pair->replicated_disks.present && !pair->reserved) {
         delay = MIN(delay, delay_of_fencing(loss));
     }
     /* The guest would run, but maybe twice, or without its clients or disks. */
-    if (*kmr_ctl_pair_status_fencing_fault(pair) ||
-        *kmr_ctl_pair_status_network_fault(pair) ||
-        kmr_ctl_json_is(pair, "reason_code", "storage") ||
-        *kmr_ctl_pair_status_standby_storage_fault(pair)) {
+    if (*pair->unsafe_fencing || *pair->network.reason ||
+        g_str_equal(pair->reason_code, "storage") ||
+        *pair->standby_storage_fault) {
         return MIN(delay, UNKNOWN);
     }
     return MIN(delay, TAKEOVER);
 }
 
 static enum effect effect_of_role(const struct kmr_ctl_host_loss *loss,
-                                  const json_t *pair)
+                                  const struct kmr_info_pair *pair)
 {
-    if (strcmp(kmr_ctl_pair_status_node(pair, "primary"), loss->node) == 0) {
+    if (strcmp(pair->primary.node, loss->node) == 0) {
         return lose_primary(loss, pair);
     }
-    if (strcmp(kmr_ctl_pair_status_node(pair, "standby"), loss->node) != 0) {
+    if (strcmp(pair->standby.node, loss->node) != 0) {
         return NONE;
     }
     /* Output is held until the record no longer names the standby (R1). */
@@ -142,7 +137,7 @@ static enum effect effect_of_role(const struct kmr_ctl_host_loss *loss,
 }
 
 static enum effect effect_on(const struct kmr_ctl_host_loss *loss,
-                             const json_t *pair)
+                             const struct kmr_info_pair *pair)
 {
     if (kmr_ctl_pair_status_is(pair, "stopped") ||
         kmr_ctl_pair_status_is(pair, "failed")) {
@@ -151,8 +146,7 @@ static enum effect effect_on(const struct kmr_ctl_host_loss *loss,
     if (loss->quorum == KMR_CTL_QUORUM_FATAL) {
         return DOWN;
     }
-    if (kmr_ctl_json_bool(pair, "stale") ||
-        kmr_ctl_pair_status_is(pair, "holding") ||
+    if (pair->stale || kmr_ctl_pair_status_is(pair, "holding") ||
         kmr_ctl_pair_status_is(pair, "migrating")) {
         return UNKNOWN;
     }
@@ -161,7 +155,7 @@ static enum effect effect_on(const struct kmr_ctl_host_loss *loss,
 }
 
 bool kmr_ctl_host_loss_defeats(const struct kmr_ctl_host_loss *loss,
-                               const json_t *pair)
+                               const struct kmr_info_pair *pair)
 {
     return kmr_ctl_pair_status_is_fresh(pair, "protected") &&
            effect_on(loss, pair) <= WAITS;
@@ -173,19 +167,18 @@ json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss)
                         loss->quorum == KMR_CTL_QUORUM_FATAL;
     g_autoptr(GString) text =
         g_string_new(loses_quorum ? "quorum would be lost" : "");
-    json_t *vms = json_array(), *pair;
+    json_t *vms = json_array();
     unsigned counts[NONE] = { 0 };
     /* A loss of quorum is at least a warning. */
     enum effect worst = loses_quorum ? WAITS_FOR_FENCING : NONE;
     size_t i;
 
-    json_array_foreach(json_object_get(loss->status, "pairs"), i, pair) {
+    KMR_INFO_EACH(pair, loss->status->pairs) {
         enum effect effect = effect_on(loss, pair);
 
         if (effect != NONE) {
-            json_auto_t *vm =
-                json_pack("{s:s, s:s}", "name", kmr_ctl_json_str(pair, "name"),
-                          "effect", effects[effect].name);
+            json_auto_t *vm = json_pack("{s:s, s:s}", "name", pair->name,
+                                        "effect", effects[effect].name);
 
             kmr_ctl_json_insert_by_name(vms, vm);
             counts[effect]++;

@@ -8,6 +8,8 @@
 
 #include <jansson.h>
 
+#include "common/info.h"
+
 enum kmr_ctl_quorum {
     KMR_CTL_QUORUM_UNKNOWN,
     KMR_CTL_QUORUM_KEPT,
@@ -17,9 +19,9 @@ enum kmr_ctl_quorum {
 
 struct kmr_ctl_host_loss {
     const char *node;
-    enum kmr_ctl_quorum quorum; /* without that node */
-    const json_t *status;       /* kemarid's reply */
-    const json_t *hosts;        /* those of the overview */
+    enum kmr_ctl_quorum quorum;           /* without that node */
+    const struct kmr_info_status *status; /* kemarid's reply */
+    const json_t *hosts;                  /* those of the overview */
 };
 
 /* Returns the `loss` of a host in the overview, as a new object. */
@@ -27,6 +29,6 @@ json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss);
 
 /* Returns true if `pair` is protected, and its guest would still stop. */
 bool kmr_ctl_host_loss_defeats(const struct kmr_ctl_host_loss *loss,
-                               const json_t *pair);
+                               const struct kmr_info_pair *pair);
 
 #endif

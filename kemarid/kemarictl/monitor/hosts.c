@@ -41,18 +41,17 @@ static long number_after(const char *votes, const char *label)
     return g_strv_length(parts) > 1 ? atol(parts[1]) : -1;
 }
 
-static long votes_of(const char *votes, const json_t *member)
+static long votes_of(const char *votes, const struct kmr_info_member *member)
 {
-    g_autofree char *id =
-        g_strdup_printf("%lld", kmr_ctl_json_int(member, "id"));
+    g_autofree char *id = member ? g_strdup_printf("%lld", member->id) : NULL;
 
-    return member ? number_after(votes, id) : -1;
+    return id ? number_after(votes, id) : -1;
 }
 
 /* `off` is a further member that is supposed to be off already, or NULL. */
 static enum kmr_ctl_quorum quorum_without(const char *votes,
-                                          const json_t *member,
-                                          const json_t *off)
+                                          const struct kmr_info_member *member,
+                                          const struct kmr_info_member *off)
 {
     long total =
         number_after(votes, "Total votes:") - MAX(votes_of(votes, off), 0);
@@ -74,14 +73,15 @@ static enum kmr_ctl_quorum quorum_without(const char *votes,
 }
 
 /* Either argument may be NULL. kemarid's view counts, because it is newer. */
-static const char *state_of(const json_t *member, const xmlNode *node)
+static const char *state_of(const struct kmr_info_member *member,
+                            const xmlNode *node)
 {
     const xmlNode *options =
         kmr_xml_child(kmr_ctl_pacemaker_section("summary"), "cluster_options");
 
-    if (!kmr_ctl_json_bool(member, "responsive")) {
-        bool in_corosync = member ? kmr_ctl_json_bool(member, "corosync")
-                                  : kmr_xml_prop_is(node, "online", "true");
+    if (!member || !member->responsive) {
+        bool in_corosync =
+            member ? member->corosync : kmr_xml_prop_is(node, "online", "true");
 
         if (in_corosync) {
             return "unreachable";
@@ -95,51 +95,50 @@ static const char *state_of(const json_t *member, const xmlNode *node)
     return kmr_xml_prop_is(node, "standby", "true") ? "standby" : "online";
 }
 
-static void add_host(json_t *hosts, const char *name, const json_t *member,
-                     const xmlNode *node)
+static void add_host(json_t *hosts, const char *name,
+                     const struct kmr_info_member *member, const xmlNode *node)
 {
     json_auto_t *host =
         json_pack("{s:s, s:s, s:b, s:n, s:n}", "name", name, "state",
                   state_of(member, node), "vote_only",
-                  kmr_ctl_json_bool(member, "vote_only"), "hardware", "loss");
+                  member && member->vote_only, "hardware", "loss");
 
     if (!kmr_ctl_json_find(hosts, "name", name)) {
         kmr_ctl_json_insert_by_name(hosts, host);
     }
 }
 
-static json_t *list_hosts(const json_t *members)
+static json_t *list_hosts(struct kmr_info_member **members)
 {
     const xmlNode *nodes = kmr_ctl_pacemaker_section("nodes");
-    json_t *hosts = json_array(), *member;
+    json_t *hosts = json_array();
     char name[KMR_NODE_MAX];
-    size_t i;
 
     for (const xmlNode *n = nodes ? nodes->children : NULL; n; n = n->next) {
         if (kmr_xml_prop(n, "name", name, sizeof(name)) &&
             !kmr_xml_prop_is(n, "type", "remote")) {
-            add_host(hosts, name, kmr_ctl_json_find(members, "name", name), n);
+            add_host(hosts, name, KMR_INFO_FIND(members, name, name), n);
         }
     }
     /* kemarid also remembers nodes that were removed from the cluster. */
-    json_array_foreach(members, i, member) {
-        if (!nodes || kmr_ctl_json_bool(member, "corosync")) {
-            add_host(hosts, kmr_ctl_json_str(member, "name"), member, NULL);
+    KMR_INFO_EACH(member, members) {
+        if (!nodes || member->corosync) {
+            add_host(hosts, member->name, member, NULL);
         }
     }
     return hosts;
 }
 
-json_t *kmr_ctl_hosts_list(const json_t *status, const json_t *health,
-                           const char *votes)
+json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
+                           const json_t *health, const char *votes)
 {
-    const json_t *members = json_object_get(status, "members");
-    json_t *hosts = list_hosts(members), *host;
+    json_t *hosts = list_hosts(status->members), *host;
     size_t i;
 
     json_array_foreach(hosts, i, host) {
         const char *name = kmr_ctl_json_str(host, "name");
-        const json_t *member = kmr_ctl_json_find(members, "name", name);
+        const struct kmr_info_member *member =
+            KMR_INFO_FIND(status->members, name, name);
         json_t *hardware =
             kmr_ctl_json_find(json_object_get(health, "nodes"), "node", name);
         struct kmr_ctl_host_loss loss = {
@@ -149,11 +148,10 @@ json_t *kmr_ctl_hosts_list(const json_t *status, const json_t *health,
             .quorum = quorum_without(votes ? votes : "", member, NULL),
         };
 
-        if (hardware && kmr_ctl_json_bool(member, "responsive")) {
+        if (hardware && member && member->responsive) {
             json_object_set(host, "hardware", hardware);
         }
-        if (kmr_ctl_json_bool(status, "quorate") &&
-            kmr_ctl_json_bool(member, "corosync")) {
+        if (status->quorate && member && member->corosync) {
             json_object_set_new(host, "loss", kmr_ctl_host_loss_predict(&loss));
         }
     }
@@ -162,81 +160,74 @@ json_t *kmr_ctl_hosts_list(const json_t *status, const json_t *health,
 
 /* ---- Critical nodes ---- */
 
-static void mark_critical(json_t *status, const char *votes, const json_t *off)
+static void mark_critical(struct kmr_info_status *status, const char *votes,
+                          const struct kmr_info_member *off)
 {
-    json_t *pairs = json_object_get(status, "pairs"), *pair, *member;
-    size_t i, k;
-
-    json_array_foreach(pairs, k, pair) {
-        json_object_set_new(pair, "critical_nodes", json_array());
+    KMR_INFO_EACH(pair, status->pairs) {
+        KMR_INFO_SET(pair, critical_nodes, NULL);
     }
-    json_array_foreach(json_object_get(status, "members"), i, member) {
-        struct kmr_ctl_host_loss loss = { .node =
-                                              kmr_ctl_json_str(member, "name"),
+    KMR_INFO_EACH(member, status->members) {
+        struct kmr_ctl_host_loss loss = { .node = member->name,
                                           .status = status };
 
-        if (member == off || !kmr_ctl_json_bool(member, "corosync")) {
+        if (member == off || !member->corosync) {
             continue;
         }
         loss.quorum = quorum_without(votes ? votes : "", member, off);
-        json_array_foreach(pairs, k, pair) {
+        KMR_INFO_EACH(pair, status->pairs) {
             if (kmr_ctl_host_loss_defeats(&loss, pair)) {
-                json_array_append_new(json_object_get(pair, "critical_nodes"),
-                                      json_string(loss.node));
+                KMR_INFO_APPEND(status->pool, pair->critical_nodes, loss.node);
             }
         }
     }
 }
 
-void kmr_ctl_hosts_mark_critical(json_t *status, const char *votes)
+void kmr_ctl_hosts_mark_critical(struct kmr_info_status *status,
+                                 const char *votes)
 {
     kmr_ctl_precondition_mark(status);
     mark_critical(status, votes, NULL);
 }
 
 /* Returns the name of a host that has no QEMU of `pair`, or NULL. */
-static json_t *find_third_host(const json_t *members, const json_t *pair)
+static const char *find_third_host(struct kmr_info_member **members,
+                                   const struct kmr_info_pair *pair)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(members, i, member) {
-        if (kmr_ctl_json_bool(member, "responsive") &&
-            !kmr_ctl_json_bool(member, "vote_only") &&
-            !kmr_ctl_json_is(member, "name",
-                             kmr_ctl_pair_status_node(pair, "primary")) &&
-            !kmr_ctl_json_is(member, "name",
-                             kmr_ctl_pair_status_node(pair, "standby"))) {
-            return json_object_get(member, "name");
+    KMR_INFO_EACH(member, members) {
+        if (member->responsive && !member->vote_only &&
+            !g_str_equal(member->name, pair->primary.node) &&
+            !g_str_equal(member->name, pair->standby.node)) {
+            return member->name;
         }
     }
     return NULL;
 }
 
 /* Changes `pair` as a drain and a shutdown of `node` would. */
-static void suppose_shutdown(json_t *pair, const json_t *members,
-                             const char *node)
+static void suppose_shutdown(const struct kmr_info_status *status,
+                             struct kmr_info_pair *pair, const char *node)
 {
-    json_t *voters = json_object_get(pair, "voters");
-    json_t *third = find_third_host(members, pair);
-    bool leaves = json_array_size(voters) % 2 == 0 ||
-                  json_array_size(json_object_get(pair, "missing_voters")) == 0;
+    struct kmr_info_instance *qemus[] = { &pair->primary, &pair->standby,
+                                          NULL };
+    const char *third = find_third_host(status->members, pair);
+    const char **voters = NULL;
+    bool leaves = kmr_info_count(pair->voters) % 2 == 0 ||
+                  kmr_info_count(pair->missing_voters) == 0;
 
-    for (size_t i = 0; leaves && i < json_array_size(voters); i++) {
-        if (g_strcmp0(json_string_value(json_array_get(voters, i)), node) ==
-            0) {
-            json_array_remove(voters, i);
+    KMR_INFO_EACH(voter, pair->voters) {
+        if (!leaves || strcmp(voter, node) != 0) {
+            KMR_INFO_APPEND(status->pool, voters, voter);
         }
     }
-    for (const char *const *role = KMR_ARGV("primary", "standby"); *role;
-         role++) {
-        if (strcmp(kmr_ctl_pair_status_node(pair, *role), node) != 0) {
+    pair->voters = voters;
+    KMR_INFO_EACH(qemu, qemus) {
+        if (strcmp(qemu->node, node) != 0) {
             continue;
         }
         if (third) {
-            json_object_set(json_object_get(pair, *role), "node", third);
+            qemu->node = third;
         } else {
-            json_object_set_new(pair, "state", json_string("unprotected"));
+            pair->state = "unprotected";
         }
     }
 }
@@ -244,21 +235,21 @@ static void suppose_shutdown(json_t *pair, const json_t *members,
 void kmr_ctl_hosts_warn_of_shutdown(const char *node)
 {
     g_autofree char *votes = kmr_ctl_hosts_query_votes();
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    json_t *members = json_object_get(status, "members"), *pair;
-    json_t *off = kmr_ctl_json_find(members, "name", node);
-    size_t i;
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+    struct kmr_info_member *off = KMR_INFO_FIND(status->members, name, node);
 
-    json_object_set_new(off, "responsive", json_false());
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        suppose_shutdown(pair, members, node);
+    if (off) {
+        off->responsive = false;
+    }
+    KMR_INFO_EACH(pair, status->pairs) {
+        suppose_shutdown(status, pair, node);
     }
     mark_critical(status, votes, off);
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        if (kmr_ctl_summary_critical_nodes(pair) > 0) {
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (kmr_info_count(pair->critical_nodes) > 0) {
             printf("WARNING: while %s is off, one more failure would stop %s\n",
-                   node, kmr_ctl_json_str(pair, "name"));
+                   node, pair->name);
         }
     }
 }

@@ -27,8 +27,6 @@
 static const char *const states[] = { "protected", "syncing",     "degraded",
                                       "holding",   "unprotected", "stopped",
                                       "failed",    "migrating" };
-static const char *const quantile_keys[] = { "p50", "p95", "p99" };
-static const char *const quantile_labels[] = { "0.5", "0.95", "0.99" };
 
 static void print_family(const char *name, const char *type, const char *help)
 {
@@ -52,12 +50,12 @@ static void print_label(const char *name, const char *value)
 }
 
 /* Prints a sample with the label "vm", and `extra_label` unless it is NULL. */
-static void print_sample(const char *name, const json_t *pair,
+static void print_sample(const char *name, const struct kmr_info_pair *pair,
                          const char *extra_label, const char *value,
                          double number)
 {
     printf("%s{", name);
-    print_label("vm", kmr_ctl_json_str(pair, "name"));
+    print_label("vm", pair->name);
     if (extra_label) {
         putchar(',');
         print_label(extra_label, value);
@@ -65,53 +63,45 @@ static void print_sample(const char *name, const json_t *pair,
     printf("} %.12g\n", number);
 }
 
-/* Prints the quantiles under `key`, which are in microseconds, in seconds. */
-static void print_summary(const json_t *pairs, const char *name,
-                          const char *key, const char *help)
+/* Prints the quantiles, which are in microseconds, in seconds. */
+static void print_quantiles(const char *name, const struct kmr_info_pair *pair,
+                            const struct kmr_info_quantiles *us)
 {
-    const json_t *pair;
-    size_t i;
+    /* A maximum of 0 means that there are no measurements. */
+    if (us->max > 0) {
+        print_sample(name, pair, "quantile", "0.5", (double)us->p50 / 1e6);
+        print_sample(name, pair, "quantile", "0.95", (double)us->p95 / 1e6);
+        print_sample(name, pair, "quantile", "0.99", (double)us->p99 / 1e6);
+    }
+}
 
-    print_family(name, "summary", help);
-    json_array_foreach(pairs, i, pair) {
-        const json_t *times = json_object_get(pair, key);
-
-        /* A maximum of 0 means that there are no measurements. */
-        for (int k = 0; k < 3 && kmr_ctl_json_int(times, "max") > 0; k++) {
-            print_sample(name, pair, "quantile", quantile_labels[k],
-                         (double)kmr_ctl_json_int(times, quantile_keys[k]) /
-                             1e6);
+static void print_verify(struct kmr_info_pair **pairs)
+{
+    print_family(
+        "kemari_vm_mismatch_bytes", "gauge",
+        "Size of the blocks that are known to differ between the replicas.");
+    KMR_INFO_EACH(pair, pairs) {
+        if (pair->verify.present) {
+            print_sample("kemari_vm_mismatch_bytes", pair, NULL, NULL,
+                         (double)pair->verify.mismatch_bytes);
+        }
+    }
+    print_family("kemari_vm_verified_timestamp_seconds", "gauge",
+                 "Time when the last verification finished, or 0.");
+    KMR_INFO_EACH(pair, pairs) {
+        if (pair->verify.present) {
+            print_sample("kemari_vm_verified_timestamp_seconds", pair, NULL,
+                         NULL, (double)pair->verify.verified);
         }
     }
 }
 
-static void print_verify_gauge(const json_t *pairs, const char *name,
-                               const char *key, const char *help)
+static void print_emulators(struct kmr_info_pair **pairs)
 {
-    const json_t *pair;
-    size_t i;
-
-    print_family(name, "gauge", help);
-    json_array_foreach(pairs, i, pair) {
-        const json_t *verify = json_object_get(pair, "verify");
-
-        if (json_is_object(verify)) {
-            print_sample(name, pair, NULL, NULL,
-                         (double)kmr_ctl_json_int(verify, key));
-        }
-    }
-}
-
-static void print_emulators(const json_t *pairs)
-{
-    const json_t *pair;
-    size_t i;
-
     print_family("kemari_vm_emulator_info", "gauge",
                  "Version of the QEMU that runs the guest; always 1.");
-    json_array_foreach(pairs, i, pair) {
-        const char *version =
-            kmr_ctl_json_str(json_object_get(pair, "primary"), "qemu");
+    KMR_INFO_EACH(pair, pairs) {
+        const char *version = pair->primary.qemu;
 
         if (*version) {
             print_sample("kemari_vm_emulator_info", pair, "version", version,
@@ -120,155 +110,143 @@ static void print_emulators(const json_t *pairs)
     }
     print_family("kemari_vm_emulator_outdated", "gauge",
                  "Whether a newer QEMU is installed than the VM uses.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_emulator_outdated", pair, NULL, NULL,
                      kmr_ctl_pair_status_is_outdated(pair));
     }
 }
 
-static void print_spares(const json_t *pairs)
+static void print_spares(struct kmr_info_pair **pairs)
 {
-    const json_t *pair;
-    size_t i;
-
     print_family("kemari_vm_spare_missing", "gauge",
                  "Whether the VM should have a spare, and none follows it.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_spare_missing", pair, NULL, NULL,
                      kmr_ctl_pair_status_lacks_spare(pair));
     }
     print_family("kemari_vm_spare_lag_seconds", "gauge",
                  "Age of the oldest change that the spare may lack.");
-    json_array_foreach(pairs, i, pair) {
-        const json_t *spare = json_object_get(pair, "spare");
+    KMR_INFO_EACH(pair, pairs) {
+        const struct kmr_info_instance *spare = &pair->spare;
 
-        if (kmr_ctl_json_is(spare, "state", "following")) {
+        if (g_str_equal(spare->state, "following")) {
             print_sample("kemari_vm_spare_lag_seconds", pair, "node",
-                         kmr_ctl_json_str(spare, "node"),
-                         (double)kmr_ctl_json_int(spare, "lag_ms") / 1e3);
+                         spare->node, (double)spare->lag_ms / 1e3);
         }
     }
 }
 
-static void print_vms(const json_t *pairs)
+static void print_vms(struct kmr_info_pair **pairs)
 {
-    const json_t *pair;
-    size_t i;
-
     print_family("kemari_vm_state", "gauge",
                  "Whether the VM is in this state.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         for (size_t k = 0; k < sizeof(states) / sizeof(states[0]); k++) {
             print_sample("kemari_vm_state", pair, "state", states[k],
                          kmr_ctl_pair_status_is_fresh(pair, states[k]));
         }
-        print_sample("kemari_vm_state", pair, "state", "unknown",
-                     kmr_ctl_json_bool(pair, "stale"));
+        print_sample("kemari_vm_state", pair, "state", "unknown", pair->stale);
     }
     print_family("kemari_vm_verdict", "gauge",
                  "Monitoring verdict: 0 OK, 1 no usable standby, 2 down, "
                  "3 unknown.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_verdict", pair, NULL, NULL,
                      kmr_ctl_pair_status_verdict(pair));
     }
     print_family(
         "kemari_vm_critical_nodes", "gauge",
         "Number of nodes whose failure would stop the protected guest.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_critical_nodes", pair, NULL, NULL,
-                     (double)kmr_ctl_summary_critical_nodes(pair));
+                     (double)kmr_info_count(pair->critical_nodes));
     }
     print_family("kemari_vm_unmet_preconditions", "gauge",
                  "Number of preconditions of protection that do not hold.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_unmet_preconditions", pair, NULL, NULL,
-                     (double)json_array_size(json_object_get(pair, "unmet")));
+                     (double)kmr_info_count(pair->unmet));
     }
     print_family("kemari_vm_unprotected_seconds_total", "counter",
                  "Time for which the guest has run without a standby.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_unprotected_seconds_total", pair, NULL, NULL,
-                     (double)kmr_ctl_json_int(pair, "unprotected_ms") / 1e3);
+                     (double)pair->unprotected_ms / 1e3);
     }
     print_family("kemari_vm_network_fault", "gauge",
                  "Whether the primary or the standby is disconnected from the "
                  "guest's network.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_network_fault", pair, NULL, NULL,
-                     *kmr_ctl_pair_status_network_fault(pair) != '\0');
+                     *pair->network.reason != '\0');
     }
     print_family("kemari_vm_node", "gauge", "Node that runs the VM; always 1.");
-    json_array_foreach(pairs, i, pair) {
-        const json_t *primary = json_object_get(pair, "primary");
-
-        if (json_is_object(primary)) {
-            print_sample("kemari_vm_node", pair, "node",
-                         kmr_ctl_json_str(primary, "node"), 1);
+    KMR_INFO_EACH(pair, pairs) {
+        if (pair->primary.present) {
+            print_sample("kemari_vm_node", pair, "node", pair->primary.node, 1);
         }
     }
     print_emulators(pairs);
     print_spares(pairs);
     print_family("kemari_vm_checkpoints_total", "counter",
                  "Number of checkpoints since protection started.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_checkpoints_total", pair, NULL, NULL,
-                     (double)kmr_ctl_json_int(pair, "checkpoints"));
+                     (double)pair->checkpoints);
     }
     print_family("kemari_vm_lag_seconds", "gauge",
                  "Age of the standby's latest checkpoint.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         if (kmr_ctl_pair_status_is_fresh(pair, "protected")) {
             print_sample("kemari_vm_lag_seconds", pair, NULL, NULL,
-                         (double)kmr_ctl_json_int(pair, "lag_ms") / 1e3);
+                         (double)pair->lag_ms / 1e3);
         }
     }
     print_family("kemari_vm_throttled_ratio", "gauge",
                  "Fraction of the last second for which the guest was paused "
                  "because it dirties memory too fast.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_throttled_ratio", pair, NULL, NULL,
-                     (double)kmr_ctl_json_int(pair, "throttle") / 100);
+                     (double)pair->throttle / 100);
     }
     print_family(
         "kemari_vm_kept_replicas", "gauge",
         "Number of diverged replicas that await an administrator's decision.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_kept_replicas", pair, NULL, NULL,
-                     (double)kmr_ctl_json_int(kmr_ctl_pair_status_disks(pair),
-                                              "kept"));
+                     (double)pair->replicated_disks.kept);
     }
     print_family("kemari_vm_filesystem_used_ratio", "gauge",
                  "Usage of the fullest file system of this node's replica.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_filesystem_used_ratio", pair, NULL, NULL,
-                     (double)kmr_ctl_json_int(pair, "used_percent") / 100);
+                     (double)pair->used_percent / 100);
     }
     print_family("kemari_vm_unreadable_bytes", "gauge",
                  "Size of the sectors that no replica can supply.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_unreadable_bytes", pair, NULL, NULL,
                      (double)kmr_ctl_pair_status_unreadable_bytes(pair));
     }
-    print_verify_gauge(
-        pairs, "kemari_vm_mismatch_bytes", "mismatch_bytes",
-        "Size of the blocks that are known to differ between the replicas.");
-    print_verify_gauge(pairs, "kemari_vm_verified_timestamp_seconds",
-                       "verified",
-                       "Time when the last verification finished, or 0.");
+    print_verify(pairs);
     print_family("kemari_vm_backup_timestamp_seconds", "gauge",
                  "Time when the last successful backup began, or 0.");
-    json_array_foreach(pairs, i, pair) {
+    KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_backup_timestamp_seconds", pair, NULL, NULL,
-                     (double)kmr_ctl_last_backup_get(
-                         kmr_ctl_json_str(pair, "name")));
+                     (double)kmr_ctl_last_backup_get(pair->name));
     }
-    print_summary(pairs, "kemari_vm_freeze_seconds", "freeze_us",
-                  "Time for which a checkpoint pauses the guest, over the last "
-                  "1024 checkpoints.");
-    print_summary(pairs, "kemari_vm_ack_seconds", "ack_us",
-                  "Time until the standby acknowledges a checkpoint, over the "
-                  "last 1024 checkpoints.");
+    print_family("kemari_vm_freeze_seconds", "summary",
+                 "Time for which a checkpoint pauses the guest, over the last "
+                 "1024 checkpoints.");
+    KMR_INFO_EACH(pair, pairs) {
+        print_quantiles("kemari_vm_freeze_seconds", pair, &pair->freeze_us);
+    }
+    print_family("kemari_vm_ack_seconds", "summary",
+                 "Time until the standby acknowledges a checkpoint, over the "
+                 "last 1024 checkpoints.");
+    KMR_INFO_EACH(pair, pairs) {
+        print_quantiles("kemari_vm_ack_seconds", pair, &pair->ack_us);
+    }
 }
 
 /* A VM that has never run at this site has a record, but no pair. */
@@ -281,10 +259,9 @@ static void print_sites(const json_t *records)
     print_family(name, "gauge",
                  "Time up to which the secondary site has all writes, or 0.");
     json_array_foreach(records, i, record) {
-        json_auto_t *pair =
-            json_pack("{s:s}", "name", kmr_ctl_json_str(record, "vm"));
+        struct kmr_info_pair pair = { .name = kmr_ctl_json_str(record, "vm") };
 
-        print_sample(name, pair, "role", kmr_ctl_json_str(record, "role"),
+        print_sample(name, &pair, "role", kmr_ctl_json_str(record, "role"),
                      (double)kmr_ctl_json_int(record, "copied"));
     }
 }
@@ -327,11 +304,10 @@ static void print_nodes(const json_t *nodes)
     }
 }
 
-static void print_flag(const char *name, const json_t *status, const char *key,
-                       const char *help)
+static void print_flag(const char *name, bool value, const char *help)
 {
     print_family(name, "gauge", help);
-    printf("%s %d\n", name, json_is_true(json_object_get(status, key)));
+    printf("%s %d\n", name, value);
 }
 
 static void print_state_usage(void)
@@ -355,28 +331,29 @@ static void print_state_usage(void)
 
 static int metrics_main(const struct kmr_ctl_args *args)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     json_auto_t *health =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
 
     (void)args;
     print_family("kemari_up", "gauge",
                  "Whether kemarid responds on this node.");
-    printf("kemari_up %d\n", status != NULL);
-    if (status) {
-        json_t *pairs = json_object_get(status, "pairs");
+    printf("kemari_up %d\n", status->present);
+    if (status->present) {
+        struct kmr_info_pair **pairs = NULL;
         g_autofree char *votes = kmr_ctl_hosts_query_votes();
 
-        for (size_t i = json_array_size(pairs); i > 0; i--) {
-            if (kmr_ctl_pair_status_is_deleted(json_array_get(pairs, i - 1))) {
-                json_array_remove(pairs, i - 1);
+        KMR_INFO_EACH(pair, status->pairs) {
+            if (!kmr_ctl_pair_status_is_deleted(pair)) {
+                KMR_INFO_APPEND(status->pool, pairs, pair);
             }
         }
-        print_flag("kemari_quorate", status, "quorate",
+        status->pairs = pairs;
+        print_flag("kemari_quorate", status->quorate,
                    "Whether this node has quorum.");
-        if (!json_is_true(json_object_get(status, "vote_only"))) {
-            print_flag("kemari_libvirt_up", status, "libvirt",
+        if (!status->vote_only) {
+            print_flag("kemari_libvirt_up", status->libvirt,
                        "Whether libvirtd responds on this node.");
         }
         print_state_usage();

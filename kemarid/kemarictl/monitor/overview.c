@@ -63,7 +63,8 @@ static void set_string(json_t *object, const char *key, const char *value)
     json_object_set_new(object, key, json_string(value));
 }
 
-static void annotate_pair(json_t *pair, bool quorate)
+static void annotate_pair(const struct kmr_info_status *status,
+                          struct kmr_info_pair *pair)
 {
     static const char *const targets[] = {
         [KMR_CTL_TARGET_UNKNOWN] = "unknown",
@@ -72,18 +73,19 @@ static void annotate_pair(json_t *pair, bool quorate)
         [KMR_CTL_TARGET_NONPROMOTABLE] = "non-promotable",
         [KMR_CTL_TARGET_PROMOTABLE] = "promotable",
     };
-    g_autofree char *note = kmr_ctl_summary_note(pair);
-    time_t backup = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
+    bool quorate = status->quorate;
+    const char *note = kmr_info_keep(status->pool, kmr_ctl_summary_note(pair));
+    time_t backup = kmr_ctl_last_backup_get(pair->name);
     enum kmr_ctl_verdict verdict = kmr_ctl_summary_verdict(pair);
 
-    if (!quorate || kmr_ctl_json_bool(pair, "stale")) {
-        set_string(pair, "state", "unknown");
+    if (!quorate || pair->stale) {
+        pair->state = "unknown";
         verdict = KMR_CTL_UNKNOWN;
     }
-    set_string(pair, "verdict", kmr_ctl_summary_verdict_text(verdict));
-    set_string(pair, "note", quorate ? note : "this node has no quorum");
-    set_string(pair, "target", targets[kmr_ctl_pacemaker_target(pair)]);
-    json_object_set_new(pair, "last_backup", json_integer(backup));
+    KMR_INFO_SET(pair, verdict, kmr_ctl_summary_verdict_text(verdict));
+    KMR_INFO_SET(pair, note, quorate ? note : "this node has no quorum");
+    KMR_INFO_SET(pair, target, targets[kmr_ctl_pacemaker_target(pair)]);
+    KMR_INFO_SET(pair, last_backup, backup);
 }
 
 static bool tolerates_a_failure(const json_t *hosts)
@@ -100,13 +102,13 @@ static bool tolerates_a_failure(const json_t *hosts)
     return true;
 }
 
-static json_t *describe(const json_t *status, const json_t *health,
-                        const char *votes)
+static json_t *describe(const struct kmr_info_status *status,
+                        const json_t *health, const char *votes)
 {
-    bool quorate = kmr_ctl_json_bool(status, "quorate");
+    bool quorate = status->quorate;
     json_t *overview = new_overview(quorate ? NULL : "no-quorum", "");
     json_t *hosts = kmr_ctl_hosts_list(status, health, votes);
-    json_t *pairs = kmr_ctl_summary_pairs(status, false);
+    struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(status, false);
     struct kmr_ctl_summary summary = kmr_ctl_summary_get(status, pairs);
     bool has_pacemaker = kmr_ctl_pacemaker_section("resources") != NULL;
 
@@ -118,10 +120,12 @@ static json_t *describe(const json_t *status, const json_t *health,
     if (!has_pacemaker) {
         summary.verdict = MAX(summary.verdict, KMR_CTL_WARNING);
     }
-    for (size_t i = 0; i < json_array_size(pairs); i++) {
-        annotate_pair(json_array_get(pairs, i), quorate);
+    KMR_INFO_EACH(pair, pairs) {
+        annotate_pair(status, pair);
+        json_array_append_new(json_object_get(overview, "pairs"),
+                              kmr_info_pair_write(pair));
     }
-    set_string(overview, "node", kmr_ctl_json_str(status, "node"));
+    set_string(overview, "node", status->node);
     set_string(overview, "verdict",
                kmr_ctl_summary_verdict_text(summary.verdict));
     set_string(overview, "summary", summary.text);
@@ -131,7 +135,6 @@ static json_t *describe(const json_t *status, const json_t *health,
                                   summary.expected, "protected",
                                   summary.protected, "down", summary.down));
     json_object_set_new(overview, "hosts", hosts);
-    json_object_set_new(overview, "pairs", pairs);
     json_object_set(overview, "operations", kmr_ctl_unfinished_cached());
     return overview;
 }
@@ -151,7 +154,8 @@ static int query(const char *command, json_t **ret_reply)
 
 json_t *kmr_ctl_overview_collect(void)
 {
-    json_auto_t *events = NULL, *health = NULL, *status = NULL;
+    json_auto_t *events = NULL, *health = NULL, *reply = NULL;
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
     json_auto_t *overview = NULL;
     g_autofree char *votes = NULL;
     json_t *incidents;
@@ -162,10 +166,11 @@ json_t *kmr_ctl_overview_collect(void)
     kmr_ctl_unfinished_cached();
     votes = kmr_ctl_hosts_query_votes();
     if ((err = query("events", &events)) || (err = query("health", &health)) ||
-        (err = query("status", &status))) {
+        (err = query("status", &reply))) {
         return new_overview(err == -ENOTCONN ? "no-kemarid" : "no-answer",
                             kmr_ctl_client_strerror(err));
     }
+    status = kmr_info_status_new(reply);
     kmr_ctl_hosts_mark_critical(status, votes);
     overview = describe(status, health, votes);
     incidents = kmr_ctl_incident_list(events);

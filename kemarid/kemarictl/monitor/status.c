@@ -32,9 +32,10 @@
 #define CLEAR_SCREEN "\033[H\033[2J"
 
 /* Formats the time of the last state change, or "" if it is unknown. */
-static void format_since(const json_t *pair, char *ret_text, size_t size)
+static void format_since(const struct kmr_info_pair *pair, char *ret_text,
+                         size_t size)
 {
-    const char *stamp = kmr_ctl_json_str(pair, "since");
+    const char *stamp = pair->since;
 
     ret_text[0] = '\0';
     if (*stamp) {
@@ -81,194 +82,167 @@ static void print_operations(const char *vm)
 
 /* ---- The details of one VM ---- */
 
-static void print_instance(const json_t *pair, const char *role)
+static void print_instance(const char *role,
+                           const struct kmr_info_instance *qemu)
 {
-    const json_t *qemu = json_object_get(pair, role);
-
-    if (!json_is_object(qemu)) {
+    if (!qemu->present) {
         return;
     }
-    printf("  %-9s %s (instance %s)", role, kmr_ctl_json_str(qemu, "node"),
-           kmr_ctl_json_str(qemu, "instance"));
-    if (*kmr_ctl_json_str(qemu, "qemu")) {
-        printf(", QEMU %s", kmr_ctl_json_str(qemu, "qemu"));
+    printf("  %-9s %s (instance %s)", role, qemu->node, qemu->instance);
+    if (*qemu->qemu) {
+        printf(", QEMU %s", qemu->qemu);
     }
-    puts(json_is_true(json_object_get(qemu, "outdated")) ? " (old)" : "");
+    puts(qemu->outdated ? " (old)" : "");
 }
 
-static void print_spare(const json_t *pair)
+static void print_spare(const struct kmr_info_pair *pair)
 {
-    const json_t *spare = json_object_get(pair, "spare");
-    const char *state = kmr_ctl_json_str(spare, "state");
-    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
+    const struct kmr_info_instance *spare = &pair->spare;
+    const char *state = spare->state;
+    const char *reason = pair->spare_plan.reason;
 
     if (!*state && !kmr_ctl_pair_status_lacks_spare(pair)) {
         return;
     }
-    print_instance(pair, "spare");
+    print_instance("spare", &pair->spare);
     printf("  %-9s %s", *state ? "" : "spare", *state ? state : "none");
     if (strcmp(state, "copying") == 0) {
-        printf(" %lld%%", kmr_ctl_json_int(spare, "progress"));
+        printf(" %lld%%", spare->progress);
     } else if (strcmp(state, "following") == 0) {
-        printf(", %lld ms behind", kmr_ctl_json_int(spare, "lag_ms"));
+        printf(", %lld ms behind", spare->lag_ms);
     }
     printf("%s%s\n", *reason ? ": " : "", reason);
 }
 
-static void print_stream(const json_t *pair)
+static void print_stream(const struct kmr_info_pair *pair)
 {
-    const json_t *bottleneck = json_object_get(pair, "bottleneck");
-    json_int_t period_ms = kmr_ctl_json_int(pair, "checkpoint_period_ms");
+    const struct kmr_info_bottleneck *bottleneck = &pair->bottleneck;
+    long long period_ms = pair->checkpoint_period_ms;
 
     if (period_ms) {
         printf("  %-9s output waits for a checkpoint every %lld ms\n", "period",
                period_ms);
     }
-    if (json_is_object(bottleneck)) {
+    if (bottleneck->present) {
         printf("  %-9s waits most for %s (%lld %% of the delay)\n", "output",
-               kmr_ctl_json_str(bottleneck, "text"),
-               kmr_ctl_json_int(bottleneck, "percent"));
+               bottleneck->text, bottleneck->percent);
     }
-    if (json_is_true(json_object_get(pair, "compressed"))) {
+    if (pair->compressed) {
         printf("  %-9s compressed with zstd\n", "stream");
     }
 }
 
-static void print_quantiles(const char *title, const json_t *quantiles)
+static void print_quantiles(const char *title,
+                            const struct kmr_info_quantiles *quantiles)
 {
-    if (json_is_object(quantiles) && kmr_ctl_json_int(quantiles, "max") > 0) {
+    if (quantiles->max > 0) {
         printf("  %-9s p50 %lld  p95 %lld  p99 %lld  max %lld us\n", title,
-               kmr_ctl_json_int(quantiles, "p50"),
-               kmr_ctl_json_int(quantiles, "p95"),
-               kmr_ctl_json_int(quantiles, "p99"),
-               kmr_ctl_json_int(quantiles, "max"));
+               quantiles->p50, quantiles->p95, quantiles->p99, quantiles->max);
     }
 }
 
-static void print_verify(const json_t *pair)
+static void print_verify(const struct kmr_info_pair *pair)
 {
-    const json_t *verify = json_object_get(pair, "verify");
-    time_t verified = (time_t)kmr_ctl_json_int(verify, "verified");
+    const struct kmr_info_verify *verify = &pair->verify;
+    time_t verified = (time_t)verify->verified;
     char when[32];
     struct tm tm;
 
-    if (kmr_ctl_json_is(verify, "state", "running")) {
+    if (g_str_equal(verify->state, "running")) {
         printf("  %-9s %d %% done\n", "verify",
                kmr_ctl_pair_status_verify_percent(pair));
     } else if (verified && localtime_r(&verified, &tm) &&
                strftime(when, sizeof(when), "%F %R", &tm)) {
         printf("  %-9s %s\n", "verified", when);
     }
-    if (*kmr_ctl_pair_status_mismatch(pair)) {
-        printf("  %-9s %s\n", "MISMATCH", kmr_ctl_pair_status_mismatch(pair));
+    if (*pair->verify.mismatch) {
+        printf("  %-9s %s\n", "MISMATCH", pair->verify.mismatch);
     }
 }
 
-static bool is_unusable(const json_t *disks, const char *node)
+static void print_disks(const struct kmr_info_replicated_disks *disks)
 {
-    const json_t *replica;
-    size_t i;
+    size_t count = 0;
 
-    json_array_foreach(json_object_get(disks, "replicas"), i, replica) {
-        if (kmr_ctl_json_is(replica, "node", node)) {
-            return kmr_ctl_json_bool(replica, "unusable");
-        }
-    }
-    return false;
-}
-
-static void print_disks(const json_t *disks)
-{
-    const json_t *item;
-    size_t i, count = 0;
-
-    if (!json_is_object(disks)) {
+    if (!disks->present) {
         return;
     }
     printf("  %-9s replicated", "disks");
-    json_array_foreach(json_object_get(disks, "current"), i, item) {
-        if (!is_unusable(disks, json_string_value(item))) {
-            printf("%s %s", count++ ? " and" : "; up to date on",
-                   json_string_value(item));
+    KMR_INFO_EACH(node, disks->current) {
+        const struct kmr_info_replica *replica =
+            KMR_INFO_FIND(disks->replicas, node, node);
+
+        if (!replica || !replica->unusable) {
+            printf("%s %s", count++ ? " and" : "; up to date on", node);
         }
     }
     putchar('\n');
-    json_array_foreach(json_object_get(disks, "disks"), i, item) {
-        printf("  %-9s %s\n", "", kmr_ctl_json_str(item, "text"));
+    KMR_INFO_EACH(disk, disks->disks) {
+        printf("  %-9s %s\n", "", disk->text);
     }
-    json_array_foreach(json_object_get(disks, "replicas"), i, item) {
-        const json_t *choice;
-        size_t k;
-
-        printf("  %-9s %s\n", "", kmr_ctl_json_str(item, "text"));
+    KMR_INFO_EACH(replica, disks->replicas) {
+        printf("  %-9s %s\n", "", replica->text);
         /* Each choice suggests a command for this replica. */
-        json_array_foreach(json_object_get(item, "choices"), k, choice) {
-            printf("  %-11s %s\n", "", json_string_value(choice));
+        KMR_INFO_EACH(choice, replica->choices) {
+            printf("  %-11s %s\n", "", choice);
         }
     }
 }
 
 /* Prints the network state. A fault from the first line is not repeated. */
-static void print_network(const json_t *pair)
+static void print_network(const struct kmr_info_pair *pair)
 {
-    const char *state =
-        kmr_ctl_json_str(json_object_get(pair, "network"), "state");
-    const char *fault = kmr_ctl_pair_status_network_fault(pair);
+    const char *state = pair->network.state;
+    const char *fault = pair->network.reason;
 
-    if (*fault && strcmp(fault, kmr_ctl_json_str(pair, "reason")) != 0) {
+    if (*fault && strcmp(fault, pair->reason) != 0) {
         printf("  %-9s %s: %s\n", "network", state, fault);
     } else if (*state && kmr_ctl_pair_status_is(pair, "protected")) {
         printf("  %-9s %s\n", "network", state);
     }
 }
 
-static bool has_progress(const json_t *pair)
+static bool has_progress(const struct kmr_info_pair *pair)
 {
     return kmr_ctl_pair_status_is(pair, "syncing") ||
            kmr_ctl_pair_status_is(pair, "migrating");
 }
 
-static void print_transport(const json_t *pair)
+static void print_transport(const struct kmr_info_pair *pair)
 {
-    const char *used =
-        kmr_ctl_json_str(json_object_get(pair, "transport"), "used");
+    const char *used = pair->transport.used;
 
-    if (*kmr_ctl_pair_status_fallback(pair)) {
+    if (*pair->transport.fallback) {
         printf("  %-9s tcp instead of smc-r: %s\n", "transport",
-               kmr_ctl_pair_status_fallback(pair));
+               pair->transport.fallback);
     } else if (*used) {
         printf("  %-9s %s%s\n", "transport", used,
                strcmp(used, "smc-r") == 0 ? " (RDMA, experimental)" : "");
     }
 }
 
-static void print_unmet(const json_t *pair)
+static void print_unmet(const struct kmr_info_pair *pair)
 {
-    const json_t *unmet;
-    size_t i;
-
-    json_array_foreach(json_object_get(pair, "unmet"), i, unmet) {
-        printf("  %-9s %s [%s]\n", "WARNING", kmr_ctl_json_str(unmet, "text"),
-               kmr_ctl_json_str(unmet, "id"));
+    KMR_INFO_EACH(unmet, pair->unmet) {
+        printf("  %-9s %s [%s]\n", "WARNING", unmet->text, unmet->id);
     }
 }
 
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
-static void print_details(const json_t *pair)
+static void print_details(const struct kmr_info_pair *pair)
 {
-    const char *primary = kmr_ctl_pair_status_node(pair, "primary");
-    const char *standby = kmr_ctl_pair_status_node(pair, "standby");
+    const char *primary = pair->primary.node;
+    const char *standby = pair->standby.node;
     const char *reason = kmr_ctl_pair_status_reason(pair);
-    const char *unmanaged = kmr_ctl_json_str(pair, "unmanaged_on");
+    const char *unmanaged = pair->unmanaged_on;
     g_autofree char *risk = kmr_ctl_summary_risk(pair);
     char when[32];
 
-    printf("%s: %s", kmr_ctl_json_str(pair, "name"),
-           kmr_ctl_pair_status_state(pair));
+    printf("%s: %s", pair->name, kmr_ctl_pair_status_state(pair));
     if (has_progress(pair)) {
-        long long left_s = kmr_ctl_json_int(pair, "left_s");
+        long long left_s = pair->left_s;
 
-        printf(" %lld%%", kmr_ctl_json_int(pair, "progress"));
+        printf(" %lld%%", pair->progress);
         if (left_s > 120) {
             printf(" (about %lld min left)", (left_s + 30) / 60);
         } else if (left_s > 0) {
@@ -287,12 +261,12 @@ static void print_details(const json_t *pair)
         printf("  %-9s a domain of this name runs on %s, outside Kemari\n",
                "libvirt", unmanaged);
     }
-    print_instance(pair, "primary");
-    print_instance(pair, "standby");
+    print_instance("primary", &pair->primary);
+    print_instance("standby", &pair->standby);
     print_spare(pair);
     if (kmr_ctl_pair_status_is_outdated(pair)) {
         printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
-               "emulator", kmr_ctl_json_str(pair, "name"));
+               "emulator", pair->name);
     }
     print_unmet(pair);
     if (risk) {
@@ -300,30 +274,27 @@ static void print_details(const json_t *pair)
     }
     print_transport(pair);
     print_network(pair);
-    print_disks(kmr_ctl_pair_status_disks(pair));
-    if (json_is_true(json_object_get(pair, "reserved"))) {
+    print_disks(&pair->replicated_disks);
+    if (pair->reserved) {
         printf("  %-9s reserved: only the primary can write\n", "disks");
     }
     print_verify(pair);
-    if (kmr_ctl_last_backup_age(kmr_ctl_json_str(pair, "name"), when,
-                                sizeof(when))) {
+    if (kmr_ctl_last_backup_age(pair->name, when, sizeof(when))) {
         printf("  %-9s %s\n", "backup", when);
     }
-    if (kmr_ctl_json_int(pair, "checkpoints") > 0) {
+    if (pair->checkpoints > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
-               kmr_ctl_json_int(pair, "checkpoints"),
-               kmr_ctl_json_int(pair, "lag_ms"));
+               pair->checkpoints, pair->lag_ms);
     }
-    if (kmr_ctl_json_int(pair, "throttle") > 0) {
+    if (pair->throttle > 0) {
         printf("  %-9s throttled %lld %% of the time: the guest dirties memory "
                "faster than it can be replicated\n",
-               "overload", kmr_ctl_json_int(pair, "throttle"));
+               "overload", pair->throttle);
     }
     /* Each checkpoint freezes the guest, and then awaits the standby's ack. */
-    print_quantiles("freeze", json_object_get(pair, "freeze_us"));
-    print_quantiles("ack", json_object_get(pair, "ack_us"));
-    print_quantiles("hold", json_object_get(json_object_get(pair, "stream"),
-                                            "hold_us"));
+    print_quantiles("freeze", &pair->freeze_us);
+    print_quantiles("ack", &pair->ack_us);
+    print_quantiles("hold", &pair->stream.hold_us);
     print_stream(pair);
 }
 
@@ -347,30 +318,29 @@ static void set_cell(char *ret_text, const char *format, ...)
     va_end(args);
 }
 
-static void fill_row(const json_t *pair, char (*ret_cells)[CELL_MAX])
+static void fill_row(const struct kmr_info_pair *pair,
+                     char (*ret_cells)[CELL_MAX])
 {
     g_autofree char *note = kmr_ctl_summary_note(pair);
 
-    set_cell(ret_cells[VM], "%s", kmr_ctl_json_str(pair, "name"));
+    set_cell(ret_cells[VM], "%s", pair->name);
     if (has_progress(pair)) {
         set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_pair_status_state(pair),
-                 kmr_ctl_json_int(pair, "progress"));
+                 pair->progress);
     } else {
         set_cell(ret_cells[STATE], "%s", kmr_ctl_pair_status_state(pair));
     }
-    set_cell(ret_cells[RUNS_ON], "%s",
-             kmr_ctl_pair_status_node(pair, "primary"));
-    set_cell(ret_cells[STANDBY], "%s",
-             kmr_ctl_pair_status_node(pair, "standby"));
+    set_cell(ret_cells[RUNS_ON], "%s", pair->primary.node);
+    set_cell(ret_cells[STANDBY], "%s", pair->standby.node);
     ret_cells[LAG][0] = '\0';
     if (kmr_ctl_pair_status_is(pair, "protected")) {
-        set_cell(ret_cells[LAG], "%lld ms", kmr_ctl_json_int(pair, "lag_ms"));
+        set_cell(ret_cells[LAG], "%lld ms", pair->lag_ms);
     }
     format_since(pair, ret_cells[SINCE], CELL_MAX);
     set_cell(ret_cells[NOTE], "%s", note);
 }
 
-static void widen_columns(int *widths, const json_t *pair)
+static void widen_columns(int *widths, const struct kmr_info_pair *pair)
 {
     char cells[COLUMNS][CELL_MAX];
 
@@ -383,7 +353,7 @@ static void widen_columns(int *widths, const json_t *pair)
 }
 
 /* Prints the row of `pair`, or the column titles if `pair` is NULL. */
-static void print_row(const int *widths, const json_t *pair)
+static void print_row(const int *widths, const struct kmr_info_pair *pair)
 {
     char cells[COLUMNS][CELL_MAX], line[COLUMNS * (CELL_MAX + 2)];
     size_t used = 0;
@@ -401,20 +371,21 @@ static void print_row(const int *widths, const json_t *pair)
     printf("%.*s\n", (int)used, line);
 }
 
-static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
+static enum kmr_ctl_verdict print_table(const struct kmr_info_status *status,
+                                        bool all)
 {
-    json_auto_t *pairs = kmr_ctl_summary_pairs(root, all);
-    size_t shown = json_array_size(pairs), i;
-    size_t deleted = json_array_size(json_object_get(root, "pairs")) - shown;
-    struct kmr_ctl_summary summary = kmr_ctl_summary_get(root, pairs);
+    struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(status, all);
+    size_t shown = kmr_info_count(pairs);
+    size_t deleted = kmr_info_count(status->pairs) - shown;
+    struct kmr_ctl_summary summary = kmr_ctl_summary_get(status, pairs);
     int widths[COLUMNS] = { 0 };
 
     kmr_ctl_summary_print(kmr_ctl_summary_verdict_text(summary.verdict),
                           summary.text);
-    for (i = 0; i < shown; i++) {
-        widen_columns(widths, json_array_get(pairs, i));
+    KMR_INFO_EACH(pair, pairs) {
+        widen_columns(widths, pair);
     }
-    for (i = 0; i < COLUMNS; i++) {
+    for (int i = 0; i < COLUMNS; i++) {
         int width = (int)strlen(titles[i]);
 
         widths[i] = width > widths[i] ? width : widths[i];
@@ -422,8 +393,8 @@ static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
     if (shown > 0) {
         print_row(widths, NULL);
     }
-    for (i = 0; i < shown; i++) {
-        print_row(widths, json_array_get(pairs, i));
+    KMR_INFO_EACH(pair, pairs) {
+        print_row(widths, pair);
     }
     if (deleted > 0) {
         printf("(%zu without a resource not shown; use --all)\n", deleted);
@@ -437,15 +408,17 @@ static enum kmr_ctl_verdict print_table(const json_t *root, bool all)
 static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
-    const json_t *pair = vm ? kmr_ctl_pair_status_find(reply, vm) : NULL;
+    KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(reply);
+    const struct kmr_info_pair *pair =
+        vm ? KMR_INFO_FIND(status->pairs, name, vm) : NULL;
     enum kmr_ctl_verdict verdict;
 
     if (!pair) {
-        return print_table(reply, kmr_ctl_command_flag(args, "--all"));
+        return print_table(status, kmr_ctl_command_flag(args, "--all"));
     }
     print_details(pair);
     verdict = kmr_ctl_summary_verdict(pair);
-    if (!kmr_ctl_json_bool(reply, "quorate")) {
+    if (!status->quorate) {
         printf("  %-9s this node has no quorum\n", "CRITICAL");
         verdict = KMR_CTL_CRITICAL;
     } else if (verdict == KMR_CTL_UNKNOWN) {
@@ -457,25 +430,27 @@ static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
 
 static void add_critical_nodes(json_t *reply)
 {
+    KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(reply);
     g_autofree char *votes = kmr_ctl_hosts_query_votes();
 
-    kmr_ctl_hosts_mark_critical(reply, votes);
+    kmr_ctl_hosts_mark_critical(status, votes);
+    json_object_update_new(reply, kmr_info_status_write(status));
 }
 
 /* This is optional, because JSON and XML otherwise never wait for Pacemaker. */
 static void add_from_pacemaker(json_t *reply)
 {
-    json_t *pair;
-    size_t i;
+    KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(reply);
 
-    json_array_foreach(json_object_get(reply, "pairs"), i, pair) {
-        time_t began = kmr_ctl_last_backup_get(kmr_ctl_json_str(pair, "name"));
-
-        json_object_set_new(pair, "last_backup", json_integer(began));
+    KMR_INFO_EACH(pair, status->pairs) {
+        KMR_INFO_SET(pair, last_backup, kmr_ctl_last_backup_get(pair->name));
     }
+    status->sites = kmr_ctl_site_record_cached();
+    status->has_sites = status->sites != NULL;
+    status->operations = kmr_ctl_unfinished_cached();
+    status->has_operations = status->operations != NULL;
+    json_object_update_new(reply, kmr_info_status_write(status));
     add_critical_nodes(reply);
-    json_object_set(reply, "sites", kmr_ctl_site_record_cached());
-    json_object_set(reply, "operations", kmr_ctl_unfinished_cached());
 }
 
 static int request_status(const struct kmr_ctl_args *args,
@@ -496,7 +471,7 @@ static void explain_unknown(const char *name)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
 
-    if (kmr_ctl_vm_refresh(&vm, NULL) != 0 || vm.pair) {
+    if (kmr_ctl_vm_refresh(&vm, NULL) != 0 || vm.pair->present) {
         return;
     }
     if (kmr_ctl_vm_resource_get(name, &vm.resource, NULL) == 0 &&

@@ -15,20 +15,17 @@
 
 json_t *kmr_ctl_streams_node(const char *node, const json_t *request)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    json_t *list = json_array(), *pair;
-    size_t i;
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+    json_t *list = json_array();
 
     (void)request;
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        json_t *stream = json_object_get(pair, "stream");
-
-        if (json_is_object(stream)) {
-            json_array_append_new(list,
-                                  json_pack("{s:s, s:s, s:O}", "name",
-                                            kmr_ctl_json_str(pair, "name"),
-                                            "node", node, "stream", stream));
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (pair->stream.present) {
+            json_array_append_new(
+                list,
+                json_pack("{s:s, s:s, s:o}", "name", pair->name, "node", node,
+                          "stream", kmr_info_stream_write(&pair->stream)));
         }
     }
     return list;
@@ -46,14 +43,14 @@ static void print_text(const json_t *pairs)
     printf("%-*s  %10s  %10s  %10s  RUNS ON\n", width, "VM", "HOLD P50",
            "HOLD P99", "SENT");
     json_array_foreach(pairs, i, pair) {
-        const json_t *stream = json_object_get(pair, "stream");
-        const json_t *hold_us = json_object_get(stream, "hold_us");
+        struct kmr_info_stream stream =
+            kmr_info_stream_read(NULL, json_object_get(pair, "stream"));
 
         printf("%-*s  %7.1f ms  %7.1f ms  %6.2f GiB  %s\n", width,
                kmr_ctl_json_str(pair, "name"),
-               (double)kmr_ctl_json_int(hold_us, "p50") / 1000,
-               (double)kmr_ctl_json_int(hold_us, "p99") / 1000,
-               (double)kmr_ctl_json_int(stream, "bytes") / (1 << 30),
+               (double)stream.hold_us.p50 / 1000,
+               (double)stream.hold_us.p99 / 1000,
+               (double)stream.bytes / (1 << 30),
                kmr_ctl_json_str(pair, "node"));
     }
 }

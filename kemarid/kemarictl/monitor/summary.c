@@ -3,6 +3,7 @@
 #include "kemarictl/monitor/summary.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <glib.h>
@@ -18,47 +19,42 @@
  * A kept replica may hold data that the primary lacks, so it is not overwritten
  * until the administrator has decided.
  */
-static bool has_kept_replica(const json_t *pair)
+static bool has_kept_replica(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_json_int(kmr_ctl_pair_status_disks(pair), "kept") > 0;
+    return pair->replicated_disks.kept > 0;
 }
 
 /*
  * Returns true if `kemarictl verify` has found a mismatch, a replica is kept,
  * or the last resync could not read some sectors.
  */
-static bool replicas_differ(const json_t *pair)
+static bool replicas_differ(const struct kmr_info_pair *pair)
 {
-    return *kmr_ctl_pair_status_mismatch(pair) || has_kept_replica(pair) ||
+    return *pair->verify.mismatch || has_kept_replica(pair) ||
            kmr_ctl_pair_status_unreadable_bytes(pair) > 0;
 }
 
-size_t kmr_ctl_summary_critical_nodes(const json_t *pair)
+static const struct kmr_info_unmet *first_unmet(
+    const struct kmr_info_pair *pair)
 {
-    return json_array_size(json_object_get(pair, "critical_nodes"));
+    return pair->unmet ? pair->unmet[0] : NULL;
 }
 
-static const json_t *first_unmet(const json_t *pair)
+static void append_nodes(GString *text, const char *before, const char **nodes)
 {
-    return json_array_get(json_object_get(pair, "unmet"), 0);
-}
-
-static void append_nodes(GString *text, const char *before, const json_t *nodes)
-{
-    for (size_t i = 0; i < json_array_size(nodes); i++) {
-        g_string_append_printf(text, "%s%s", i ? " or " : before,
-                               json_string_value(json_array_get(nodes, i)));
+    KMR_INFO_EACH(node, nodes) {
+        g_string_append_printf(text, "%s%s", before, node);
+        before = " or ";
     }
 }
 
-char *kmr_ctl_summary_risk(const json_t *pair)
+char *kmr_ctl_summary_risk(const struct kmr_info_pair *pair)
 {
-    const json_t *missing = json_object_get(pair, "missing_voters");
+    const char **missing = pair->missing_voters;
     GString *text = g_string_new(NULL);
 
-    if (kmr_ctl_summary_critical_nodes(pair) > 0) {
-        append_nodes(text, "a failure of ",
-                     json_object_get(pair, "critical_nodes"));
+    if (kmr_info_count(pair->critical_nodes) > 0) {
+        append_nodes(text, "a failure of ", pair->critical_nodes);
         g_string_append(text, " would stop the guest");
         append_nodes(text, "; no vote from ", missing);
     } else if (kmr_ctl_pair_status_is(pair, "holding")) {
@@ -67,24 +63,22 @@ char *kmr_ctl_summary_risk(const json_t *pair)
     return g_string_free(text, text->len == 0);
 }
 
-static const json_t *operation_of(const json_t *pair)
+static const json_t *operation_of(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm",
-                             kmr_ctl_json_str(pair, "name"));
+    return kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm", pair->name);
 }
 
 /* An interrupted operation is an outage unless the guest is known to run. */
 static enum kmr_ctl_verdict judge_operation(const json_t *operation,
-                                            const json_t *pair)
+                                            const struct kmr_info_pair *pair)
 {
     if (!operation || kmr_ctl_json_bool(operation, "running")) {
         return KMR_CTL_OK;
     }
-    return *kmr_ctl_pair_status_node(pair, "primary") ? KMR_CTL_WARNING
-                                                      : KMR_CTL_CRITICAL;
+    return pair && *pair->primary.node ? KMR_CTL_WARNING : KMR_CTL_CRITICAL;
 }
 
-enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair)
+enum kmr_ctl_verdict kmr_ctl_summary_verdict(const struct kmr_info_pair *pair)
 {
     enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
     enum kmr_ctl_verdict operation = judge_operation(operation_of(pair), pair);
@@ -92,7 +86,7 @@ enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair)
     verdict = MAX(verdict, operation);
     return verdict == KMR_CTL_OK &&
                    (replicas_differ(pair) || first_unmet(pair) ||
-                    kmr_ctl_summary_critical_nodes(pair) > 0)
+                    kmr_info_count(pair->critical_nodes) > 0)
                ? KMR_CTL_WARNING
                : verdict;
 }
@@ -105,20 +99,19 @@ const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict)
     return texts[verdict];
 }
 
-static char *spare_remark(const json_t *pair)
+static char *spare_remark(const struct kmr_info_pair *pair)
 {
-    const json_t *spare = json_object_get(pair, "spare");
-    const char *node = kmr_ctl_json_str(spare, "node");
-    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
+    const struct kmr_info_instance *spare = &pair->spare;
+    const char *node = spare->node;
+    const char *reason = pair->spare_plan.reason;
 
-    if (kmr_ctl_json_is(spare, "state", "following")) {
+    if (g_str_equal(spare->state, "following")) {
         return g_strdup_printf("spare on %s, %.1f s behind", node,
-                               (double)kmr_ctl_json_int(spare, "lag_ms") / 1e3);
+                               (double)spare->lag_ms / 1e3);
     }
     if (*node) {
-        return g_strdup_printf("spare on %s: %s, %lld%%", node,
-                               kmr_ctl_json_str(spare, "state"),
-                               kmr_ctl_json_int(spare, "progress"));
+        return g_strdup_printf("spare on %s: %s, %lld%%", node, spare->state,
+                               spare->progress);
     }
     return kmr_ctl_pair_status_lacks_spare(pair)
                ? g_strconcat("no spare", *reason ? ": " : "", reason, NULL)
@@ -126,12 +119,12 @@ static char *spare_remark(const json_t *pair)
 }
 
 /* Returns the first remark that applies, to g_free(), or NULL. */
-static char *first_remark(const json_t *pair)
+static char *first_remark(const struct kmr_info_pair *pair)
 {
-    const char *vm = kmr_ctl_json_str(pair, "name");
+    const char *vm = pair->name;
     const char *reason = kmr_ctl_pair_status_reason(pair);
-    const char *fault = kmr_ctl_pair_status_network_fault(pair);
-    long long throttle = kmr_ctl_json_int(pair, "throttle");
+    const char *fault = pair->network.reason;
+    long long throttle = pair->throttle;
     bool protected = strcmp(kmr_ctl_pair_status_state(pair), "protected") == 0;
     const json_t *operation = operation_of(pair);
     g_autofree char *risk = kmr_ctl_summary_risk(pair);
@@ -144,14 +137,13 @@ static char *first_remark(const json_t *pair)
     if (!protected && kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         return g_strdup_printf("%s; %s", reason, fault);
     }
-    if (*kmr_ctl_pair_status_fencing_fault(pair)) {
-        return g_strdup(kmr_ctl_pair_status_fencing_fault(pair));
+    if (*pair->unsafe_fencing) {
+        return g_strdup(pair->unsafe_fencing);
     }
     if (risk && !*reason) {
         return g_strdup(risk);
     }
-    if (risk && !protected &&
-        !kmr_ctl_json_is(pair, "reason_code", "blocked")) {
+    if (risk && !protected && !g_str_equal(pair->reason_code, "blocked")) {
         return g_strdup_printf("%s; %s", reason, risk);
     }
     if (protected && throttle > 0 && !*fault && !first_unmet(pair)) {
@@ -165,29 +157,28 @@ static char *first_remark(const json_t *pair)
             "a diverged replica is kept; see kemarictl status %s", vm);
     }
     if (first_unmet(pair)) {
-        return g_strdup(kmr_ctl_json_str(first_unmet(pair), "text"));
+        return g_strdup(first_unmet(pair)->text);
     }
     if (kmr_ctl_pair_status_is_outdated(pair)) {
         return g_strdup_printf("old emulator; run: kemarictl upgrade %s", vm);
     }
-    if (*kmr_ctl_pair_status_fallback(pair)) {
+    if (*pair->transport.fallback) {
         return g_strdup_printf("tcp instead of smc-r; see kemarictl status %s",
                                vm);
     }
     return spare_remark(pair);
 }
 
-char *kmr_ctl_summary_note(const json_t *pair)
+char *kmr_ctl_summary_note(const struct kmr_info_pair *pair)
 {
-    const char *mismatch = kmr_ctl_pair_status_mismatch(pair);
+    const char *mismatch = pair->verify.mismatch;
     g_autofree char *remark = first_remark(pair);
     char age[32];
 
     if (remark) {
         return g_strconcat(remark, *mismatch ? "; " : "", mismatch, NULL);
     }
-    if (!*mismatch && kmr_ctl_last_backup_age(kmr_ctl_json_str(pair, "name"),
-                                              age, sizeof(age))) {
+    if (!*mismatch && kmr_ctl_last_backup_age(pair->name, age, sizeof(age))) {
         return g_strdup_printf("backed up %s", age);
     }
     return g_strdup(mismatch);
@@ -195,15 +186,25 @@ char *kmr_ctl_summary_note(const json_t *pair)
 
 /* ---- All VMs ---- */
 
-json_t *kmr_ctl_summary_pairs(const json_t *status, bool all)
+static int compare_names(const void *a, const void *b)
 {
-    json_t *pairs = json_array(), *pair;
-    size_t i;
+    const struct kmr_info_pair *const *first = a, *const *second = b;
 
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+    return strverscmp((*first)->name, (*second)->name);
+}
+
+struct kmr_info_pair **kmr_ctl_summary_pairs(
+    const struct kmr_info_status *status, bool all)
+{
+    struct kmr_info_pair **pairs = NULL;
+
+    KMR_INFO_EACH(pair, status->pairs) {
         if (all || !kmr_ctl_pair_status_is_deleted(pair)) {
-            kmr_ctl_json_insert_by_name(pairs, pair);
+            KMR_INFO_APPEND(status->pool, pairs, pair);
         }
+    }
+    if (pairs) {
+        qsort(pairs, kmr_info_count(pairs), sizeof(*pairs), compare_names);
     }
     return pairs;
 }
@@ -212,14 +213,15 @@ json_t *kmr_ctl_summary_pairs(const json_t *status, bool all)
  * Adds a VM to the totals. A VM that is OK without being protected, such as a
  * disabled one, is not expected to be protected.
  */
-static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
+static void count_pair(struct kmr_ctl_summary *totals,
+                       const struct kmr_info_pair *pair)
 {
     enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
     totals->unprotected += verdict == KMR_CTL_WARNING;
     totals->mismatched += replicas_differ(pair);
-    totals->at_risk += kmr_ctl_summary_critical_nodes(pair) > 0;
+    totals->at_risk += kmr_info_count(pair->critical_nodes) > 0;
     totals->unmet += first_unmet(pair) != NULL;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
@@ -236,19 +238,19 @@ static void count_pair(struct kmr_ctl_summary *totals, const json_t *pair)
 }
 
 /* Counts the resources that no kemarid knows yet. */
-static unsigned count_not_started(const json_t *pairs)
+static unsigned count_not_started(struct kmr_info_pair **pairs)
 {
     unsigned count = kmr_ctl_pacemaker_count_promotable();
 
-    for (size_t i = 0; count > 0 && i < json_array_size(pairs); i++) {
-        count -= kmr_ctl_pacemaker_target(json_array_get(pairs, i)) ==
-                 KMR_CTL_TARGET_PROMOTABLE;
+    for (size_t i = 0; count > 0 && pairs && pairs[i]; i++) {
+        count -=
+            kmr_ctl_pacemaker_target(pairs[i]) == KMR_CTL_TARGET_PROMOTABLE;
     }
     return count;
 }
 
 /* Counts the interrupted operations, whose VMs kemarid need not know. */
-static unsigned count_unfinished(const json_t *pairs,
+static unsigned count_unfinished(struct kmr_info_pair **pairs,
                                  enum kmr_ctl_verdict *worst)
 {
     const json_t *operations = kmr_ctl_unfinished_cached(), *operation;
@@ -256,9 +258,9 @@ static unsigned count_unfinished(const json_t *pairs,
     size_t i;
 
     json_array_foreach(operations, i, operation) {
-        enum kmr_ctl_verdict verdict = judge_operation(
-            operation, kmr_ctl_json_find(pairs, "name",
-                                         kmr_ctl_json_str(operation, "vm")));
+        const char *vm = kmr_ctl_json_str(operation, "vm");
+        enum kmr_ctl_verdict verdict =
+            judge_operation(operation, KMR_INFO_FIND(pairs, name, vm));
 
         count += verdict != KMR_CTL_OK;
         *worst = MAX(*worst, verdict);
@@ -273,18 +275,18 @@ static void append_count(GString *text, unsigned count, const char *what)
     }
 }
 
-struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
-                                           const json_t *pairs)
+struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
+                                           struct kmr_info_pair **pairs)
 {
-    size_t nodes = json_array_size(json_object_get(status, "nodes"));
-    bool quorate = kmr_ctl_json_bool(status, "quorate");
+    size_t nodes = kmr_info_count(status->nodes);
+    bool quorate = status->quorate;
     g_autoptr(GString) text = g_string_new(NULL);
     unsigned not_started = count_not_started(pairs);
     struct kmr_ctl_summary totals = { .expected = not_started,
                                       .unprotected = not_started };
 
-    for (size_t i = 0; i < json_array_size(pairs); i++) {
-        count_pair(&totals, json_array_get(pairs, i));
+    KMR_INFO_EACH(pair, pairs) {
+        count_pair(&totals, pair);
     }
     if (!quorate) {
         totals.protected = 0; /* No standby can take over. */

@@ -19,32 +19,33 @@ struct kmr_ctl_summary {
     unsigned unknown; /* stopped VMs, if Pacemaker does not answer */
 };
 
-/* Returns a new, sorted array of the pairs. Only `all` includes deleted VMs. */
-json_t *kmr_ctl_summary_pairs(const json_t *status, bool all);
+/*
+ * Returns a sorted list of the pairs, in the pool of `status`. Only `all`
+ * includes deleted VMs.
+ */
+struct kmr_info_pair **kmr_ctl_summary_pairs(
+    const struct kmr_info_status *status, bool all);
 
 /* Sums up `pairs`, which are from `status`. */
-struct kmr_ctl_summary kmr_ctl_summary_get(const json_t *status,
-                                           const json_t *pairs);
+struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
+                                           struct kmr_info_pair **pairs);
 
 /* Prints the first line of a monitoring plugin, such as "OK: TEXT". */
 void kmr_ctl_summary_print(const char *verdict, const char *text);
 
 /* Returns the verdict on one VM, including its replicas and operations. */
-enum kmr_ctl_verdict kmr_ctl_summary_verdict(const json_t *pair);
-
-/* Counts the nodes that kmr_ctl_hosts_mark_critical() has given to `pair`. */
-size_t kmr_ctl_summary_critical_nodes(const json_t *pair);
+enum kmr_ctl_verdict kmr_ctl_summary_verdict(const struct kmr_info_pair *pair);
 
 /*
- * Returns a warning that names those nodes, or the voters that a VM on hold
- * lacks, to g_free(). Returns NULL if there are none.
+ * Returns a warning that names the `critical_nodes`, or the voters that a VM on
+ * hold lacks, to g_free(). Returns NULL if there are none.
  */
-char *kmr_ctl_summary_risk(const json_t *pair);
+char *kmr_ctl_summary_risk(const struct kmr_info_pair *pair);
 
 /* Returns "ok", "warning", "critical" or "unknown". */
 const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict);
 
 /* Returns the most important remark on a VM, or "", to g_free(). */
-char *kmr_ctl_summary_note(const json_t *pair);
+char *kmr_ctl_summary_note(const struct kmr_info_pair *pair);
 
 #endif

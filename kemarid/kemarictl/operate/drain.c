@@ -39,6 +39,8 @@ struct drain {
     struct kmr_ctl_lock *announcement;
     uint64_t renewed_ms;
     json_t *checked; /* the overview on which the plan rests */
+    /* An overview has the `pairs` of a status, so it is read as one. */
+    struct kmr_info_status *status;
 };
 
 static const json_t *find_host(const json_t *overview, const char *node)
@@ -46,27 +48,20 @@ static const json_t *find_host(const json_t *overview, const char *node)
     return kmr_ctl_json_find(json_object_get(overview, "hosts"), "name", node);
 }
 
-static bool has_role(const json_t *pair, const char *role, const char *node)
+static bool uses(const struct kmr_info_pair *pair, const char *node)
 {
-    return strcmp(kmr_ctl_pair_status_node(pair, role), node) == 0;
+    return g_str_equal(pair->primary.node, node) ||
+           g_str_equal(pair->standby.node, node);
 }
 
-static bool uses(const json_t *pair, const char *node)
+static bool is_in_service(const json_t *overview, const char *node)
 {
-    return has_role(pair, "primary", node) || has_role(pair, "standby", node);
-}
-
-static bool is_in_service(const json_t *overview, const json_t *pair,
-                          const char *role)
-{
-    const char *node = kmr_ctl_pair_status_node(pair, role);
-
     return kmr_ctl_json_is(find_host(overview, node), "state", "online") &&
            !kmr_ctl_pacemaker_is_down_on(node);
 }
 
 /* Returns true if it is not certain which nodes the guest needs. */
-static bool is_unsettled(const json_t *pair)
+static bool is_unsettled(const struct kmr_info_pair *pair)
 {
     return kmr_ctl_pair_status_is(pair, "unknown") ||
            kmr_ctl_pair_status_is(pair, "holding") ||
@@ -74,20 +69,21 @@ static bool is_unsettled(const json_t *pair)
 }
 
 /* Returns why a VM forbids the drain of `node`, or NULL. */
-static const char *find_obstacle(const json_t *overview, const json_t *pair,
+static const char *find_obstacle(const json_t *overview,
+                                 const struct kmr_info_pair *pair,
                                  const char *node)
 {
     if (is_unsettled(pair)) {
         return "may still need this node; see kemarictl status";
     }
-    if (has_role(pair, "standby", node) &&
-        !is_in_service(overview, pair, "primary")) {
+    if (g_str_equal(pair->standby.node, node) &&
+        !is_in_service(overview, pair->primary.node)) {
         return "runs on a node that is out of service, and needs this one";
     }
-    if (!has_role(pair, "primary", node)) {
+    if (!g_str_equal(pair->primary.node, node)) {
         return NULL;
     }
-    if (kmr_ctl_json_is(pair, "target", "non-promotable")) {
+    if (g_str_equal(pair->target, "non-promotable")) {
         return "is non-promotable, and might reboot; move its resource first";
     }
     if (!kmr_ctl_pair_status_is(pair, "protected")) {
@@ -97,18 +93,17 @@ static const char *find_obstacle(const json_t *overview, const json_t *pair,
         return "would lose its connections; to accept that, first run "
                "kemarictl handover";
     }
-    if (*kmr_ctl_pair_status_network_fault(pair)) {
+    if (*pair->network.reason) {
         return "has a network fault; see kemarictl status";
     }
-    if (*kmr_ctl_pair_status_standby_storage_fault(pair)) {
+    if (*pair->standby_storage_fault) {
         return "has a standby that cannot reach its storage; see kemarictl "
                "status";
     }
-    if (kmr_ctl_json_is(json_object_get(pair, "standby"), "health",
-                        "no-vote")) {
+    if (g_str_equal(pair->standby.health, "no-vote")) {
         return "has a standby whose node cannot vote; see kemarictl status";
     }
-    return is_in_service(overview, pair, "standby")
+    return is_in_service(overview, pair->standby.node)
                ? NULL
                : "has its standby on a node that is out of service";
 }
@@ -131,18 +126,18 @@ static int check_operations(const json_t *overview, const char *node,
 static int check_guests(const json_t *overview, const char *node,
                         char **ret_error)
 {
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_info_status_new(overview);
     g_autoptr(GString) errors = g_string_new(NULL);
-    const json_t *pair;
-    size_t i;
 
     if (kmr_ctl_json_is(find_host(overview, node), "state", "maintenance")) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
             "Pacemaker moves nothing in maintenance mode; end that first");
     }
-    json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
+    KMR_INFO_EACH(pair, status->pairs) {
         const char *obstacle = find_obstacle(overview, pair, node);
-        const char *vm = kmr_ctl_json_str(pair, "name");
+        const char *vm = pair->name;
 
         if (obstacle) {
             g_string_append_printf(errors, "\n%s %s", vm, obstacle);
@@ -158,26 +153,22 @@ static int check_guests(const json_t *overview, const char *node,
 
 /* ---- VMs without a spare ---- */
 
-static bool has_obstacle(const json_t *pair, const char *obstacle)
+static bool has_obstacle(const struct kmr_info_pair *pair, const char *obstacle)
 {
-    return kmr_ctl_json_is(json_object_get(pair, "spare_plan"), "obstacle",
-                           obstacle);
+    return g_str_equal(pair->spare_plan.obstacle, obstacle);
 }
 
-static bool can_have_spare(const json_t *pair)
+static bool can_have_spare(const struct kmr_info_pair *pair)
 {
     return !has_obstacle(pair, "no-node") && !has_obstacle(pair, "unsupported");
 }
 
-static void print_exposure(const json_t *pair, const char *node)
+static void print_exposure(const struct kmr_info_pair *pair, const char *node)
 {
-    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
-    long long gap_s =
-        (kmr_ctl_json_int(json_object_get(pair, "spare_plan"), "gap_ms") +
-         999) /
-        1000;
+    const char *reason = pair->spare_plan.reason;
+    long long gap_s = (pair->spare_plan.gap_ms + 999) / 1000;
 
-    printf("%s would be UNPROTECTED ", kmr_ctl_json_str(pair, "name"));
+    printf("%s would be UNPROTECTED ", pair->name);
     if (has_obstacle(pair, "no-node") || has_obstacle(pair, "failed")) {
         printf("until %s is back or another node can take it, and then ", node);
     }
@@ -208,35 +199,34 @@ static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),
 }
 
 /* Returns true if the VM is stopped, and could boot only on `node`. */
-static bool is_stranded(const json_t *pair, const char *node)
+static bool is_stranded(const struct kmr_info_pair *pair, const char *node)
 {
-    const json_t *disks = kmr_ctl_pair_status_disks(pair), *name;
+    const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
     bool here = false, elsewhere = false;
-    size_t i;
 
-    json_array_foreach(json_object_get(disks, "current"), i, name) {
-        const json_t *report =
-            kmr_ctl_json_find(json_object_get(disks, "replicas"), "node",
-                              json_string_value(name));
+    KMR_INFO_EACH(name, disks->current) {
+        const struct kmr_info_replica *report =
+            KMR_INFO_FIND(disks->replicas, node, name);
 
-        if (g_strcmp0(json_string_value(name), node) == 0) {
+        if (strcmp(name, node) == 0) {
             here = true;
         } else {
-            elsewhere |= kmr_ctl_json_bool(report, "intact");
+            elsewhere |= report && report->intact;
         }
     }
-    return here && !elsewhere && !*kmr_ctl_pair_status_node(pair, "primary");
+    return here && !elsewhere && !*pair->primary.node;
 }
 
 /* Returns true if it has listed a VM that the user has yet to accept. */
 static bool print_stranded(struct drain *drain, const json_t *overview,
                            const char *node)
 {
-    size_t i, known = json_object_size(drain->stranded);
-    const json_t *pair;
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_info_status_new(overview);
+    size_t known = json_object_size(drain->stranded);
 
-    json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
-        const char *vm = kmr_ctl_json_str(pair, "name");
+    KMR_INFO_EACH(pair, status->pairs) {
+        const char *vm = pair->name;
 
         if (is_stranded(pair, node) && !json_object_get(drain->stranded, vm)) {
             printf("%s is stopped, and its ONLY CURRENT REPLICA is on %s: it "
@@ -253,16 +243,14 @@ static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *node = op->args->operands[0];
     struct drain *drain = op->state;
-    const json_t *pair;
-    size_t i;
 
-    json_array_foreach(json_object_get(drain->checked, "pairs"), i, pair) {
-        const char *vm = kmr_ctl_json_str(pair, "name");
+    KMR_INFO_EACH(pair, drain->status->pairs) {
+        const char *vm = pair->name;
 
-        if (has_role(pair, "primary", node)) {
+        if (g_str_equal(pair->primary.node, node)) {
             printf("%s moves to %s, and needs a new standby\n", vm,
-                   kmr_ctl_pair_status_node(pair, "standby"));
-        } else if (has_role(pair, "standby", node)) {
+                   pair->standby.node);
+        } else if (g_str_equal(pair->standby.node, node)) {
             printf("%s needs a new standby\n", vm);
         }
         if (uses(pair, node) && !can_have_spare(pair)) {
@@ -283,20 +271,19 @@ static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
 /* ---- The moves ---- */
 
 /* Each VM gets the request, so that no spare starts or stays on the node. */
-static void request_moves(struct drain *drain, const json_t *status,
+static void request_moves(struct drain *drain,
+                          const struct kmr_info_status *status,
                           const char *node, bool cancel)
 {
     struct kmr_move_request request = { .cancel = cancel };
-    const json_t *pair;
-    size_t i;
 
     if (!cancel && kmr_now_ms() < drain->renewed_ms + KMR_CTL_MOVE_RENEW_MS) {
         return;
     }
     drain->renewed_ms = kmr_now_ms();
     g_strlcpy(request.from, node, sizeof(request.from));
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        kmr_ctl_move_request(kmr_ctl_json_str(pair, "name"), &request, NULL);
+    KMR_INFO_EACH(pair, status->pairs) {
+        kmr_ctl_move_request(pair->name, &request, NULL);
     }
 }
 
@@ -311,7 +298,7 @@ static void keep_moving(void *data)
     bool interrupted = kmr_ctl_operation_is_interrupted();
     struct drain *drain = op->state;
 
-    request_moves(drain, drain->checked, node, interrupted);
+    request_moves(drain, drain->status, node, interrupted);
     if (interrupted) {
         printf("Interrupted: %s stays in service\n", node);
         kmr_ctl_operation_hold_signals(false);
@@ -319,9 +306,9 @@ static void keep_moving(void *data)
 }
 
 /* Returns true once the VM has had an obstacle for a while. */
-static bool is_stuck(struct drain *drain, const json_t *pair)
+static bool is_stuck(struct drain *drain, const struct kmr_info_pair *pair)
 {
-    const char *vm = kmr_ctl_json_str(pair, "name");
+    const char *vm = pair->name;
     json_int_t now_ms = (json_int_t)kmr_now_ms();
 
     if (has_obstacle(pair, "none") || !json_object_get(drain->stuck, vm)) {
@@ -331,11 +318,12 @@ static bool is_stuck(struct drain *drain, const json_t *pair)
 }
 
 /* Keeps the VM in `moving` until it is protected elsewhere, or is given up. */
-static int follow(struct kmr_ctl_operation *op, const json_t *pair,
-                  struct kmr_ctl_wait *wait, char **ret_error)
+static int follow(struct kmr_ctl_operation *op,
+                  const struct kmr_info_pair *pair, struct kmr_ctl_wait *wait,
+                  char **ret_error)
 {
     const char *node = op->args->operands[0];
-    const char *vm = kmr_ctl_json_str(pair, "name");
+    const char *vm = pair->name;
     bool protected = kmr_ctl_pair_status_is_fresh(pair, "protected");
     g_autofree char *progress = kmr_ctl_move_progress(pair);
     struct drain *drain = op->state;
@@ -351,9 +339,8 @@ static int follow(struct kmr_ctl_operation *op, const json_t *pair,
     if (kmr_ctl_pair_status_is(pair, "stopped")) {
         printf("%s has stopped\n", vm);
     } else if (protected && !uses(pair, node)) {
-        printf("%s is protected on %s and %s\n", vm,
-               kmr_ctl_pair_status_node(pair, "primary"),
-               kmr_ctl_pair_status_node(pair, "standby"));
+        printf("%s is protected on %s and %s\n", vm, pair->primary.node,
+               pair->standby.node);
     } else if (is_stuck(drain, pair) && protected) {
         print_exposure(pair, node);
         json_object_set_new(drain->accepted, vm, json_true());
@@ -377,19 +364,17 @@ static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
     struct drain *drain = op->state;
 
     while (kmr_ctl_wait_next(&wait)) {
-        json_auto_t *status =
-            kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-        bool certain = kmr_ctl_json_bool(status, "quorate");
-        const json_t *pair;
-        size_t i;
+        KMR_INFO_AUTO struct kmr_info_status *status =
+            kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+        bool certain = status->quorate;
 
-        json_array_foreach(json_object_get(status, "pairs"), i, pair) {
+        KMR_INFO_EACH(pair, status->pairs) {
             int err = follow(op, pair, &wait, ret_error);
 
             if (err) {
                 return err;
             }
-            certain &= !kmr_ctl_json_bool(pair, "stale") && !is_unsettled(pair);
+            certain &= !pair->stale && !is_unsettled(pair);
         }
         request_moves(drain, status, node, false);
         keep_moving(op);
@@ -412,19 +397,19 @@ static char *list_remaining(struct drain *drain, const char *node)
     json_auto_t *overview = kmr_ctl_overview_collect();
     g_autofree char *idle = g_strdup_printf(
         "node[@name='%s'][@standby='true'][@resources_running=0]", node);
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_info_status_new(overview);
     GString *text = g_string_new(NULL);
-    const json_t *pair;
-    size_t i;
 
-    json_array_foreach(json_object_get(overview, "pairs"), i, pair) {
-        const char *vm = kmr_ctl_json_str(pair, "name");
+    KMR_INFO_EACH(pair, status->pairs) {
+        const char *vm = pair->name;
 
-        if (uses(pair, node) || has_role(pair, "spare", node) ||
+        if (uses(pair, node) || g_str_equal(pair->spare.node, node) ||
             is_unsettled(pair)) {
             g_string_append_printf(text, "%s%s", text->len ? ", " : "", vm);
         }
     }
-    request_moves(drain, overview, node, false);
+    request_moves(drain, status, node, false);
     if (*kmr_ctl_json_str(overview, "problem")) {
         g_string_printf(text, "the cluster (%s)",
                         kmr_ctl_json_str(overview, "summary"));
@@ -519,7 +504,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
-        return collect(node, &drain->checked, ret_error);
+        err = collect(node, &drain->checked, ret_error);
+        drain->status = kmr_info_status_new(drain->checked);
+        return err;
     }
     drain->accepted = json_object();
     drain->moving = json_object();
@@ -529,6 +516,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
               ? 0
               : kmr_ctl_drained_announce(node, &drain->announcement, ret_error);
     err = err ? err : check_node(node, &drain->checked, ret_error);
+    drain->status = kmr_info_status_new(drain->checked);
     return err ? err : print_plan(op, ret_error);
 }
 
@@ -554,7 +542,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
-        request_moves(drain, drain->checked, node, true);
+        request_moves(drain, drain->status, node, true);
         err = set_standby_mode(node, false, ret_error);
         /* The next drain needs this node's instances for its spares. */
         kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
@@ -572,7 +560,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         err = set_standby_mode(node, true, ret_error);
         err = err ? err : wait_until_empty(drain, node, ret_error);
     }
-    request_moves(drain, drain->checked, node, true);
+    request_moves(drain, drain->status, node, true);
     return err;
 }
 
@@ -580,6 +568,7 @@ static void clear(void *state)
 {
     struct drain *drain = state;
 
+    kmr_info_status_clear(&drain->status);
     json_decref(drain->checked);
     json_decref(drain->accepted);
     json_decref(drain->moving);

@@ -45,13 +45,13 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 
     while (!err && kmr_ctl_wait_next(&wait) &&
            !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
-        const char *node = kmr_ctl_pair_status_node(vm->pair, "primary");
+        const char *node = vm->pair->primary.node;
 
         if (*node && !kmr_ctl_pair_status_is(vm->pair, "holding")) {
             printf("%s runs on %s\n", vm->name, node);
             return 0;
         }
-        if (kmr_ctl_json_is(vm->pair, "reason_code", "blocked")) {
+        if (g_str_equal(vm->pair->reason_code, "blocked")) {
             kmr_ctl_wait_progress(&wait, "%s %s", vm->name,
                                   kmr_ctl_pair_status_reason(vm->pair));
         }

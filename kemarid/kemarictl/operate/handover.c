@@ -104,7 +104,7 @@ static int refuse_host_only(const struct kmr_ctl_vm *vm, char **ret_error)
                : kmr_ctl_error_set(
                      ret_error, -ENETDOWN,
                      "%s; to move it anyway, run: kemarictl handover %s",
-                     kmr_ctl_pair_status_network_fault(vm->pair), vm->name);
+                     vm->pair->network.reason, vm->name);
 }
 
 static int check_drill(struct kmr_ctl_operation *op, char **ret_error)

@@ -80,7 +80,7 @@ static int measure(struct kmr_ctl_device_change *change, char **ret_error)
 
 static int check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
 {
-    const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
+    const char *fault = vm->pair->network.reason;
 
     for (unsigned i = 0; i < vm->replica_count; i++) {
         fault = vm->replicas[i].kept ? vm->replicas[i].text : fault;

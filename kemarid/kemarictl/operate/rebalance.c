@@ -102,11 +102,13 @@ static void print_move(const char *verb, const json_t *move)
 }
 
 /* Returns true if the moving QEMU is on the node `end`: "from" or "to". */
-static bool is_at(const json_t *pair, const json_t *move, const char *end)
+static bool is_at(const struct kmr_info_pair *pair, const json_t *move,
+                  const char *end)
 {
-    return kmr_ctl_json_is(
-        move, end,
-        kmr_ctl_pair_status_node(pair, kmr_ctl_json_str(move, "role")));
+    return kmr_ctl_json_is(move, end,
+                           kmr_ctl_json_is(move, "role", "primary")
+                               ? pair->primary.node
+                               : pair->standby.node);
 }
 
 /* Returns once the VM is protected in its new place. */
@@ -125,8 +127,8 @@ static int make_move(struct kmr_ctl_vm *vm, const json_t *move,
     print_move("Moving", move);
     /* A handover only swaps the roles, so both nodes have the data already. */
     if (!kmr_ctl_json_is(move, "role", "primary")) {
-        err = kmr_ctl_move_replace(vm, "standby", kmr_ctl_json_str(move, "to"),
-                                   ret_error);
+        err = kmr_ctl_move_replace(vm, KMR_CTL_STANDBY,
+                                   kmr_ctl_json_str(move, "to"), ret_error);
     } else if (!(err = kmr_ctl_vm_move(vm, "handover", ret_error))) {
         err = kmr_ctl_protection_wait_replaced(vm, generation, ret_error);
     }

@@ -82,19 +82,19 @@ static int find_target(struct target *target, const char *wanted,
     return err;
 }
 
-static bool runs_target(const struct kmr_ctl_operation *op, const char *role)
+static bool runs_target(const struct kmr_ctl_operation *op,
+                        enum kmr_ctl_role role)
 {
     const struct target *target = op->state;
-    const json_t *qemu = json_object_get(op->vm.pair, role);
+    const struct kmr_info_instance *qemu =
+        kmr_ctl_pair_status_qemu(op->vm.pair, role);
 
-    return kmr_ctl_json_is(qemu, "qemu", target->version) &&
-           json_is_false(json_object_get(qemu, "replaced"));
+    return g_str_equal(qemu->qemu, target->version) && !qemu->replaced;
 }
 
 static uint16_t release_of(const struct kmr_ctl_vm *vm)
 {
-    return kmr_release_parse(kmr_ctl_pair_status_qemu(vm->pair, "primary"),
-                             NULL);
+    return kmr_release_parse(vm->pair->primary.qemu, NULL);
 }
 
 /* A guest cannot leave a new release again, so each host has to have it. */
@@ -113,7 +113,7 @@ static int check_release(const struct kmr_ctl_vm *vm,
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
             "it runs on QEMU %s, and cannot go back to %s without a restart",
-            kmr_ctl_pair_status_qemu(vm->pair, "primary"), target->version);
+            vm->pair->primary.qemu, target->version);
     }
     err = kmr_ctl_nodes_hosts(vm->name, &hosts, ret_error);
     json_object_foreach(hosts, node, value) {
@@ -132,11 +132,10 @@ static int check_release(const struct kmr_ctl_vm *vm,
 /* Refuses to move a guest onto other data, or away from its network. */
 static int check_handover(const struct kmr_ctl_vm *vm, char **ret_error)
 {
-    const char *fault = *kmr_ctl_pair_status_mismatch(vm->pair)
-                            ? kmr_ctl_pair_status_mismatch(vm->pair)
-                            : kmr_ctl_pair_status_network_fault(vm->pair);
+    const char *fault = *vm->pair->verify.mismatch ? vm->pair->verify.mismatch
+                                                   : vm->pair->network.reason;
 
-    if (!*kmr_ctl_pair_status_mismatch(vm->pair) &&
+    if (!*vm->pair->verify.mismatch &&
         kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
         return kmr_ctl_error_set(
             ret_error, -EIO,
@@ -157,19 +156,20 @@ static int check_pair(const struct kmr_ctl_operation *op, char **ret_error)
         return kmr_ctl_error_set(ret_error, -EAGAIN, "it has no standby: %s",
                                  kmr_ctl_pair_status_reason(vm->pair));
     }
-    if ((!runs_target(op, "standby") || !runs_target(op, "primary")) &&
+    if ((!runs_target(op, KMR_CTL_STANDBY) ||
+         !runs_target(op, KMR_CTL_PRIMARY)) &&
         !kmr_ctl_pair_status_network_is_pending(vm->pair) &&
         (err = check_handover(vm, ret_error))) {
         return err;
     }
-    if (!runs_target(op, "primary") &&
+    if (!runs_target(op, KMR_CTL_PRIMARY) &&
         (err = kmr_ctl_consequences_check_handover(vm->name, ret_error))) {
         return err;
     }
     /* The node of each QEMU that is replaced has to admit a new standby. */
-    if ((!runs_target(op, "standby") &&
+    if ((!runs_target(op, KMR_CTL_STANDBY) &&
          (err = kmr_ctl_protection_check_memory(vm, vm->standby, ret_error))) ||
-        (!runs_target(op, "primary") &&
+        (!runs_target(op, KMR_CTL_PRIMARY) &&
          (err = kmr_ctl_protection_check_memory(vm, vm->primary, ret_error)))) {
         return err;
     }
@@ -193,7 +193,7 @@ static bool is_running(const struct kmr_ctl_args *args,
                        const struct kmr_ctl_vm *vm)
 {
     (void)args;
-    return vm->pair && !kmr_ctl_pair_status_is(vm->pair, "stopped") &&
+    return vm->pair->present && !kmr_ctl_pair_status_is(vm->pair, "stopped") &&
            !kmr_ctl_pair_status_is_deleted(vm->pair);
 }
 
@@ -216,7 +216,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
                target->version);
         err = kmr_ctl_error_prefix(ret_error, check_pair(op, ret_error),
                                    "%s is not upgraded: ", vm->name);
-    } else if (runs_target(op, "primary")) {
+    } else if (runs_target(op, KMR_CTL_PRIMARY)) {
         printf("%s is up to date: QEMU %s\n", vm->name, target->version);
     } else {
         err = kmr_ctl_error_set(
@@ -252,7 +252,7 @@ static int explain(const char *vm, const char *fallback, char **ret_error)
     return kmr_ctl_error_set(ret_error, -EIO, "%s", cause ? cause : fallback);
 }
 
-static int replace(struct kmr_ctl_operation *op, const char *role,
+static int replace(struct kmr_ctl_operation *op, enum kmr_ctl_role role,
                    char **ret_error)
 {
     const struct target *target = op->state;
@@ -268,8 +268,8 @@ static int replace(struct kmr_ctl_operation *op, const char *role,
     }
     /* After an error here, the next QEMU simply has the old emulator. */
     kmr_ctl_nodes_run("select-emulator", request, &results, NULL);
-    printf("Replacing the %s of %s by QEMU %s\n", role, vm->name,
-           target->version);
+    printf("Replacing the %s of %s by QEMU %s\n",
+           kmr_ctl_pair_status_role_text(role), vm->name, target->version);
     err = kmr_ctl_move_replace(vm, role, "", ret_error);
     op->halt = err && (!vm->is_protected || err == -ENETDOWN);
     return err;
@@ -278,9 +278,9 @@ static int replace(struct kmr_ctl_operation *op, const char *role,
 static int replace_standby(struct kmr_ctl_operation *op, char **ret_error)
 {
     g_autofree char *error = NULL;
-    int err = replace(op, "standby", &error);
+    int err = replace(op, KMR_CTL_STANDBY, &error);
 
-    if (!err && runs_target(op, "standby")) {
+    if (!err && runs_target(op, KMR_CTL_STANDBY)) {
         return 0;
     }
     if (op->vm.is_protected) {
@@ -297,9 +297,10 @@ static int replace_standby(struct kmr_ctl_operation *op, char **ret_error)
 
 static int replace_primary(struct kmr_ctl_operation *op, char **ret_error)
 {
-    int err = replace(op, "primary", ret_error);
+    int err = replace(op, KMR_CTL_PRIMARY, ret_error);
 
-    if (!err && (!runs_target(op, "primary") || !runs_target(op, "standby"))) {
+    if (!err && (!runs_target(op, KMR_CTL_PRIMARY) ||
+                 !runs_target(op, KMR_CTL_STANDBY))) {
         return kmr_ctl_error_set(
             ret_error, -EAGAIN,
             "it is protected, but still uses an old emulator; run the upgrade "
@@ -320,12 +321,11 @@ static int upgrade(struct kmr_ctl_operation *op, char **ret_error)
     /* The pair is checked again, because its standby may be a new one. */
     if ((err = kmr_ctl_protection_wait_replaced(vm, 0, ret_error)) ||
         (err = check_pair(op, ret_error)) ||
-        (*kmr_ctl_pair_status_node(vm->pair, "spare") &&
-         !runs_target(op, "spare") &&
-         (err = replace(op, "spare", ret_error))) ||
-        (!runs_target(op, "standby") &&
+        (*vm->pair->spare.node && !runs_target(op, KMR_CTL_SPARE) &&
+         (err = replace(op, KMR_CTL_SPARE, ret_error))) ||
+        (!runs_target(op, KMR_CTL_STANDBY) &&
          (err = replace_standby(op, ret_error))) ||
-        (!runs_target(op, "primary") &&
+        (!runs_target(op, KMR_CTL_PRIMARY) &&
          (err = replace_primary(op, ret_error)))) {
         return kmr_ctl_error_prefix(ret_error, err,
                                     "%s is not upgraded: ", vm->name);

@@ -12,7 +12,6 @@
 #include <stdio.h>
 
 #include "core/verify.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
@@ -22,11 +21,6 @@
 #include "kemarictl/vm/pair_status.h"
 
 #define PRIMARY_TIMEOUT_MS 30000 /* for the primary to act on a request */
-
-static const json_t *job(const struct kmr_ctl_vm *vm)
-{
-    return json_object_get(vm->pair, "verify");
-}
 
 /*
  * Sends `action` to the primary, and waits until its counter of requests shows
@@ -38,7 +32,7 @@ static int request(struct kmr_ctl_operation *op, const char *action,
     const char *mib_s = kmr_ctl_command_value(op->args, "--bandwidth");
     struct kmr_ctl_wait wait = { .timeout_ms = PRIMARY_TIMEOUT_MS };
     struct kmr_ctl_vm *vm = &op->vm;
-    long long before = kmr_ctl_json_int(job(vm), "requests");
+    long long before = vm->pair->verify.requests;
     /* Rate 0 selects the configured limit. */
     int err = kmr_ctl_client_call(KMR_ARGV("verify", vm->name, action,
                                            vm->instance, mib_s ? mib_s : "0"),
@@ -46,9 +40,9 @@ static int request(struct kmr_ctl_operation *op, const char *action,
 
     while (!err && kmr_ctl_wait_next(&wait) &&
            !(err = kmr_ctl_vm_refresh(vm, ret_error))) {
-        const char *error = kmr_ctl_json_str(job(vm), "error");
+        const char *error = vm->pair->verify.error;
 
-        if (kmr_ctl_json_int(job(vm), "requests") != before) {
+        if (vm->pair->verify.requests != before) {
             return *error ? kmr_ctl_error_set(ret_error, -EIO, "%s: %s",
                                               vm->name, error)
                           : 0;
@@ -71,27 +65,27 @@ static int run_job(struct kmr_ctl_operation *op, const char *action,
     int err = request(op, action, ret_error);
     const char *mismatch;
 
-    while (!err && kmr_ctl_json_is(job(vm), "state", "running") &&
+    while (!err && g_str_equal(vm->pair->verify.state, "running") &&
            kmr_ctl_wait_next(&wait)) {
         kmr_ctl_wait_progress(&wait, "%s: %d %% of %lld MiB", vm->name,
                               kmr_ctl_pair_status_verify_percent(vm->pair),
-                              kmr_ctl_json_int(job(vm), "total") >> 20);
+                              vm->pair->verify.total >> 20);
         err = kmr_ctl_vm_refresh(vm, ret_error);
     }
     if (err) {
         return err;
     }
-    mismatch = kmr_ctl_pair_status_mismatch(vm->pair);
-    if (!kmr_ctl_json_is(job(vm), "state", "done")) {
+    mismatch = vm->pair->verify.mismatch;
+    if (!g_str_equal(vm->pair->verify.state, "done")) {
         return kmr_ctl_error_set(
             ret_error, -EINTR,
             "%s: the verification was canceled or interrupted; see "
             "kemarictl events %s%s%s",
             vm->name, vm->name, *mismatch ? "\n" : "", mismatch);
     }
-    if (kmr_ctl_json_int(job(vm), "skipped") > 0) {
+    if (vm->pair->verify.skipped > 0) {
         printf("%s: %lld KiB were skipped, because they were being written\n",
-               vm->name, kmr_ctl_json_int(job(vm), "skipped") >> 10);
+               vm->name, vm->pair->verify.skipped >> 10);
     }
     return *mismatch ? kmr_ctl_error_set(ret_error, -EIO, "%s: %s", vm->name,
                                          mismatch)
@@ -105,7 +99,7 @@ static int repair(struct kmr_ctl_operation *op, const char *node,
     struct kmr_ctl_vm *vm = &op->vm;
     int err = 0;
 
-    if (!*kmr_ctl_pair_status_mismatch(vm->pair)) {
+    if (!*vm->pair->verify.mismatch) {
         printf("%s has no known mismatch; nothing was overwritten\n", vm->name);
         return 0;
     }
@@ -173,7 +167,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
             "kemarictl protect %s",
             vm->name, kmr_ctl_pair_status_state(vm->pair), vm->name);
     }
-    if (!keep || !*kmr_ctl_pair_status_mismatch(vm->pair)) {
+    if (!keep || !*vm->pair->verify.mismatch) {
         return 0;
     }
     if (strcmp(keep, vm->primary) != 0 &&
@@ -190,8 +184,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     kmr_ctl_operation_loses(op,
                             "To be overwritten on the other node: %lld KiB "
                             "that differ from the replica on %s.",
-                            kmr_ctl_json_int(job(vm), "mismatch_bytes") >> 10,
-                            keep);
+                            vm->pair->verify.mismatch_bytes >> 10, keep);
     return strcmp(keep, vm->primary) == 0
                ? 0
                : kmr_ctl_consequences_check_handover(vm->name, ret_error);

@@ -10,7 +10,6 @@
 
 #include "common/ipc.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
 
 /* Prints `text` with a final newline, unless it is NULL or empty. */
@@ -89,6 +88,28 @@ int kmr_ctl_client_call(const char *const *request, int wait_ms,
     return 0;
 }
 
+int kmr_ctl_client_get_status(const char *vm,
+                              struct kmr_info_status **ret_status,
+                              char **ret_error)
+{
+    const char *const request[] = { "status", vm, NULL };
+    json_auto_t *reply = NULL;
+    int err =
+        kmr_ctl_client_call(request, KMR_CTL_CLIENT_WAIT_MS, &reply, ret_error);
+
+    if (!err) {
+        *ret_status = kmr_info_status_new(reply);
+    }
+    return err;
+}
+
+struct kmr_info_status *kmr_ctl_client_status(int wait_ms)
+{
+    json_auto_t *reply = kmr_ctl_client_query("status", wait_ms, NULL);
+
+    return kmr_info_status_new(reply);
+}
+
 const char *kmr_ctl_client_strerror(int err)
 {
     switch (err) {
@@ -121,17 +142,13 @@ int kmr_ctl_client_exit_status(int result)
 
 bool kmr_ctl_client_may_have_0_2(void)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    const json_t *member;
-    size_t i;
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
 
-    json_array_foreach(json_object_get(status, "members"), i, member) {
-        long long protocol = kmr_ctl_json_int(member, "protocol");
-
-        if (protocol != 0 && protocol <= PROTOCOL_0_2) {
+    KMR_INFO_EACH(member, status->members) {
+        if (member->protocol != 0 && member->protocol <= PROTOCOL_0_2) {
             return true;
         }
     }
-    return status == NULL;
+    return !status->present;
 }

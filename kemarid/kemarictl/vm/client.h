@@ -9,6 +9,7 @@
 
 #include <jansson.h>
 
+#include "common/info.h"
 #include "kemarictl/util/command.h"
 
 #define KMR_CTL_CLIENT_TIMEOUT_MS 10000 /* default for a request */
@@ -54,6 +55,17 @@ json_t *kmr_ctl_client_query(const char *command, int wait_ms,
  */
 int kmr_ctl_client_call(const char *const *request, int wait_ms,
                         json_t **ret_reply, char **ret_error);
+
+/*
+ * Gets a new status of `vm`, or of all VMs for NULL. Returns like
+ * kmr_ctl_client_call().
+ */
+int kmr_ctl_client_get_status(const char *vm,
+                              struct kmr_info_status **ret_status,
+                              char **ret_error);
+
+/* Returns a new status of all VMs. Without a reply, it is not `present`. */
+struct kmr_info_status *kmr_ctl_client_status(int wait_ms);
 
 /* Returns a static message for the -errno of a request. */
 const char *kmr_ctl_client_strerror(int err);

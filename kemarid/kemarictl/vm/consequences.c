@@ -31,14 +31,11 @@ static char *nth_text(const xmlDoc *plan, const char *path, unsigned n)
         kmr_xml_findf(xmlDocGetRootElement(plan), "(%s)[%u]", path, n));
 }
 
-static json_t *find_pair(const struct kmr_ctl_scheduler *scheduler,
-                         const char *id)
+static struct kmr_info_pair *find_pair(
+    const struct kmr_ctl_scheduler *scheduler, const char *id)
 {
-    json_t *pair;
-    size_t i;
-
-    json_array_foreach(scheduler->pairs, i, pair) {
-        if (strcmp(kmr_ctl_scheduler_resource(pair), id) == 0) {
+    KMR_INFO_EACH(pair, scheduler->status->pairs) {
+        if (strcmp(kmr_ctl_pair_status_resource(pair), id) == 0) {
             return pair;
         }
     }
@@ -65,20 +62,17 @@ static int find_victims(const struct kmr_ctl_scheduler *scheduler,
                         what_if->drain ? what_if->drain : "");
     g_autoptr(xmlDoc) plan = NULL;
     int err = kmr_ctl_scheduler_plan(scheduler, what_if, &plan, ret_error);
-    const json_t *pair;
     json_t *victims;
     char *other;
-    size_t i;
 
     if (err) {
         return err;
     }
     victims = json_object();
-    json_array_foreach(scheduler->pairs, i, pair) {
-        const char *id = kmr_ctl_scheduler_resource(pair);
+    KMR_INFO_EACH(pair, scheduler->status->pairs) {
+        const char *id = kmr_ctl_pair_status_resource(pair);
 
-        if (*kmr_ctl_pair_status_node(pair, "primary") &&
-            !kmr_ctl_scheduler_keeps(plan, id)) {
+        if (*pair->primary.node && !kmr_ctl_scheduler_keeps(plan, id)) {
             json_object_set_new(victims, id, json_true());
         }
     }
@@ -103,18 +97,17 @@ static char *find_better_standby(const struct kmr_ctl_scheduler *scheduler,
                                  struct kmr_ctl_what_if what_if,
                                  const json_t *victims, const char *id)
 {
-    const json_t *pair = find_pair(scheduler, id);
-    g_autofree char *idle =
-        g_strdup_printf("status/node_state[.//lrm_resource/@id='%s']/@uname"
-                        "[.!='%s' and .!='%s']",
-                        id, kmr_ctl_pair_status_node(pair, "primary"),
-                        kmr_ctl_pair_status_node(pair, "standby"));
+    const struct kmr_info_pair *pair = find_pair(scheduler, id);
+    g_autofree char *idle = NULL;
     char *node;
 
-    if (!kmr_ctl_pair_status_is(pair, "protected")) {
+    if (!pair || !kmr_ctl_pair_status_is(pair, "protected")) {
         return NULL;
     }
-    what_if.standby_of = kmr_ctl_json_str(pair, "name");
+    idle = g_strdup_printf("status/node_state[.//lrm_resource/@id='%s']/@uname"
+                           "[.!='%s' and .!='%s']",
+                           id, pair->primary.node, pair->standby.node);
+    what_if.standby_of = pair->name;
     for (unsigned n = 1; (node = nth_text(scheduler->cib, idle, n)); n++) {
         json_auto_t *left = NULL;
 
@@ -140,9 +133,9 @@ static const char *find_leader(const struct kmr_ctl_scheduler *scheduler,
                       "//clone[@id=//" KMR_CTL_CIB_COLOCATION
                       "[@id='%s']/@with-rsc]/" KMR_CTL_CIB_VM "/@id",
                       constraint));
-    const json_t *pair = id ? find_pair(scheduler, id) : NULL;
+    const struct kmr_info_pair *pair = id ? find_pair(scheduler, id) : NULL;
 
-    return pair ? kmr_ctl_json_str(pair, "name") : NULL;
+    return pair ? pair->name : NULL;
 }
 
 /* Appends a line about the victim `id`, if the change is to be refused. */
@@ -150,8 +143,8 @@ static void describe(const struct kmr_ctl_scheduler *scheduler,
                      const struct kmr_ctl_what_if *what_if,
                      const json_t *victims, const char *id, GString *lines)
 {
-    const json_t *pair = find_pair(scheduler, id);
-    const char *name = pair ? kmr_ctl_json_str(pair, "name") : id;
+    const struct kmr_info_pair *pair = find_pair(scheduler, id);
+    const char *name = pair ? pair->name : id;
     const char *leader;
     g_autofree char *node = NULL;
     g_autofree char *constraint =
@@ -268,14 +261,14 @@ char *kmr_ctl_consequences_explain_no_boot(const char *id)
 /* ---- The standbys ---- */
 
 static bool is_colocated(const struct kmr_ctl_scheduler *scheduler,
-                         const json_t *pair)
+                         const struct kmr_info_pair *pair)
 {
     return kmr_xml_findf(
         xmlDocGetRootElement(scheduler->cib),
         "//rsc_colocation[.//@*[.='Promoted' or .='Master']]"
         "[(@rsc|@with-rsc|*/resource_ref/@id)="
         "//clone[primitive/@id='%s']/descendant-or-self::*/@id]",
-        kmr_ctl_scheduler_resource(pair));
+        kmr_ctl_pair_status_resource(pair));
 }
 
 /* Adds the moves that prepare for a change, and makes them in `scheduler`. */
@@ -289,20 +282,19 @@ static int prepare_for(struct kmr_ctl_scheduler *scheduler,
     const char *id;
 
     json_object_foreach(victims, id, value) {
-        json_t *pair = find_pair(scheduler, id);
-        const char *vm = kmr_ctl_json_str(pair, "name");
+        struct kmr_info_pair *pair = find_pair(scheduler, id);
         g_autofree char *node = NULL;
 
         /* Two changes may need different nodes. The first one prevails. */
-        if (!kmr_ctl_json_find(moves, "vm", vm) &&
+        if (pair && !kmr_ctl_json_find(moves, "vm", pair->name) &&
             (node = find_better_standby(scheduler, what_if, victims, id))) {
-            json_array_append_new(
-                moves,
-                json_pack("{s:s, s:s, s:s, s:s}", "vm", vm, "role", "standby",
-                          "from", kmr_ctl_pair_status_node(pair, "standby"),
-                          "to", node));
-            json_object_set_new(json_object_get(pair, "standby"), "node",
-                                json_string(node));
+            json_array_append_new(moves,
+                                  json_pack("{s:s, s:s, s:s, s:s}", "vm",
+                                            pair->name, "role", "standby",
+                                            "from", pair->standby.node, "to",
+                                            node));
+            pair->standby.node =
+                kmr_info_keep(scheduler->status->pool, g_steal_pointer(&node));
         }
     }
     return err;
@@ -313,22 +305,23 @@ int kmr_ctl_consequences_place_standbys(json_t *vms, json_t *moves,
 {
     KMR_CTL_SCHEDULER_AUTO struct kmr_ctl_scheduler scheduler = { 0 };
     int err = kmr_ctl_scheduler_load(&scheduler, ret_error);
-    const json_t *pair;
-    size_t i;
 
-    if (!err && kmr_ctl_scheduler_has_constraints(&scheduler)) {
+    if (err) {
+        return err;
+    }
+    if (kmr_ctl_scheduler_has_constraints(&scheduler)) {
         err = prepare_for(&scheduler, no_change, moves, ret_error);
     }
-    json_array_foreach(scheduler.pairs, i, pair) {
+    KMR_INFO_EACH(pair, scheduler.status->pairs) {
         const struct kmr_ctl_what_if changes[] = {
-            { .drain = kmr_ctl_pair_status_node(pair, "primary") },
-            { .handover = kmr_ctl_json_str(pair, "name") },
+            { .drain = pair->primary.node },
+            { .handover = pair->name },
         };
 
         if (!is_colocated(&scheduler, pair)) {
             continue;
         }
-        json_array_append(vms, json_object_get(pair, "name"));
+        json_array_append_new(vms, json_string(pair->name));
         for (size_t k = 0; !err && k < G_N_ELEMENTS(changes); k++) {
             err = prepare_for(&scheduler, changes[k], moves, ret_error);
         }

@@ -6,7 +6,6 @@
 
 #include "common/clock.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
@@ -32,22 +31,20 @@ int kmr_ctl_move_request(const char *name,
                                KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
 }
 
-char *kmr_ctl_move_progress(const json_t *pair)
+char *kmr_ctl_move_progress(const struct kmr_info_pair *pair)
 {
-    const json_t *spare = json_object_get(pair, "spare");
-    const char *reason = kmr_ctl_pair_status_spare_reason(pair);
+    const struct kmr_info_instance *spare = &pair->spare;
+    const char *reason = pair->spare_plan.reason;
     GString *text = g_string_new(NULL);
 
     if (!kmr_ctl_pair_status_is_fresh(pair, "protected")) {
         g_string_append(text, kmr_ctl_pair_status_state(pair));
         reason = kmr_ctl_pair_status_reason(pair);
-    } else if (json_is_object(spare)) {
-        g_string_printf(text, "protected; its spare on %s is %s",
-                        kmr_ctl_json_str(spare, "node"),
-                        kmr_ctl_json_str(spare, "state"));
-        if (kmr_ctl_json_is(spare, "state", "copying")) {
-            g_string_append_printf(text, " %lld%%",
-                                   kmr_ctl_json_int(spare, "progress"));
+    } else if (spare->present) {
+        g_string_printf(text, "protected; its spare on %s is %s", spare->node,
+                        spare->state);
+        if (g_str_equal(spare->state, "copying")) {
+            g_string_append_printf(text, " %lld%%", spare->progress);
         }
         reason = *reason ? reason : kmr_ctl_pair_status_reason(pair);
     } else {
@@ -60,7 +57,7 @@ char *kmr_ctl_move_progress(const json_t *pair)
 }
 
 /* Waits until another QEMU, or none, has the `role`. */
-static int pursue(struct kmr_ctl_vm *vm, const char *role,
+static int pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
                   const struct kmr_move_request *request, char **ret_error)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS };
@@ -70,7 +67,7 @@ static int pursue(struct kmr_ctl_vm *vm, const char *role,
     while (!err && kmr_ctl_wait_next(&wait)) {
         uint64_t now_ms = kmr_now_ms();
         g_autofree char *progress = NULL;
-        const json_t *plan;
+        const struct kmr_info_spare_plan *plan;
 
         if (kmr_ctl_operation_is_interrupted()) {
             return kmr_ctl_error_set(ret_error, -EINTR, "interrupted");
@@ -80,22 +77,19 @@ static int pursue(struct kmr_ctl_vm *vm, const char *role,
             kmr_ctl_move_request(vm->name, request, NULL);
         }
         /* A kemarid that restarts hides its QEMU for a moment. */
-        if (kmr_ctl_vm_refresh(vm, NULL) != 0 ||
-            kmr_ctl_json_bool(vm->pair, "stale")) {
+        if (kmr_ctl_vm_refresh(vm, NULL) != 0 || vm->pair->stale) {
             continue;
         }
-        if (!kmr_ctl_json_is(json_object_get(vm->pair, role), "instance",
-                             request->id)) {
+        if (!g_str_equal(kmr_ctl_pair_status_qemu(vm->pair, role)->instance,
+                         request->id)) {
             return 0;
         }
-        plan = json_object_get(vm->pair, "spare_plan");
-        if ((kmr_ctl_json_int(plan, "failures") != 0 &&
-             now_ms >= began_ms + STATUS_DELAY_MS &&
-             *kmr_ctl_json_str(plan, "reason")) ||
-            (kmr_ctl_json_is(plan, "obstacle", "no-node") && request->to[0] &&
+        plan = &vm->pair->spare_plan;
+        if ((plan->failures != 0 && now_ms >= began_ms + STATUS_DELAY_MS &&
+             *plan->reason) ||
+            (g_str_equal(plan->obstacle, "no-node") && request->to[0] &&
              now_ms >= began_ms + NO_NODE_MS)) {
-            return kmr_ctl_error_set(ret_error, -EIO, "%s",
-                                     kmr_ctl_json_str(plan, "reason"));
+            return kmr_ctl_error_set(ret_error, -EIO, "%s", plan->reason);
         }
         progress = kmr_ctl_move_progress(vm->pair);
         if (kmr_ctl_wait_progress(&wait, "  %s", progress) ||
@@ -106,20 +100,22 @@ static int pursue(struct kmr_ctl_vm *vm, const char *role,
     return err ? err
                : kmr_ctl_error_set(
                      ret_error, -ETIMEDOUT,
-                     "its %s stays on %s; see: kemarictl status %s", role,
-                     request->from, vm->name);
+                     "its %s stays on %s; see: kemarictl status %s",
+                     kmr_ctl_pair_status_role_text(role), request->from,
+                     vm->name);
 }
 
-int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, const char *role,
+int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
                          const char *to, char **ret_error)
 {
-    const json_t *qemu = json_object_get(vm->pair, role);
-    long long generation = strcmp(role, "spare") == 0 ? 0 : vm->generation;
+    const struct kmr_info_instance *qemu =
+        kmr_ctl_pair_status_qemu(vm->pair, role);
+    long long generation = role == KMR_CTL_SPARE ? 0 : vm->generation;
     struct kmr_move_request request = { 0 };
     int err;
 
-    g_strlcpy(request.from, kmr_ctl_json_str(qemu, "node"), KMR_NODE_MAX);
-    g_strlcpy(request.id, kmr_ctl_json_str(qemu, "instance"), KMR_UUID_MAX);
+    g_strlcpy(request.from, qemu->node, KMR_NODE_MAX);
+    g_strlcpy(request.id, qemu->instance, KMR_UUID_MAX);
     g_strlcpy(request.to, to, KMR_NODE_MAX);
     /* After Ctrl-C, the request would stay valid until it expires. */
     kmr_ctl_operation_hold_signals(true);

@@ -7,6 +7,7 @@
  * functions block, and follow error.h.
  */
 
+#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/vm.h"
 
 /* A request must be repeated at about this interval, or it expires. */
@@ -18,15 +19,15 @@ int kmr_ctl_move_request(const char *name,
                          char **ret_error);
 
 /* Returns how far the move of `pair` (pair_status.h) is, to g_free(). */
-char *kmr_ctl_move_progress(const json_t *pair);
+char *kmr_ctl_move_progress(const struct kmr_info_pair *pair);
 
 /*
- * Replaces the QEMU in `role` ("primary", "standby" or "spare") of a protected
- * VM, and waits until that is protected again. The new standby goes to the node
- * `to`, or for "" to the best one. A VM that can have no spare moves without
- * one. If its spare fails, the VM stays as it is.
+ * Replaces the QEMU in `role` of a protected VM, and waits until that is
+ * protected again. The new standby goes to the node `to`, or for "" to the best
+ * one. A VM that can have no spare moves without one. If its spare fails, the
+ * VM stays as it is.
  */
-int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, const char *role,
+int kmr_ctl_move_replace(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
                          const char *to, char **ret_error);
 
 #endif

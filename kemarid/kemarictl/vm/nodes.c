@@ -157,17 +157,14 @@ int kmr_ctl_nodes_hosts(const char *vm, json_t **ret_hosts, char **ret_error)
 
 bool kmr_ctl_nodes_is_first_host(const char *vm, const char *local)
 {
-    json_auto_t *status = NULL, *hosts = NULL;
-    const json_t *node;
-    size_t i;
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
+    json_auto_t *hosts = NULL;
 
     if (kmr_ctl_nodes_hosts(vm, &hosts, NULL) != 0) {
         return false;
     }
-    status = kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, NULL);
-    json_array_foreach(json_object_get(status, "nodes"), i, node) {
-        const char *name = json_string_value(node);
-
+    status = kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+    KMR_INFO_EACH(name, status->nodes) {
         if (json_object_get(hosts, name) && strcmp(name, local) < 0) {
             return false;
         }

@@ -108,28 +108,24 @@ static int ask_all(const struct session *session, json_t *request,
 
 static int list_nodes(struct session *session, char **ret_error)
 {
-    json_auto_t *status =
-        kmr_ctl_client_query("status", KMR_CTL_CLIENT_WAIT_MS, ret_error);
-    const json_t *member;
-    size_t i;
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
 
     session->nodes = json_object();
     session->all_nodes = true;
-    json_array_foreach(json_object_get(status, "members"), i, member) {
-        const json_t *name = json_object_get(member, "name");
-
-        if (!kmr_ctl_json_contains(json_object_get(status, "nodes"), name)) {
+    if (kmr_ctl_client_get_status(NULL, &status, ret_error) != 0) {
+        return -ENOTCONN;
+    }
+    KMR_INFO_EACH(member, status->members) {
+        if (!kmr_info_contains(status->nodes, member->name)) {
             continue;
         }
-        if (kmr_ctl_json_int(member, "protocol") >= FIRST_PROTOCOL &&
-            kmr_ctl_json_bool(member, "responsive")) {
-            json_object_set_new(session->nodes, json_string_value(name),
-                                json_object());
+        if (member->protocol >= FIRST_PROTOCOL && member->responsive) {
+            json_object_set_new(session->nodes, member->name, json_object());
         } else {
             session->all_nodes = false;
         }
     }
-    return status ? 0 : -ENOTCONN;
+    return 0;
 }
 
 /* Finds the newest label. */

@@ -14,6 +14,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/lock.h"
+#include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/protection.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/uptime.h"
@@ -355,7 +356,7 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
         .args = args,
         .state = state,
         .dry_run = kmr_ctl_command_flag(args, "--dry-run"),
-        .vm.name = vm,
+        .vm = { .name = vm, .pair = kmr_ctl_pair_status_none() },
         .locking = command->lock,
         .accepted = kmr_ctl_command_flag(args, "--accept-data-loss"),
         .record.kind = command->leaves,
@@ -400,16 +401,15 @@ int kmr_ctl_operation_run(const struct kmr_ctl_args *args, const char *vm)
 static int select_more(const struct kmr_ctl_args *args, json_t *names,
                        char **ret_error)
 {
-    json_auto_t *reply = NULL;
-    int err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
-                                  &reply, ret_error);
-    const json_t *pair;
-    size_t i;
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
+    int err = kmr_ctl_client_get_status(NULL, &status, ret_error);
 
-    json_array_foreach(json_object_get(reply, "pairs"), i, pair) {
-        json_t *name = json_object_get(pair, "name");
-        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name =
-                                                     json_string_value(name) };
+    if (err) {
+        return err;
+    }
+    KMR_INFO_EACH(pair, status->pairs) {
+        json_auto_t *name = json_string(pair->name);
+        KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = pair->name };
 
         if (!err && !kmr_ctl_json_contains(names, name) &&
             !(err = kmr_ctl_vm_refresh(&vm, ret_error)) &&

@@ -9,7 +9,6 @@
 
 #include "common/clock.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 
 /* Without a cache, `kemarictl watch` would run crm_mon every second. */
@@ -105,9 +104,9 @@ unsigned kmr_ctl_pacemaker_count_promotable(void)
     return count;
 }
 
-enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair)
+enum kmr_ctl_target kmr_ctl_pacemaker_target(const struct kmr_info_pair *pair)
 {
-    const char *name = kmr_ctl_json_str(pair, "resource");
+    const char *name = pair->resource;
     const xmlNode *resources = kmr_ctl_pacemaker_section("resources");
     const xmlNode *resource, *clone;
 
@@ -115,8 +114,7 @@ enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair)
         return KMR_CTL_TARGET_UNKNOWN;
     }
     /* If kemarid does not know the resource ID, try the VM's name. */
-    resource =
-        find_resource(resources, *name ? name : kmr_ctl_json_str(pair, "name"));
+    resource = find_resource(resources, *name ? name : pair->name);
     if (!resource) {
         return KMR_CTL_TARGET_NONE;
     }

@@ -8,10 +8,11 @@
  * is cached for 30 s, and refreshing it blocks for up to 10 s.
  */
 
-#include <jansson.h>
 #include <stdbool.h>
 
 #include <libxml/tree.h>
+
+#include "common/info.h"
 
 /* The options that each clone gets; see ocf_kemari_vm(7). */
 #define KMR_CTL_META                                   \
@@ -46,7 +47,7 @@ unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources);
 unsigned kmr_ctl_pacemaker_count_promotable(void);
 
 /* Returns the intended state of `pair`, an entry of kemarid's status. */
-enum kmr_ctl_target kmr_ctl_pacemaker_target(const json_t *pair);
+enum kmr_ctl_target kmr_ctl_pacemaker_target(const struct kmr_info_pair *pair);
 
 /* Returns true if the cluster property stonith-enabled is false. */
 bool kmr_ctl_pacemaker_fencing_is_disabled(void);

@@ -10,149 +10,128 @@
 
 #define LONG_ROUND_MS 10000
 
-const json_t *kmr_ctl_pair_status_find(const json_t *status, const char *vm)
+const struct kmr_info_pair *kmr_ctl_pair_status_none(void)
 {
-    return kmr_ctl_json_find(json_object_get(status, "pairs"), "name", vm);
+    static struct kmr_info_pair none;
+
+    if (!none.name) {
+        none = kmr_info_pair_read(NULL, NULL);
+    }
+    return &none;
 }
 
-bool kmr_ctl_pair_status_is(const json_t *pair, const char *state)
+const char *kmr_ctl_pair_status_resource(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_json_is(pair, "state", state);
+    return *pair->resource ? pair->resource : pair->name;
 }
 
-bool kmr_ctl_pair_status_is_fresh(const json_t *pair, const char *state)
+bool kmr_ctl_pair_status_is(const struct kmr_info_pair *pair, const char *state)
 {
-    return kmr_ctl_pair_status_is(pair, state) &&
-           !kmr_ctl_json_bool(pair, "stale");
+    return g_str_equal(pair->state, state);
 }
 
-const char *kmr_ctl_pair_status_state(const json_t *pair)
+bool kmr_ctl_pair_status_is_fresh(const struct kmr_info_pair *pair,
+                                  const char *state)
 {
-    return kmr_ctl_json_bool(pair, "stale") ? "unknown"
-                                            : kmr_ctl_json_str(pair, "state");
+    return kmr_ctl_pair_status_is(pair, state) && !pair->stale;
+}
+
+const char *kmr_ctl_pair_status_state(const struct kmr_info_pair *pair)
+{
+    return pair->stale ? "unknown" : pair->state;
 }
 
 /* kemarid does not know that an adoption or a release has that domain. */
-static bool is_being_transferred(const json_t *pair)
+static bool is_being_transferred(const struct kmr_info_pair *pair)
 {
     const json_t *operation;
 
-    if (!*kmr_ctl_json_str(pair, "unmanaged_on") ||
-        *kmr_ctl_pair_status_node(pair, "primary")) {
+    if (!*pair->unmanaged_on || *pair->primary.node) {
         return false;
     }
-    operation = kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm",
-                                  kmr_ctl_json_str(pair, "name"));
+    operation =
+        kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm", pair->name);
     return kmr_ctl_json_is(operation, "operation", "adopt") ||
            kmr_ctl_json_is(operation, "operation", "release");
 }
 
-const char *kmr_ctl_pair_status_reason(const json_t *pair)
+const char *kmr_ctl_pair_status_reason(const struct kmr_info_pair *pair)
 {
-    const char *reason = kmr_ctl_json_str(pair, "reason");
+    const char *reason = pair->reason;
 
     if (is_being_transferred(pair)) {
         return "plain libvirt has the guest until `kemarictl adopt` or "
                "`release` has finished";
     }
-    if (!*reason && kmr_ctl_json_bool(pair, "stale")) {
+    if (!*reason && pair->stale) {
         return "kemarid does not report from one of this VM's nodes";
     }
     return reason;
 }
 
-const char *kmr_ctl_pair_status_node(const json_t *pair, const char *role)
+const struct kmr_info_instance *kmr_ctl_pair_status_qemu(
+    const struct kmr_info_pair *pair, enum kmr_ctl_role role)
 {
-    return kmr_ctl_json_str(json_object_get(pair, role), "node");
+    return role == KMR_CTL_PRIMARY   ? &pair->primary
+           : role == KMR_CTL_STANDBY ? &pair->standby
+                                     : &pair->spare;
 }
 
-const char *kmr_ctl_pair_status_qemu(const json_t *pair, const char *role)
+const char *kmr_ctl_pair_status_role_text(enum kmr_ctl_role role)
 {
-    return kmr_ctl_json_str(json_object_get(pair, role), "qemu");
+    static const char *const texts[] = { "primary", "standby", "spare" };
+
+    return texts[role];
 }
 
-const json_t *kmr_ctl_pair_status_disks(const json_t *pair)
+bool kmr_ctl_pair_status_lacks_spare(const struct kmr_info_pair *pair)
 {
-    const json_t *disks = json_object_get(pair, "replicated_disks");
-
-    return json_is_object(disks) ? disks : NULL;
+    return pair->spare_plan.permanent &&
+           !g_str_equal(pair->spare.state, "following");
 }
 
-const char *kmr_ctl_pair_status_network_fault(const json_t *pair)
+bool kmr_ctl_pair_status_is_copying(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_json_str(json_object_get(pair, "network"), "reason");
-}
-
-const char *kmr_ctl_pair_status_standby_storage_fault(const json_t *pair)
-{
-    return kmr_ctl_json_str(pair, "standby_storage_fault");
-}
-
-const char *kmr_ctl_pair_status_spare_reason(const json_t *pair)
-{
-    return kmr_ctl_json_str(json_object_get(pair, "spare_plan"), "reason");
-}
-
-bool kmr_ctl_pair_status_lacks_spare(const json_t *pair)
-{
-    return kmr_ctl_json_bool(json_object_get(pair, "spare_plan"),
-                             "permanent") &&
-           !kmr_ctl_json_is(json_object_get(pair, "spare"), "state",
-                            "following");
-}
-
-bool kmr_ctl_pair_status_is_copying(const json_t *pair)
-{
-    const json_t *spare = json_object_get(pair, "spare");
+    const struct kmr_info_instance *spare = &pair->spare;
 
     /* The rounds that follow the first one can be long, too. */
     return kmr_ctl_pair_status_is_fresh(pair, "syncing") ||
-           kmr_ctl_json_is(spare, "state", "copying") ||
-           (kmr_ctl_json_is(spare, "state", "following") &&
-            kmr_ctl_json_int(spare, "lag_ms") > LONG_ROUND_MS);
+           g_str_equal(spare->state, "copying") ||
+           (g_str_equal(spare->state, "following") &&
+            spare->lag_ms > LONG_ROUND_MS);
 }
 
-const char *kmr_ctl_pair_status_fallback(const json_t *pair)
+bool kmr_ctl_pair_status_network_is(const struct kmr_info_pair *pair,
+                                    const char *state)
 {
-    return kmr_ctl_json_str(json_object_get(pair, "transport"), "fallback");
+    return g_str_equal(pair->network.state, state);
 }
 
-bool kmr_ctl_pair_status_network_is(const json_t *pair, const char *state)
-{
-    return kmr_ctl_json_is(json_object_get(pair, "network"), "state", state);
-}
-
-bool kmr_ctl_pair_status_network_is_pending(const json_t *pair)
+bool kmr_ctl_pair_status_network_is_pending(const struct kmr_info_pair *pair)
 {
     return kmr_ctl_pair_status_network_is(pair, "probing") ||
            kmr_ctl_pair_status_network_is(pair, "blocked");
 }
 
-const char *kmr_ctl_pair_status_fencing_fault(const json_t *pair)
-{
-    return kmr_ctl_json_str(pair, "unsafe_fencing");
-}
-
-enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
+enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(
+    const struct kmr_info_pair *pair)
 {
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
     /* Clients cannot reach a guest that is stopped, or has no network. */
-    if (kmr_ctl_json_is(pair, "reason_code", "guest-fault") ||
+    if (g_str_equal(pair->reason_code, "guest-fault") ||
         kmr_ctl_pair_status_network_is(pair, "primary-down")) {
         return KMR_CTL_CRITICAL;
     }
-    if (kmr_ctl_json_is(pair, "reason_code", "storage")) {
+    if (g_str_equal(pair->reason_code, "storage")) {
         return KMR_CTL_CRITICAL;
     }
-    if (kmr_ctl_json_is(pair, "reason_code", "guest-paused")) {
+    if (g_str_equal(pair->reason_code, "guest-paused")) {
         return KMR_CTL_WARNING;
     }
     if (kmr_ctl_pair_status_is(pair, "protected")) {
-        return *kmr_ctl_pair_status_network_fault(pair) ||
-                       *kmr_ctl_pair_status_standby_storage_fault(pair) ||
-                       *kmr_ctl_pair_status_fencing_fault(pair) ||
-                       kmr_ctl_json_bool(pair, "stale")
+        return *pair->network.reason || *pair->standby_storage_fault ||
+                       *pair->unsafe_fencing || pair->stale
                    ? KMR_CTL_WARNING
                    : KMR_CTL_OK;
     }
@@ -171,8 +150,7 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
         kmr_ctl_pair_status_is(pair, "failed")) {
         return KMR_CTL_CRITICAL;
     }
-    if (kmr_ctl_json_bool(pair, "stale") ||
-        *kmr_ctl_pair_status_fencing_fault(pair)) {
+    if (pair->stale || *pair->unsafe_fencing) {
         return KMR_CTL_WARNING;
     }
     /* The guest runs without a standby, as a non-promotable VM always does. */
@@ -180,48 +158,35 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(const json_t *pair)
                                                   : KMR_CTL_WARNING;
 }
 
-bool kmr_ctl_pair_status_is_deleted(const json_t *pair)
+bool kmr_ctl_pair_status_is_deleted(const struct kmr_info_pair *pair)
 {
     /* To kemarid, the QEMU of a live release has ended unexpectedly. */
     return (kmr_ctl_pair_status_is(pair, "stopped") ||
-            (kmr_ctl_pair_status_is(pair, "failed") &&
-             !*kmr_ctl_pair_status_node(pair, "primary"))) &&
+            (kmr_ctl_pair_status_is(pair, "failed") && !*pair->primary.node)) &&
            kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;
 }
 
-bool kmr_ctl_pair_status_is_outdated(const json_t *pair)
+bool kmr_ctl_pair_status_is_outdated(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_json_bool(json_object_get(pair, "primary"), "outdated") ||
-           kmr_ctl_json_bool(json_object_get(pair, "standby"), "outdated") ||
-           kmr_ctl_json_bool(json_object_get(pair, "spare"), "outdated");
+    return pair->primary.outdated || pair->standby.outdated ||
+           pair->spare.outdated;
 }
 
-const char *kmr_ctl_pair_status_mismatch(const json_t *pair)
+int kmr_ctl_pair_status_verify_percent(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_json_str(json_object_get(pair, "verify"), "mismatch");
-}
-
-int kmr_ctl_pair_status_verify_percent(const json_t *pair)
-{
-    const json_t *verify = json_object_get(pair, "verify");
-    long long done = kmr_ctl_json_int(verify, "done");
-    long long total = kmr_ctl_json_int(verify, "total");
+    long long done = pair->verify.done, total = pair->verify.total;
 
     return done < 0 || done >= total
                ? 100
                : (int)(100.0 * (double)done / (double)total);
 }
 
-long long kmr_ctl_pair_status_unreadable_bytes(const json_t *pair)
+long long kmr_ctl_pair_status_unreadable_bytes(const struct kmr_info_pair *pair)
 {
-    const json_t *disks =
-        json_object_get(kmr_ctl_pair_status_disks(pair), "disks");
-    const json_t *disk;
     unsigned long long bytes = 0;
-    size_t i;
 
-    json_array_foreach(disks, i, disk) {
-        bytes += (unsigned long long)kmr_ctl_json_int(disk, "unreadable");
+    KMR_INFO_EACH(disk, pair->replicated_disks.disks) {
+        bytes += (unsigned long long)disk->unreadable;
     }
     return (long long)bytes;
 }

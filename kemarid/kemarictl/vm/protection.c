@@ -27,15 +27,14 @@ static int advise_resource(const struct kmr_ctl_vm *vm, char **ret_error)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     const char *name = vm->name, *origin = "";
-    const char *disks =
-        kmr_ctl_json_bool(vm->pair, "reserved") ? " disks=reserved" : "";
+    const char *disks = vm->pair->reserved ? " disks=reserved" : "";
 
     if (kmr_ctl_definition_load(name, &definition, NULL) == 0) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
                                  "%s has no resource; run: kemarictl start %s",
                                  name, name);
     }
-    if (!vm->pair) {
+    if (!vm->pair->present) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
                                  "no such VM: %s; see: kemarictl status --all, "
                                  "or kemarictl adopt --help",
@@ -58,9 +57,9 @@ int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
                                       char **ret_error)
 {
     const char *name = vm->name;
-    json_auto_t *unknown = json_pack("{s:s}", "name", name);
+    const struct kmr_info_pair unknown = { .name = name, .resource = "" };
 
-    switch (kmr_ctl_pacemaker_target(vm->pair ? vm->pair : unknown)) {
+    switch (kmr_ctl_pacemaker_target(vm->pair->present ? vm->pair : &unknown)) {
     case KMR_CTL_TARGET_NONE:
         return advise_resource(vm, ret_error);
     case KMR_CTL_TARGET_STOPPED:
@@ -73,9 +72,9 @@ int kmr_ctl_protection_check_resource(const struct kmr_ctl_vm *vm,
             "%s is not a promotable resource; run: kemarictl protect %s", name,
             name);
     case KMR_CTL_TARGET_UNKNOWN:
-        return vm->pair ? 0
-                        : kmr_ctl_error_set(ret_error, -ENOENT,
-                                            "no such VM: %s", name);
+        return vm->pair->present ? 0
+                                 : kmr_ctl_error_set(ret_error, -ENOENT,
+                                                     "no such VM: %s", name);
     case KMR_CTL_TARGET_PROMOTABLE:
         break;
     }
@@ -105,8 +104,8 @@ int kmr_ctl_protection_check_memory(const struct kmr_ctl_vm *vm,
 /* A standby that is in sync also needs the guest's storage and network. */
 static int check_usable(const struct kmr_ctl_vm *vm, char **ret_error)
 {
-    const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
-    const char *storage = kmr_ctl_pair_status_standby_storage_fault(vm->pair);
+    const char *fault = vm->pair->network.reason;
+    const char *storage = vm->pair->standby_storage_fault;
 
     if (*storage) {
         fault = storage;
@@ -133,10 +132,10 @@ static void print_progress(struct kmr_ctl_wait *wait,
 {
     const char *state = kmr_ctl_pair_status_state(vm->pair);
     const char *reason = kmr_ctl_pair_status_reason(vm->pair);
-    const char *fault = kmr_ctl_pair_status_network_fault(vm->pair);
-    long long percent = kmr_ctl_json_int(vm->pair, "progress");
+    const char *fault = vm->pair->network.reason;
+    long long percent = vm->pair->progress;
 
-    if (!vm->pair) {
+    if (!vm->pair->present) {
         struct kmr_ctl_vm_resource resource = { 0 };
 
         kmr_ctl_vm_resource_get(vm->name, &resource, NULL);
@@ -187,13 +186,12 @@ int kmr_ctl_protection_wait_replaced(struct kmr_ctl_vm *vm,
         bool answers = kmr_ctl_vm_refresh(vm, NULL) == 0;
 
         if (answers && is_settled(vm) && vm->generation > generation &&
-            *kmr_ctl_pair_status_qemu(vm->pair, "primary") &&
-            *kmr_ctl_pair_status_qemu(vm->pair, "standby")) {
+            *vm->pair->primary.qemu && *vm->pair->standby.qemu) {
             return check_usable(vm, ret_error);
         }
         print_progress(&wait, vm);
         if (!answers || (!kmr_ctl_pair_status_is(vm->pair, "syncing") &&
-                         !kmr_ctl_json_is(vm->pair, "reason_code", "queued"))) {
+                         !g_str_equal(vm->pair->reason_code, "queued"))) {
             idle_ms += wait.interval_ms;
         }
     }
@@ -209,7 +207,7 @@ static bool shows_suspension(const struct kmr_ctl_vm *vm, unsigned seconds)
 {
     return seconds == 0 ? vm->suspended_s == 0
                         : vm->suspended_s != 0 && !vm->standby[0] &&
-                              !*kmr_ctl_pair_status_node(vm->pair, "spare") &&
+                              !*vm->pair->spare.node &&
                               kmr_ctl_pair_status_is(vm->pair, "unprotected");
 }
 

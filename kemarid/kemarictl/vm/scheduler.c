@@ -10,7 +10,6 @@
 #include "core/ocf.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
@@ -25,14 +24,13 @@
 int kmr_ctl_scheduler_load(struct kmr_ctl_scheduler *scheduler,
                            char **ret_error)
 {
-    json_auto_t *status = NULL;
     xmlNode *cib;
     int err;
 
     /* A node may fail meanwhile, and kemarid is the first to know. */
     if ((err = kmr_ctl_cib_query("/cib", &scheduler->cib, ret_error)) ||
-        (err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
-                                   &status, ret_error))) {
+        (err =
+             kmr_ctl_client_get_status(NULL, &scheduler->status, ret_error))) {
         return err;
     }
     cib = kmr_xml_find(xmlDocGetRootElement(scheduler->cib),
@@ -43,21 +41,13 @@ int kmr_ctl_scheduler_load(struct kmr_ctl_scheduler *scheduler,
     }
     xmlUnlinkNode(cib);
     xmlFreeNode(xmlDocSetRootElement(scheduler->cib, cib));
-    scheduler->pairs = json_incref(json_object_get(status, "pairs"));
     return 0;
 }
 
 void kmr_ctl_scheduler_clear(struct kmr_ctl_scheduler *scheduler)
 {
     g_clear_pointer(&scheduler->cib, xmlFreeDoc);
-    g_clear_pointer(&scheduler->pairs, json_decref);
-}
-
-const char *kmr_ctl_scheduler_resource(const json_t *pair)
-{
-    const char *id = kmr_ctl_json_str(pair, "resource");
-
-    return *id ? id : kmr_ctl_json_str(pair, "name");
+    kmr_info_status_clear(&scheduler->status);
 }
 
 bool kmr_ctl_scheduler_has_constraints(
@@ -86,12 +76,12 @@ static void set_attribute(xmlNode *node_state, const char *name,
 }
 
 /* The scores in the CIB may lag behind, so all come from kemarid's status. */
-static void set_scores(xmlNode *node_state, const json_t *pair,
+static void set_scores(xmlNode *node_state, const struct kmr_info_pair *pair,
                        const struct kmr_ctl_what_if *what_if)
 {
-    const char *vm = kmr_ctl_json_str(pair, "name");
-    const char *primary = kmr_ctl_pair_status_node(pair, "primary");
-    const char *standby = kmr_ctl_pair_status_node(pair, "standby");
+    const char *vm = pair->name;
+    const char *primary = pair->primary.node;
+    const char *standby = pair->standby.node;
     g_autofree char *name = NULL, *value = NULL;
 
     if (!*primary) {
@@ -106,7 +96,7 @@ static void set_scores(xmlNode *node_state, const json_t *pair,
     } else if (!kmr_ctl_pair_status_is(pair, "protected")) {
         standby = "";
     }
-    name = g_strconcat("master-", kmr_ctl_scheduler_resource(pair), NULL);
+    name = g_strconcat("master-", kmr_ctl_pair_status_resource(pair), NULL);
     value =
         g_strdup_printf("%d", kmr_xml_prop_is(node_state, "uname", primary)
                                   ? KMR_SCORE_OWNER
@@ -116,18 +106,15 @@ static void set_scores(xmlNode *node_state, const json_t *pair,
     set_attribute(node_state, name, value);
 }
 
-static void apply(xmlNode *cib, const json_t *pairs,
+static void apply(xmlNode *cib, struct kmr_info_pair **pairs,
                   const struct kmr_ctl_what_if *what_if)
 {
     for (xmlNode *n = xmlFirstElementChild(kmr_xml_child(cib, "status")); n;
          n = xmlNextElementSibling(n)) {
-        const json_t *pair;
-        size_t i;
-
         if (!kmr_xml_is(n, "node_state")) {
             continue;
         }
-        json_array_foreach(pairs, i, pair) {
+        KMR_INFO_EACH(pair, pairs) {
             set_scores(n, pair, what_if);
         }
         if (what_if->drain && kmr_xml_prop_is(n, "uname", what_if->drain)) {
@@ -162,7 +149,7 @@ static int plan_without(const struct kmr_ctl_scheduler *scheduler,
     xmlNode *cib = xmlDocGetRootElement(copy);
     xmlDoc *plan;
 
-    apply(cib, scheduler->pairs, what_if);
+    apply(cib, scheduler->status->pairs, what_if);
     for (unsigned i = 0; i < count; i++) {
         kmr_xml_drop(kmr_xml_findf(cib, CONSTRAINTS "/*[@id='%s']",
                                    (const char *)ids->pdata[i]));

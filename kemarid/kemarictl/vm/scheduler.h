@@ -8,15 +8,16 @@
  * The functions block, and follow error.h.
  */
 
-#include <jansson.h>
 #include <stdbool.h>
 
 #include <libxml/tree.h>
 
+#include "common/info.h"
+
 /* The cluster, as it was when it was loaded. */
 struct kmr_ctl_scheduler {
     xmlDoc *cib;
-    json_t *pairs; /* kemarid's status of each VM (pair_status.h) */
+    struct kmr_info_status *status;
 };
 
 /* A change of the cluster. Any member may be NULL. */
@@ -37,9 +38,6 @@ int kmr_ctl_scheduler_load(struct kmr_ctl_scheduler *scheduler,
 /* Frees the members. The attribute does so at the end of a scope. */
 void kmr_ctl_scheduler_clear(struct kmr_ctl_scheduler *scheduler);
 #define KMR_CTL_SCHEDULER_AUTO __attribute__((cleanup(kmr_ctl_scheduler_clear)))
-
-/* Returns the ID of the primitive of `pair`. */
-const char *kmr_ctl_scheduler_resource(const json_t *pair);
 
 /* Returns true if any constraint could keep a resource from running. */
 bool kmr_ctl_scheduler_has_constraints(

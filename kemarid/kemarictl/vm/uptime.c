@@ -12,10 +12,10 @@
 #include "kemarictl/vm/pair_status.h"
 
 /* Adds the guest of `pair`. Its boot is "" if the log no longer has that. */
-static int add_guest(json_t *guests, const json_t *status, const json_t *pair,
-                     char **ret_error)
+static int add_guest(json_t *guests, const struct kmr_info_status *status,
+                     const struct kmr_info_pair *pair, char **ret_error)
 {
-    const char *vm = kmr_ctl_json_str(pair, "name"), *boot = "";
+    const char *vm = pair->name, *boot = "";
     json_auto_t *events = NULL;
     const json_t *event;
     size_t i;
@@ -27,26 +27,24 @@ static int add_guest(json_t *guests, const json_t *status, const json_t *pair,
             boot = kmr_ctl_json_str(event, "time");
         }
     }
-    json_object_set_new(
-        guests, vm,
-        json_pack("{s:s, s:s, s:I}", "boot", boot, "qemu",
-                  kmr_ctl_json_str(json_object_get(pair, "primary"),
-                                   "instance"),
-                  "connected", kmr_ctl_json_int(status, "connected_mono_us")));
+    json_object_set_new(guests, vm,
+                        json_pack("{s:s, s:s, s:I}", "boot", boot, "qemu",
+                                  pair->primary.instance, "connected",
+                                  status->connected_mono_us));
     return err;
 }
 
 int kmr_ctl_uptime_begin(const char *vm, json_t **ret_guests, char **ret_error)
 {
-    json_auto_t *status = NULL;
-    const json_t *pair;
-    size_t i;
-    int err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
-                                  &status, ret_error);
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
+    int err = kmr_ctl_client_get_status(NULL, &status, ret_error);
 
     *ret_guests = json_object();
-    json_array_foreach(json_object_get(status, "pairs"), i, pair) {
-        if (!err && (!vm || kmr_ctl_json_is(pair, "name", vm)) &&
+    if (err) {
+        return err;
+    }
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (!err && (!vm || g_str_equal(pair->name, vm)) &&
             !kmr_ctl_pair_status_is(pair, "stopped") &&
             !kmr_ctl_pair_status_is(pair, "failed")) {
             err = add_guest(*ret_guests, status, pair, ret_error);

@@ -9,7 +9,6 @@
 
 #include "common/clock.h"
 #include "kemarictl/util/error.h"
-#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
@@ -56,74 +55,73 @@ const char *kmr_ctl_vm_data_node(const struct kmr_ctl_vm *vm)
     return vm->primary[0] ? vm->primary : first;
 }
 
-/* `report` is NULL for a replica that only the ownership record names. */
-static void add_replica(struct kmr_ctl_vm *vm, const json_t *node,
-                        const json_t *current, const json_t *report)
+/* `report` is empty for a replica that only the ownership record names. */
+static void add_replica(struct kmr_ctl_vm *vm, const char *node,
+                        const struct kmr_info_replica *report)
 {
-    const char *name = json_string_value(node);
     struct kmr_ctl_replica replica = {
-        .current = kmr_ctl_json_contains(current, node),
-        .reported = report != NULL,
-        .intact = kmr_ctl_json_bool(report, "intact"),
-        .unusable = kmr_ctl_json_bool(report, "unusable"),
-        .empty = kmr_ctl_json_bool(report, "empty"),
-        .open = kmr_ctl_json_bool(report, "open"),
-        .diverged = kmr_ctl_json_bool(report, "diverged"),
-        .kept = kmr_ctl_json_bool(report, "kept"),
+        .current = kmr_info_contains(vm->pair->replicated_disks.current, node),
+        .reported = report->present,
+        .intact = report->intact,
+        .unusable = report->unusable,
+        .empty = report->empty,
+        .open = report->open,
+        .diverged = report->diverged,
+        .kept = report->kept,
     };
 
-    if (name && *name && !kmr_ctl_vm_replica(vm, name) &&
+    if (*node && !kmr_ctl_vm_replica(vm, node) &&
         vm->replica_count < G_N_ELEMENTS(vm->replicas)) {
-        COPY(replica.node, name);
-        COPY(replica.text, kmr_ctl_json_str(report, "text"));
+        COPY(replica.node, node);
+        COPY(replica.text, report->text);
         vm->replicas[vm->replica_count++] = replica;
     }
 }
 
 static void read_replicas(struct kmr_ctl_vm *vm)
 {
-    const json_t *disks = kmr_ctl_pair_status_disks(vm->pair), *item;
-    const json_t *current = json_object_get(disks, "current");
-    size_t i;
+    const struct kmr_info_replicated_disks *disks = &vm->pair->replicated_disks;
 
-    vm->replicated = disks != NULL;
+    vm->replicated = disks->present;
     vm->replica_count = 0;
-    json_array_foreach(json_object_get(disks, "replicas"), i, item) {
-        add_replica(vm, json_object_get(item, "node"), current, item);
+    KMR_INFO_EACH(report, disks->replicas) {
+        add_replica(vm, report->node, report);
     }
-    json_array_foreach(current, i, item) {
-        add_replica(vm, item, current, NULL);
+    KMR_INFO_EACH(node, disks->current) {
+        add_replica(vm, node, &(struct kmr_info_replica){ .text = "" });
     }
 }
 
 int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error)
 {
-    json_auto_t *status = NULL;
-    int err = kmr_ctl_client_call(KMR_ARGV("status", vm->name),
-                                  KMR_CTL_CLIENT_WAIT_MS, &status, NULL);
+    struct kmr_info_status *status = NULL;
+    const struct kmr_info_pair *pair;
+    int err = kmr_ctl_client_get_status(vm->name, &status, NULL);
 
+    if (!vm->pair) {
+        vm->pair = kmr_ctl_pair_status_none();
+    }
     if (err < 0) {
         return kmr_ctl_error_set(ret_error, err, "%s",
                                  kmr_ctl_client_strerror(err));
     }
     /* kemarid does not know a VM that Pacemaker has never started. */
-    if (err &&
-        (err = kmr_ctl_client_call(KMR_ARGV("status"), KMR_CTL_CLIENT_WAIT_MS,
-                                   &status, ret_error))) {
+    if (err && (err = kmr_ctl_client_get_status(NULL, &status, ret_error))) {
         return err;
     }
-    json_decref(vm->pair);
-    vm->pair = json_deep_copy(kmr_ctl_pair_status_find(status, vm->name));
-    COPY(vm->node, kmr_ctl_json_str(status, "node"));
-    COPY(vm->primary, kmr_ctl_pair_status_node(vm->pair, "primary"));
-    COPY(vm->standby, kmr_ctl_pair_status_node(vm->pair, "standby"));
-    COPY(vm->unmanaged, kmr_ctl_json_str(vm->pair, "unmanaged_on"));
-    COPY(vm->instance,
-         kmr_ctl_json_str(json_object_get(vm->pair, "primary"), "instance"));
+    pair = KMR_INFO_FIND(status->pairs, name, vm->name);
+    kmr_info_status_clear(&vm->status);
+    vm->status = status;
+    vm->pair = pair ? pair : kmr_ctl_pair_status_none();
+    COPY(vm->node, status->node);
+    COPY(vm->primary, vm->pair->primary.node);
+    COPY(vm->standby, vm->pair->standby.node);
+    COPY(vm->unmanaged, vm->pair->unmanaged_on);
+    COPY(vm->instance, vm->pair->primary.instance);
     vm->runs_here = vm->primary[0] && strcmp(vm->primary, vm->node) == 0;
     vm->is_protected = kmr_ctl_pair_status_is_fresh(vm->pair, "protected");
-    vm->generation = kmr_ctl_json_int(vm->pair, "generation");
-    vm->suspended_s = kmr_ctl_json_int(vm->pair, "suspended_s");
+    vm->generation = vm->pair->generation;
+    vm->suspended_s = vm->pair->suspended_s;
     read_replicas(vm);
     return 0;
 }
@@ -161,7 +159,8 @@ int kmr_ctl_vm_load(struct kmr_ctl_vm *vm, char **ret_error)
 
 void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm)
 {
-    g_clear_pointer(&vm->pair, json_decref);
+    vm->pair = kmr_ctl_pair_status_none();
+    kmr_info_status_clear(&vm->status);
     g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
 }
 
@@ -228,7 +227,7 @@ int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error)
     if ((err = require_definition(vm, ret_error)) ||
         (vm->definition->storage == KMR_CTL_STORAGE_REPLICATED &&
          !vm->replicated && (err = check_first_boot(vm, ret_error))) ||
-        !vm->pair) {
+        !vm->pair->present) {
         return err;
     }
     for (err = EX_TEMPFAIL; err == EX_TEMPFAIL && kmr_ctl_wait_next(&wait);) {
@@ -256,7 +255,7 @@ int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
     const char *name = vm->name;
     int err = 0;
 
-    if (needs && !vm->pair && !vm->has_resource && !vm->definition) {
+    if (needs && !vm->pair->present && !vm->has_resource && !vm->definition) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
                                  "no such VM: %s; see: kemarictl status --all",
                                  name);
@@ -341,7 +340,7 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
             unplanned = kmr_ctl_consequences_explain_no_boot(vm->resource.id);
             explained_ms = kmr_now_ms();
         }
-        obstacle = kmr_ctl_json_is(vm->pair, "reason_code", "blocked")
+        obstacle = g_str_equal(vm->pair->reason_code, "blocked")
                        ? kmr_ctl_pair_status_reason(vm->pair)
                    : vm->resource.failure[0] ? vm->resource.failure
                    : unplanned               ? unplanned

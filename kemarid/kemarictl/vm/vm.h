@@ -10,8 +10,7 @@
 
 #include <stdbool.h>
 
-#include <jansson.h>
-
+#include "common/info.h"
 #include "core/group.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/site_record.h"
@@ -36,8 +35,9 @@ struct kmr_ctl_vm {
     const char *name;
 
     /* kmr_ctl_vm_refresh() sets these from kemarid's status. */
-    char node[KMR_NODE_MAX]; /* the local node */
-    json_t *pair; /* for pair_status.h; NULL if kemarid does not know the VM */
+    struct kmr_info_status *status;   /* NULL before the first reply */
+    const struct kmr_info_pair *pair; /* empty if kemarid does not know it */
+    char node[KMR_NODE_MAX];          /* the local node */
     char primary[KMR_NODE_MAX], standby[KMR_NODE_MAX]; /* nodes, or "" */
     char unmanaged[KMR_NODE_MAX]; /* where plain libvirt runs it, or "" */
     char instance[KMR_UUID_MAX];  /* the primary's QEMU, or "" */
@@ -56,7 +56,10 @@ struct kmr_ctl_vm {
     struct kmr_ctl_unfinished unfinished;
 };
 
-/* Updates the status of the VM `vm->name`, which need not exist. */
+/*
+ * Updates the status of the VM `vm->name`, which need not exist. Even after a
+ * failure, `vm->pair` is not NULL.
+ */
 int kmr_ctl_vm_refresh(struct kmr_ctl_vm *vm, char **ret_error);
 
 /* Updates the whole view. Its former `definition` is freed. */
