@@ -60,16 +60,19 @@ void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end)
     struct kmr_pair *pair = step->pair;
     uint32_t timeout_ms = allowed_ms(step->event);
     uint32_t max_ms = pair->timeouts.shutdown_ms;
-
-    pair->demoted = false; /* Stop trying to hand the guest over. */
-    if (pair->shutting_down) {
-        return;
-    }
-    pair->shutting_down = true;
-    pair->end = end;
-    pair->shutdown_deadline_ms =
+    uint64_t deadline_ms =
         step->event->now_ms +
         (timeout_ms != 0 && timeout_ms < max_ms ? timeout_ms : max_ms);
+
+    pair->demoted = false; /* Stop trying to hand the guest over. */
+    if (!pair->shutting_down) {
+        pair->shutting_down = true;
+        pair->end = end;
+        pair->shutdown_deadline_ms = deadline_ms;
+    } else if (deadline_ms < pair->shutdown_deadline_ms) {
+        /* A stop that times out gets the node fenced. */
+        pair->shutdown_deadline_ms = deadline_ms;
+    }
 }
 
 static void press_power_button(struct kmr_step *step)

@@ -12,7 +12,7 @@
 
 #include "core/step.h"
 
-/* Requests a shutdown, within the timeout that the current event allows. */
+/* Requests a shutdown, or hastens it, within the current event's timeout. */
 void kmr_guest_shutdown_begin(struct kmr_step *step, enum kmr_end end);
 
 /* Advances a shutdown. Returns true if the owner must do nothing else now. */

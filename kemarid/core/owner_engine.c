@@ -375,6 +375,9 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
             /* The command timed out, but has now frozen the guest. */
             kmr_step_transition(step, KMR_PHASE_HANDING_OVER,
                                 "a delayed handover command took effect");
+        } else if (pair->phase == KMR_PHASE_SHUTTING_DOWN) {
+            /* A frozen guest cannot shut down. The release resumes it. */
+            enter_holding(step, "a delayed handover command took effect");
         }
         if (pair->phase == KMR_PHASE_HANDING_OVER) {
             kmr_step_transition(step, KMR_PHASE_HANDED_OVER,

@@ -189,6 +189,7 @@ static void release_guest(struct kmr_step *step,
     enum kmr_end lost = hopeless(step);
 
     if (pair->shutting_down) {
+        kmr_guest_shutdown_begin(step, pair->end);
         return;
     }
     pair->demoted = action->hand_over && !pair->nonpromotable &&

@@ -129,6 +129,37 @@ static void test_guest_waits_to_leave(void **state)
     assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_STOPPED);
 }
 
+static void begin_slow_shutdown(void)
+{
+    scenario_init(3);
+    scenario_protect();
+    sim.node[0].script.ignored_presses = 1000;
+    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_DEMOTE,
+                                          .demote.end = KMR_END_DISABLED });
+    scenario_run(100);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_SHUTTING_DOWN);
+}
+
+static void test_later_stop_limits_a_shutdown(void **state)
+{
+    (void)state;
+    begin_slow_shutdown();
+    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_STOP,
+                                          .stop.end = KMR_END_DISABLED,
+                                          .stop.shutdown_ms = 20000 });
+    scenario_run(21000);
+    assert_int_equal(kmr_ocf_stop(scenario_pair(0), reason), KMR_OCF_SUCCESS);
+}
+
+static void test_late_handover_does_not_freeze_a_shutdown(void **state)
+{
+    (void)state;
+    begin_slow_shutdown();
+    scenario_engine(0, KMR_ENGINE_HANDED_OVER, "");
+    scenario_run(1000);
+    assert_non_null(strstr(scenario_log(), "DEGRADED -> SHUTTING_DOWN"));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -138,6 +169,8 @@ int main(void)
         cmocka_unit_test(test_later_request_ends_guest),
         cmocka_unit_test(test_last_copy_outlives_lost_quorum),
         cmocka_unit_test(test_guest_waits_to_leave),
+        cmocka_unit_test(test_later_stop_limits_a_shutdown),
+        cmocka_unit_test(test_late_handover_does_not_freeze_a_shutdown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
