@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""This build forms a pair with each release's emulator, in both roles."""
+"""This build pairs with the last release's emulator, and refuses 0.1.0."""
 
 import pytest
 
@@ -8,11 +8,12 @@ from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BLOCK, MIB, OUT, REGION, Vm, fill,
                                        two_nodes)
+from kmrtest.qmp import QemuError
 
 pytestmark = pytest.mark.timeout(1800)  # The first run builds that emulator.
 
 
-@pytest.mark.parametrize("release", build.RELEASES)
+@pytest.mark.parametrize("release", sorted(build.RELEASES.keys() - {"0.1.0"}))
 def test_guest_moves_to_a_release_and_back(qemu, release):
     old = build.release_emulator(release)
     a, b = two_nodes(qemu, 32 * REGION)
@@ -30,7 +31,20 @@ def test_guest_moves_to_a_release_and_back(qemu, release):
         vm.assert_in_sync()
         assert_same_memory(a.machine, b.machine, a.memory_mib)
         poll("an empty bitmap", lambda: not standby.disk()["dirty"])
-        assert not a.machine.kemari()["compressed"]
+        assert standby.machine.kemari()["compressed"] == (standby is b)
         vm.primary.kill()
         vm.take_over()
         vm.swap_roles()
+
+
+@pytest.mark.parametrize("old_side", ["primary", "standby"])
+def test_release_0_1_0_is_refused(qemu, old_side):
+    emulators = {"primary": qemu.emulator, "standby": qemu.emulator,
+                 old_side: build.release_emulator("0.1.0")}
+    a, b = two_nodes(qemu)
+    qemu.emulator = emulators["primary"]
+    vm = Vm(a)
+    qemu.emulator = emulators["standby"]
+    with pytest.raises(QemuError, match="version 22 .*to Kemari 0.2 first"):
+        vm.protect(b)
+    vm.complete((OUT, 0, BLOCK))

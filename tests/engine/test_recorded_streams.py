@@ -24,6 +24,8 @@ pytestmark = [pytest.mark.parallel, pytest.mark.ci]
 
 STREAMS = Path(__file__).with_name("streams")
 OLDEST, NEWEST = series.stream_versions()
+RECORDINGS = sorted(os.listdir(STREAMS))
+TOO_OLD = ["devices.v22.xz", "replicated-disk.v22.xz"]  # of release 0.1.0
 DATA = random.Random(0).randbytes(BLOCK)
 
 
@@ -130,7 +132,8 @@ def test_current_version_is_recorded(qemu, name):
     assert recording.Hello(load(path)).version == NEWEST
 
 
-@pytest.mark.parametrize("name", [*sorted(os.listdir(STREAMS)), *SCENARIOS])
+@pytest.mark.parametrize("name", [
+    *(name for name in RECORDINGS if name not in TOO_OLD), *SCENARIOS])
 def test_takes_over_from_a_recorded_stream(qemu, name):
     scenario = SCENARIOS[name.split(".")[0]](qemu)
     stream = record(scenario) if name in SCENARIOS else load(name)
@@ -145,6 +148,18 @@ def test_takes_over_from_a_recorded_stream(qemu, name):
     event = standby.wait_state("running", "failed", timeout=TIMEOUT_S)
     assert event["state"] == "running", event["reason"]
     scenario.check()
+
+
+@pytest.mark.parametrize("name", TOO_OLD)
+def test_refuses_a_recorded_stream_of_release_0_1_0(qemu, name):
+    scenario = SCENARIOS[name.split(".")[0]](qemu)
+
+    event = recording.replay(load(name), scenario.start_standby(),
+                             **scenario.settings)
+
+    assert event["state"] == "failed"
+    assert "version 22" in event["reason"]
+    assert event["reason"].endswith("upgrade it to Kemari 0.2 first")
 
 
 @pytest.mark.parametrize("changes, reason", [

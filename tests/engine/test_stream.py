@@ -26,6 +26,7 @@ pytestmark = pytest.mark.parallel
 MEMORY_MIB = 16
 STALL_MS = 2000  # the stream's timeout in the tests that wait for it
 OLD, NEW = 21, 99  # protocol versions
+UPGRADE_STEP = "upgrade it to Kemari 0.2 first"
 # The magic numbers of the handshake messages, and the offsets of their fields
 HELLO, READY, REFUSED = b"KMRH", b"KMRY", b"KMRN"
 VERSION, RELEASE, RESERVED, OLDEST, EXTRA_LEN, HELLO_END = 4, 8, 60, 68, 72, 76
@@ -233,12 +234,40 @@ def test_accepts_a_newer_peer_that_supports_our_version(peers):
         *((magic, *edit) for edit in edits for magic in (HELLO, READY))))
 
 
-def test_accepts_the_hello_of_release_0_1_0(peers):
-    peers.compress = True
+@pytest.mark.ci
+def test_accepts_the_hello_of_release_0_2_0(peers):
     peers.protect(peers.listen_behind_proxy(
-        *((magic, *edit) for edit in ((VERSION, 22), (OLDEST, 8))
+        *((magic, *edit) for edit in ((VERSION, 26), (OLDEST, 22))
           for magic in (HELLO, READY))))
-    assert not peers.primary.kemari()["compressed"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("edits", [
+    pytest.param([(HELLO, VERSION, 22), (HELLO, OLDEST, 8)], id="primary"),
+    # Such a standby refuses first, and does not know the upgrade step.
+    pytest.param([(HELLO, OLDEST, NEW), (REFUSED, VERSION, 22)], id="standby")])
+def test_refuses_release_0_1_0(peers, edits):
+    peers.connect(peers.listen_behind_proxy(*edits))
+    peers.assert_primary_gives_up(f"speaks version 22 .*{UPGRADE_STEP}$")
+    peers.assert_standby_fails("the peer speaks")
+
+
+@pytest.mark.ci
+def test_refuses_postcopy_from_release_0_1_0(peers):
+    """That stream has no version, and lacks the CPU's properties."""
+    def begin(machine, peer, port):
+        peers.command(machine, "x-kemari-prepare", peer=peer.instance)
+        machine.command("x-kemari-postcopy", uri=f"tcp:127.0.0.1:{port}",
+                        hybrid=False)
+
+    begin(peers.standby, peers.primary, 0)
+    address = peers.standby.command("query-migrate")["socket-address"][0]
+    proxy = Proxy(int(address["port"]),
+                  [(b"cpu property vendor", 0, 0x78787878)], None)
+    begin(peers.primary, peers.standby, proxy.port)
+    assert peers.standby.process.wait(60) != 0
+    assert UPGRADE_STEP in peers.standby.stderr_text()
+    assert peers.primary.run_state() == "running"
 
 
 @pytest.mark.ci

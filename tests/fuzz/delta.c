@@ -225,7 +225,6 @@ static void compare_encoders(const uint8_t *data, size_t size)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    kemari.version = size % 2 ? KEMARI_OLDEST_VERSION : KEMARI_VERSION;
     receive_input(data, size, &received);
     receive_compressed(data, size);
     receive_progress(data, size);
@@ -268,7 +267,6 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     fuzz_sent = g_byte_array_new();
     kemari.timeout_ms = 1000;
     kemari.staging = PAGES * PAGE;
-    kemari.version = UINT32_MAX;
     kemari_checkpoint_init(&sender);
     kemari_checkpoint_init(&receiver);
     kemari_records_init(&records_sent);

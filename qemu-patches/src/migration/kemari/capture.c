@@ -451,8 +451,7 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     if (ok && kemari_primary.journaling) {
         if (c->flags & KEMARI_CKPT_FINAL) {
             kemari_write_intent_clear_unused();
-            if (kemari.version >= KEMARI_VERSION_CHANGE_LOG &&
-                kemari_disks_are_settled()) {
+            if (kemari_disks_are_settled()) {
                 c->flags |= KEMARI_CKPT_EQUAL;
             }
         }

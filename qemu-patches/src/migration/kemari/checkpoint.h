@@ -78,7 +78,7 @@ void *kemari_alloc_lazy(size_t size);
  * kemari_checkpoint_init:
  *
  * Allocate the buffers of @c, for at most kemari.staging bytes of pages.  The
- * handshake must have negotiated that size and kemari.version.
+ * handshake must have negotiated that size.
  */
 void kemari_checkpoint_init(KemariCheckpoint *c);
 

@@ -7,9 +7,6 @@
  * store the page there.  A page without a slot takes the least recently used
  * one of its set, and is encoded against zeroes.
  *
- * Before KEMARI_VERSION_TAGGED_CACHE, the cache has one way and no tags.  A
- * page is then encoded against whatever its slot holds.
- *
  * The standby's guest RAM cannot serve as the base, because a trial load may
  * write to it.
  *
@@ -32,11 +29,10 @@
 #include "checkpoint.h"
 #include "delta.h"
 #include "state.h"
-#include "wire.h"
 
 /* These values are part of the stream format. */
 #define KEMARI_DELTA_MIN_SLOTS 8192
-#define KEMARI_DELTA_WAYS 16
+#define WAYS 16
 #define KEMARI_DELTA_RAM_SHARE 8        /* The cache has 1/8 of the RAM, */
 #define KEMARI_DELTA_MAX_STAGINGS 4     /* up to four staging buffers. */
 #define KEMARI_DELTA_BATCH_PAGES 32
@@ -53,7 +49,7 @@ typedef struct KemariTag {
 
 struct KemariDelta {
     size_t page_size;
-    size_t n_sets, n_ways;
+    size_t n_sets;
     KemariTag *tags;            /* set by set */
     uint8_t *slots;             /* way by way, so adjacent pages stay so */
     uint64_t clock;
@@ -67,20 +63,15 @@ struct KemariDelta {
 KemariDelta *kemari_delta_new(uint64_t ram_pages)
 {
     KemariDelta *d = g_new0(KemariDelta, 1);
-    uint64_t n_slots = 0;
+    uint64_t n_slots;
 
     d->page_size = qemu_target_page_size();
     g_assert(d->page_size <= UINT16_MAX);
-    d->n_ways = 1;
-    if (kemari.version >= KEMARI_VERSION_TAGGED_CACHE) {
-        d->n_ways = KEMARI_DELTA_WAYS;
-        n_slots = MIN(ram_pages / KEMARI_DELTA_RAM_SHARE,
-                      kemari.staging / d->page_size *
-                          KEMARI_DELTA_MAX_STAGINGS);
-    }
-    d->n_sets = MAX(n_slots, KEMARI_DELTA_MIN_SLOTS) / d->n_ways;
-    d->tags = kemari_alloc_lazy(d->n_sets * d->n_ways * sizeof(*d->tags));
-    d->slots = kemari_alloc_lazy(d->n_sets * d->n_ways * d->page_size);
+    n_slots = MIN(ram_pages / KEMARI_DELTA_RAM_SHARE,
+                  kemari.staging / d->page_size * KEMARI_DELTA_MAX_STAGINGS);
+    d->n_sets = MAX(n_slots, KEMARI_DELTA_MIN_SLOTS) / WAYS;
+    d->tags = kemari_alloc_lazy(d->n_sets * WAYS * sizeof(*d->tags));
+    d->slots = kemari_alloc_lazy(d->n_sets * WAYS * d->page_size);
     d->zeroes = g_malloc0(d->page_size);
     d->batch_max = BATCH_HEAD +
                    KEMARI_DELTA_BATCH_PAGES * (RECORD_HEAD + d->page_size);
@@ -91,8 +82,8 @@ KemariDelta *kemari_delta_new(uint64_t ram_pages)
 
 void kemari_delta_free(KemariDelta *d)
 {
-    munmap(d->tags, d->n_sets * d->n_ways * sizeof(*d->tags));
-    munmap(d->slots, d->n_sets * d->n_ways * d->page_size);
+    munmap(d->tags, d->n_sets * WAYS * sizeof(*d->tags));
+    munmap(d->slots, d->n_sets * WAYS * d->page_size);
     g_free(d->zeroes);
     g_free(d->batch);
     g_free(d);
@@ -103,15 +94,14 @@ static KemariTag *set_of(KemariDelta *d, uint64_t page_id)
 {
     size_t n = KEMARI_PAGE_NUMBER(page_id) + KEMARI_PAGE_BLOCK(page_id) * 1021;
 
-    return d->tags + n % d->n_sets * d->n_ways;
+    return d->tags + n % d->n_sets * WAYS;
 }
 
 static uint8_t *slot_of(KemariDelta *d, const KemariTag *tag)
 {
     size_t n = tag - d->tags;
 
-    return d->slots +
-           (n % d->n_ways * d->n_sets + n / d->n_ways) * d->page_size;
+    return d->slots + (n % WAYS * d->n_sets + n / WAYS) * d->page_size;
 }
 
 /* Gives the page a slot.  *@hit tells whether that has the delta's base. */
@@ -119,8 +109,8 @@ static KemariTag *use_slot(KemariDelta *d, uint64_t page_id, bool *hit)
 {
     KemariTag *set = set_of(d, page_id), *tag = set;
 
-    *hit = d->n_ways == 1;
-    for (KemariTag *way = set; way < set + d->n_ways && !*hit; way++) {
+    *hit = false;
+    for (KemariTag *way = set; way < set + WAYS && !*hit; way++) {
         *hit = way->used && way->page_id == page_id;
         if (*hit || way->used < tag->used) {
             tag = way;
@@ -239,7 +229,7 @@ const uint8_t *kemari_delta_collect(KemariDelta *d, uint64_t page_id,
 {
     KemariTag *set = set_of(d, page_id);
 
-    for (KemariTag *tag = set; tag < set + d->n_ways; tag++) {
+    for (KemariTag *tag = set; tag < set + WAYS; tag++) {
         if (tag->evict_to == spare) {
             tag->evict_to = NULL;
             return slot_of(d, tag);

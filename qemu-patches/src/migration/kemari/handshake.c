@@ -81,13 +81,7 @@ static bool check_header(KemariWireHeader *header, uint32_t magic, Error **errp)
         error_setg(errp, "the peer does not speak Kemari's protocol");
         return false;
     }
-    if (be32_to_cpu(header->version) < KEMARI_OLDEST_VERSION) {
-        error_setg(errp, "the peer speaks version %" PRIu32 " of the protocol, "
-                   "not %d or newer", be32_to_cpu(header->version),
-                   KEMARI_OLDEST_VERSION);
-        return false;
-    }
-    return true;
+    return kemari_stream_check_version(header, errp);
 }
 
 /*
@@ -171,9 +165,7 @@ static bool check_hello(KemariWireHello *hello, uint32_t oldest_qemu,
 
 static void negotiate(const KemariWireHello *theirs, bool compressed)
 {
-    kemari.version = MIN(KEMARI_VERSION, be32_to_cpu(theirs->header.version));
-    qatomic_set(&kemari.compressed,
-                compressed && kemari.version >= KEMARI_VERSION_ZSTD);
+    qatomic_set(&kemari.compressed, compressed);
     qatomic_set_u64(&kemari.staging,
                     MIN(kemari.staging, be64_to_cpu(theirs->staging)));
 }

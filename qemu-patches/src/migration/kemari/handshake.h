@@ -5,8 +5,7 @@
  *
  * 1. The primary sends HELLO, with its identity, versions and RAM layout.
  * 2. The standby answers READY, or refuses.  Both then use the lower stream
- *    version (kemari.version) and checkpoint buffer size (kemari.staging).
- *    The HELLO may also ask for compression (kemari.compressed).
+ *    version and staging buffer size.  The HELLO may also ask for compression.
  * 3. The primary describes its devices, for the standby to compare (machine.h).
  *
  * The functions block, and fail as those in channel.h do.
@@ -29,7 +28,7 @@ bool kemari_handshake_send_hello(QIOChannel *ioc, Error **errp);
 /**
  * kemari_handshake_recv_hello:
  *
- * Receive and check the HELLO, and set kemari.version and kemari.staging.
+ * Receive and check the HELLO, and negotiate the settings.
  * Reading from @f has no timeout.
  */
 bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp);
@@ -44,7 +43,7 @@ bool kemari_handshake_send_ready(QIOChannel *ioc, Error **errp);
 /**
  * kemari_handshake_recv_ready:
  *
- * Receive and check READY, and set kemari.version and kemari.staging.  A
+ * Receive and check READY, and negotiate the settings.  A
  * refusal is returned as an error.
  */
 bool kemari_handshake_recv_ready(QIOChannel *ioc, Error **errp);

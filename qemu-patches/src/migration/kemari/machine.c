@@ -297,7 +297,7 @@ bool kemari_machine_compare(GHashTable *theirs, Error **errp)
     }
     /*
      * An extra CPU feature is harmless, because the guest does not know about
-     * it.  In post-copy, a source of version 22 describes no CPU properties.
+     * it.  A newer QEMU may also have more CPU properties.
      */
     g_hash_table_iter_init(&iter, ours);
     while (g_hash_table_iter_next(&iter, (void **)&name, (void **)&value)) {

@@ -10,9 +10,7 @@
  * guest rewrites is no longer in doubt, and is replicated as usual.
  *
  * The entry of a lost sector names its origin, the replica that could not read
- * it.  Only the origin passes reads on to its disk, which may recover.  An
- * older QEMU takes such an entry for a mismatch with a third replica, so it
- * keeps and reports it.
+ * it.  Only the origin passes reads on to its disk, which may recover.
  *
  * The primary maintains the table, and sends it to the standby after each
  * change.  Management stores it on both hosts, and loads it at the next boot.

@@ -87,6 +87,12 @@ static int hello_post_load(void *opaque, int version_id)
     }
     machine = kemari_handshake_unpack_machine((char *)hello.machine, hello.size,
                                               &err);
+    /* This stream has no version.  Only 0.1 describes no CPU properties. */
+    if (machine &&
+        !g_hash_table_contains(machine, KEMARI_CPU_PROPERTY "vendor")) {
+        error_report("the source is of Kemari 0.1: " KEMARI_UPGRADE_STEP);
+        return -EINVAL;
+    }
     if (!machine || !kemari_machine_compare(machine, &err) ||
         !kemari_shared_images_compare(images, machine, &err)) {
         error_report_err(err);

@@ -258,8 +258,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                                                           0;
         c->flags |= kemari_primary.resync ? KEMARI_CKPT_UNSYNCED : 0;
         /* A disk that fails must stop a handover, so that waits for all. */
-        if (kemari.version >= KEMARI_VERSION_BACKLOG &&
-            !(c->flags & (KEMARI_CKPT_UNSYNCED | KEMARI_CKPT_FINAL)) &&
+        if (!(c->flags & (KEMARI_CKPT_UNSYNCED | KEMARI_CKPT_FINAL)) &&
             !kemari_backlog_is_empty()) {
             c->flags |= KEMARI_CKPT_BACKLOG;
         }

@@ -386,7 +386,7 @@ static bool check_file(const KemariImage *image, const char *theirs,
     return ret == -EAGAIN;
 }
 
-/* Kemari 0.1.0 describes no copies, so @theirs may be NULL. */
+/* @theirs is NULL if the primary could not read its copy. */
 static bool check_copy(const KemariImage *image, const char *theirs,
                        Error **errp)
 {
@@ -402,8 +402,8 @@ static bool check_copy(const KemariImage *image, const char *theirs,
 }
 
 /*
- * A read-only disk is described both as a shared image, for a standby of
- * Kemari 0.1.0, and as a copy.  The latter suffices.
+ * A read-only disk is described both as a shared image and as a copy.  The
+ * latter suffices, but is missing if the primary could not read the file.
  */
 static bool may_be_copy(const KemariImage *image, const char *key,
                         GHashTable *theirs)

@@ -25,7 +25,6 @@
 #include "spare-log.h"
 #include "state.h"
 #include "trigger.h"
-#include "wire.h"
 
 /* This allows for a change in each MiB of 12 TiB. */
 #define MAX_ANNOUNCEMENT (256 * MiB)
@@ -241,15 +240,13 @@ void kemari_spare_log_pack(KemariCheckpoint *c)
     }
     kemari_change_log_merge(&kemari_spare_log);
 
+    c->flags |= KEMARI_CKPT_SPARE_LOG;
+    kemari_change_log_encode(&kemari_spare_log, new_announcement());
     /* A standby without the log would synchronize the spare in full. */
-    if (kemari.version >= KEMARI_VERSION_CHANGE_LOG) {
-        c->flags |= KEMARI_CKPT_SPARE_LOG;
-        kemari_change_log_encode(&kemari_spare_log, new_announcement());
-        if (announcement.data->len > MAX_ANNOUNCEMENT) {
-            new_announcement();
-        }
-        announcement.has_log = announcement.data->len;
+    if (announcement.data->len > MAX_ANNOUNCEMENT) {
+        new_announcement();
     }
+    announcement.has_log = announcement.data->len;
 }
 
 bool kemari_spare_log_send(QIOChannel *ioc, Error **errp)

@@ -90,9 +90,6 @@ typedef struct KemariVM {
      */
     aligned_uint64_t staging;
 
-    /* The negotiated stream version; the stream thread sets it. */
-    uint32_t version;
-
     /*
      * The open stream, or NULL.  Monitor commands use it to shut the stream
      * down.

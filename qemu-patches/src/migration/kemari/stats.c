@@ -20,7 +20,6 @@
 #include "postcopy.h"
 #include "state.h"
 #include "stats.h"
-#include "wire.h"
 
 /* The bottleneck is that of the present period and the previous one. */
 #define DELAY_PERIOD_US (5 * G_USEC_PER_SEC)
@@ -73,9 +72,7 @@ static void find_bottleneck(KemariInfo *info)
             info->bottleneck = i;
         }
     }
-    /* An older standby does not tell how long its disks have taken. */
     if (kemari.state == KEMARI_STATE_PROTECTED &&
-        kemari.version >= KEMARI_VERSION_BACKLOG &&
         sum_us * 100 > span_us * DELAY_MIN_PERCENT) {
         info->has_bottleneck = info->has_bottleneck_percent = true;
         info->bottleneck_percent = max_us * 100 / sum_us;

@@ -29,6 +29,17 @@
 #include "stream.h"
 #include "wire.h"
 
+bool kemari_stream_check_version(const KemariWireHeader *header, Error **errp)
+{
+    if (be32_to_cpu(header->version) < KEMARI_OLDEST_VERSION) {
+        error_setg(errp, "the peer speaks version %" PRIu32 " of the protocol, "
+                   "not %d or newer: " KEMARI_UPGRADE_STEP,
+                   be32_to_cpu(header->version), KEMARI_OLDEST_VERSION);
+        return false;
+    }
+    return true;
+}
+
 void kemari_stream_send_refusal(QIOChannel *ioc, const char *why)
 {
     KemariWireRefusal refusal = {
@@ -45,7 +56,8 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
                                 size_t size, Error **errp)
 {
     if (!kemari_channel_recv(ioc, (uint8_t *)refusal + size,
-                             sizeof(*refusal) - size, errp)) {
+                             sizeof(*refusal) - size, errp) ||
+        !kemari_stream_check_version(&refusal->header, errp)) {
         return;
     }
     if (refusal->disk_failed) {

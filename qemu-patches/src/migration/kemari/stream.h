@@ -22,6 +22,13 @@
 #include "wire.h"
 
 /**
+ * kemari_stream_check_version:
+ *
+ * Fail, and name the upgrade step, if @header is from a peer that is too old.
+ */
+bool kemari_stream_check_version(const KemariWireHeader *header, Error **errp);
+
+/**
  * kemari_stream_send_refusal:
  *
  * Tell the primary why the standby ends the stream.  Long texts are truncated,

@@ -33,23 +33,14 @@
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
  *
- * Kemari 0.1.0 has version 22.  Version 23 differs only in its oldest version,
+ * Kemari 0.2 has version 26.  Version 27 differs only in its oldest version,
  * which is part of the hello: peers of one version must agree on it.
  */
-#define KEMARI_VERSION 26
-#define KEMARI_OLDEST_VERSION 22
+#define KEMARI_VERSION 27
+#define KEMARI_OLDEST_VERSION 26
 
-/* From this version on, each vCPU of KVM has a section "kvm-extra". */
-#define KEMARI_VERSION_KVM_EXTRA 24
-
-/* These features came with one version. */
-#define KEMARI_VERSION_BACKLOG 25       /* backlog.h */
-#define KEMARI_VERSION_MARK_AHEAD 25    /* mark-ahead.h */
-#define KEMARI_VERSION_TAGGED_CACHE 25  /* delta.c */
-#define KEMARI_VERSION_ZSTD 25          /* compress.h */
-
-/* KEMARI_CKPT_SPARE_LOG and KEMARI_CKPT_EQUAL */
-#define KEMARI_VERSION_CHANGE_LOG 26
+/* This ends the refusal of an older peer, which that release still accepts. */
+#define KEMARI_UPGRADE_STEP "upgrade it to Kemari 0.2 first"
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the

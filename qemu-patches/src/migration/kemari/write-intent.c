@@ -32,7 +32,6 @@
 #include "records.h"
 #include "state.h"
 #include "trigger.h"
-#include "wire.h"
 #include "write-intent.h"
 
 /* This bounds what marks ahead of the writer add to a resync. */
@@ -52,8 +51,7 @@ void kemari_write_intent_begin(KemariDisk *disk)
     disk->clear_after = 0;
     m->regions = disk->regions;
     m->n_regions = disk->n_regions;
-    /* An older standby would take the unused marks for a resync's samples. */
-    m->max_marks = kemari.version >= KEMARI_VERSION_MARK_AHEAD ? AHEAD_MAX : 0;
+    m->max_marks = AHEAD_MAX;
     m->queue = queue_mark;
     m->opaque = disk;
     kemari_mark_ahead_reset(m);

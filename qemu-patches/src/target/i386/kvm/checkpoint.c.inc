@@ -12,8 +12,6 @@
 
 #include "migration/kemari.h"
 #include "migration/kemari/compat.h"
-#include "migration/kemari/state.h"
-#include "migration/kemari/wire.h"
 #include "migration/vmstate.h"
 
 #define MSR_MISC_FEATURES_ENABLES         0x140
@@ -73,9 +71,7 @@ uint32_t *kvm_apic_timer_count(X86CPU *cpu)
 
 static bool kvm_extra_needed(void *opaque)
 {
-    return kemari_postcopy_enabled() ||
-           (migration_in_checkpoint() &&
-            kemari.version >= KEMARI_VERSION_KVM_EXTRA);
+    return kemari_postcopy_enabled() || migration_in_checkpoint();
 }
 
 static bool kvm_extra_msrs_fit(void *opaque, int version_id)
