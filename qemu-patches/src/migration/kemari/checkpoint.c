@@ -14,12 +14,12 @@
 #include "migration/ram.h"
 #include "qapi/error.h"
 #include "qemu/bswap.h"
-#include "qemu/error-report.h"
 #include "qemu/rcu.h"
 #include "qemu/units.h"
 #include "checkpoint.h"
 #include "compat.h"
 #include "delta.h"
+#include "lazy-alloc.h"
 #include "state.h"
 
 /*
@@ -37,18 +37,6 @@ static uint64_t total_pages(bool maximum)
              qemu_target_page_size();
     }
     return n;
-}
-
-void *kemari_alloc_lazy(size_t size)
-{
-    void *p = mmap(NULL, size, PROT_READ | PROT_WRITE,
-                   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-
-    if (p == MAP_FAILED) {
-        error_report("kemari: cannot map %zu bytes of memory", size);
-        abort();
-    }
-    return p;
 }
 
 /* This much of the staging buffer stays resident, to avoid page faults. */

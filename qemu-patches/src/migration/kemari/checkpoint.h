@@ -67,14 +67,6 @@ typedef struct KemariCheckpoint {
 } KemariCheckpoint;
 
 /**
- * kemari_alloc_lazy:
- *
- * Map @size bytes of zeroes, which use memory only when touched.  Aborts on
- * failure.  The caller frees them with munmap().
- */
-void *kemari_alloc_lazy(size_t size);
-
-/**
  * kemari_checkpoint_init:
  *
  * Allocate the buffers of @c, for at most kemari.staging bytes of pages.  The

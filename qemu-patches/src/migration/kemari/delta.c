@@ -28,6 +28,7 @@
 #include "channel.h"
 #include "checkpoint.h"
 #include "delta.h"
+#include "lazy-alloc.h"
 #include "state.h"
 
 /* These values are part of the stream format. */

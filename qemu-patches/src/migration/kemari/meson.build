@@ -34,6 +34,7 @@ system_ss.add(files(
   'journal.c',
   'journal-pack.c',
   'kept-memory.c',
+  'lazy-alloc.c',
   'machine.c',
   'mark-ahead.c',
   'mismatch.c',
