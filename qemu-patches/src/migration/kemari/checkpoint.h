@@ -11,6 +11,9 @@
 #ifndef MIGRATION_KEMARI_CHECKPOINT_H
 #define MIGRATION_KEMARI_CHECKPOINT_H
 
+#include "delta.h"
+#include "wire.h"
+
 /* The flags of a checkpoint */
 enum {
     KEMARI_CKPT_RUNNING = 1,    /* The guest was running. */
@@ -31,13 +34,6 @@ enum {
     /* Without any other flag: */
     KEMARI_CKPT_PART = 128,     /* There are only pages; see parts.h. */
 };
-
-/* A page ID names page @n of the RAM block with index @b. */
-#define KEMARI_PAGE(b, n) ((uint64_t)(b) << 48 | (n))
-#define KEMARI_PAGE_BLOCK(p) ((uint64_t)(p) >> 48)
-#define KEMARI_PAGE_NUMBER(p) ((uint64_t)(p) & (((uint64_t)1 << 48) - 1))
-
-typedef struct KemariDelta KemariDelta;
 
 typedef struct KemariCheckpoint {
     uint64_t seq;               /* 1 for the first checkpoint of a stream */

@@ -26,10 +26,10 @@
 #include "qapi/error.h"
 #include "qemu/bswap.h"
 #include "channel.h"
-#include "checkpoint.h"
 #include "delta.h"
 #include "lazy-alloc.h"
 #include "state.h"
+#include "wire.h"
 
 /* These values are part of the stream format. */
 #define KEMARI_DELTA_MIN_SLOTS 8192

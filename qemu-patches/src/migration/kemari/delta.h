@@ -17,7 +17,8 @@
 #define MIGRATION_KEMARI_DELTA_H
 
 #include "io/channel.h"
-#include "checkpoint.h"
+
+typedef struct KemariDelta KemariDelta;
 
 /**
  * kemari_delta_new:

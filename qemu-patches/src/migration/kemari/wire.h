@@ -61,6 +61,11 @@
  */
 #define KEMARI_MAX_PACKETS (4 * MiB)
 
+/* A page ID names page @n of the RAM block with index @b. */
+#define KEMARI_PAGE(b, n) ((uint64_t)(b) << 48 | (n))
+#define KEMARI_PAGE_BLOCK(p) ((uint64_t)(p) >> 48)
+#define KEMARI_PAGE_NUMBER(p) ((uint64_t)(p) & (((uint64_t)1 << 48) - 1))
+
 enum {
     MAGIC_HELLO = 0x4b4d5248,   /* KMRH */
     MAGIC_READY = 0x4b4d5259,   /* KMRY */
