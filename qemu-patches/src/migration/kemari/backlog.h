@@ -21,14 +21,9 @@
 #define MIGRATION_KEMARI_BACKLOG_H
 
 #include "qemu/units.h"
+#include "wire.h"
 
 #define KEMARI_WINDOW_MAX (32 * MiB)
-
-typedef struct QEMU_PACKED KemariProgress {
-    uint32_t pending;           /* records from the oldest unfinished one on */
-    uint32_t busy_us;           /* time with a backlog since the last report */
-    uint32_t waited_us;         /* delay of this acknowledgement by the disks */
-} KemariProgress;
 
 /**
  * kemari_backlog_reset:

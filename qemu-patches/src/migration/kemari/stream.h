@@ -17,7 +17,6 @@
 
 #include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
-#include "backlog.h"
 #include "checkpoint.h"
 #include "wire.h"
 

@@ -138,4 +138,11 @@ typedef struct QEMU_PACKED {
     uint64_t seq;
 } KemariWireSeq;
 
+/* The standby's report about its disks; see backlog.h. */
+typedef struct QEMU_PACKED KemariProgress {
+    uint32_t pending;           /* records from the oldest unfinished one on */
+    uint32_t busy_us;           /* time with a backlog since the last report */
+    uint32_t waited_us;         /* delay of this acknowledgement by the disks */
+} KemariProgress;
+
 #endif
