@@ -472,7 +472,13 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
     }
     c->seq++;
     kemari_output_begin_epoch();
-    kemari_trigger_clear();
+    /*
+     * A handover that was requested during the capture needs another
+     * checkpoint.
+     */
+    if (!kemari_primary.handover) {
+        kemari_trigger_clear();
+    }
     /* Let the vCPUs dirty a new quota of pages during the transfer. */
     kemari_overload_set_phase(KEMARI_PHASE_SENDING, c);
     kemari_overload_renew_budget();

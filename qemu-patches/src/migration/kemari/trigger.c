@@ -13,7 +13,6 @@
 #include "migration/trace.h"
 #include "qemu/lockable.h"
 #include "group-commit.h"
-#include "primary.h"
 #include "stats.h"
 #include "trigger.h"
 
@@ -81,13 +80,6 @@ KemariReason kemari_trigger_wait(uint32_t ms)
 
 void kemari_trigger_clear(void)
 {
-    /*
-     * A handover that was requested during the capture needs another
-     * checkpoint.
-     */
-    if (!kemari_primary.handover) {
-        WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
-            kemari_trigger.requested = kemari_trigger.urgent = false;
-        }
-    }
+    QEMU_LOCK_GUARD(&kemari_trigger.lock);
+    kemari_trigger.requested = kemari_trigger.urgent = false;
 }
