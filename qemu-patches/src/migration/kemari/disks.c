@@ -21,7 +21,6 @@
 #include "qemu/main-loop.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
-#include "backup-filter.h"
 #include "backup.h"
 #include "channel.h"
 #include "devices.h"
@@ -31,7 +30,6 @@
 #include "extents.h"
 #include "flash.h"
 #include "journal.h"
-#include "machine.h"
 #include "mismatch.h"
 #include "records.h"
 #include "resync-map.h"
@@ -272,26 +270,6 @@ bool kemari_disks_attach(bool standby, Error **errp)
         kemari_extents_attach();
     }
     return kemari_flash_attach(standby, errp);
-}
-
-void kemari_disks_describe(GHashTable *machine)
-{
-    /* The value "own" is part of the stream format. */
-    g_hash_table_insert(machine, g_strdup("disks"), g_strdup("own"));
-    for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        BlockDriverState *bs = kemari_blk_bs(blk);
-        g_autofree char *key = NULL;
-
-        if (!kemari_blk_can_hold_writes(blk) || !bs) {
-            continue;
-        }
-        key = object_get_canonical_path(OBJECT(blk_get_attached_dev(blk)));
-        g_hash_table_insert(machine, g_strconcat(KEMARI_DISK_SIZE, key, NULL),
-            g_strdup_printf("%" PRId64 "%s%s",
-                            bs->total_sectors << BDRV_SECTOR_BITS,
-                            blk_supports_write_perm(blk) ? "" : ", read-only",
-                            bs->open_flags & BDRV_O_UNMAP ? ", discard" : ""));
-    }
 }
 
 bool kemari_disks_handshake(QIOChannel *ioc, Error **errp)

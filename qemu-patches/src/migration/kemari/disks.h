@@ -145,14 +145,6 @@ bool kemari_disk_activate(BlockBackend *blk, Error **errp);
 bool kemari_disks_attach(bool standby, Error **errp);
 
 /**
- * kemari_disks_describe:
- *
- * Add the disks' sizes and modes to the description @machine.  Paths and
- * formats may differ between the sides.  Called with the BQL held.
- */
-void kemari_disks_describe(GHashTable *machine);
-
-/**
  * kemari_disks_handshake:
  *
  * Exchange the replicas' data IDs and names with the peer.  Called in the

@@ -10,16 +10,18 @@
  */
 
 #include "qemu/osdep.h"
+#include "block/block_int.h"
 #include "hw/core/cpu.h"
 #include "hw/qdev-properties-system.h"
 #include "hw/qdev-properties.h"
 #include "qapi/error.h"
 #include "qemu/cutils.h"
 #include "qemu/main-loop.h"
+#include "system/block-backend.h"
 #include "system/kvm.h"
-#include "disks.h"
+#include "backup-filter.h"
+#include "devices.h"
 #include "machine.h"
-#include "shared-images.h"
 #include "state.h"
 
 /* KVM treats TSC frequencies as equal if NTP can correct their difference. */
@@ -171,6 +173,27 @@ static int add_device(Object *obj, void *machine)
     return 0;
 }
 
+/* Paths and formats of replicated disks may differ between the sides. */
+static void add_disks(GHashTable *machine)
+{
+    /* The value "own" is part of the stream format. */
+    g_hash_table_insert(machine, g_strdup("disks"), g_strdup("own"));
+    for (BlockBackend *blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        BlockDriverState *bs = kemari_blk_bs(blk);
+        g_autofree char *key = NULL;
+
+        if (!kemari_blk_can_hold_writes(blk) || !bs) {
+            continue;
+        }
+        key = object_get_canonical_path(OBJECT(blk_get_attached_dev(blk)));
+        g_hash_table_insert(machine, g_strconcat(KEMARI_DISK_SIZE, key, NULL),
+            g_strdup_printf("%" PRId64 "%s%s",
+                            bs->total_sectors << BDRV_SECTOR_BITS,
+                            blk_supports_write_perm(blk) ? "" : ", read-only",
+                            bs->open_flags & BDRV_O_UNMAP ? ", discard" : ""));
+    }
+}
+
 GHashTable *kemari_machine_describe(void)
 {
     GHashTable *machine = g_hash_table_new_full(g_str_hash, g_str_equal,
@@ -182,7 +205,7 @@ GHashTable *kemari_machine_describe(void)
         add_cpu_properties(machine, OBJECT(first_cpu));
     }
     if (kemari.replicated_disks) {
-        kemari_disks_describe(machine);
+        add_disks(machine);
     }
     return machine;
 }

@@ -12,10 +12,11 @@
 #ifndef MIGRATION_KEMARI_MACHINE_H
 #define MIGRATION_KEMARI_MACHINE_H
 
-/* The prefixes of the keys for the CPU and for replicated disks */
+/* The prefixes of the keys for the CPU, replicated disks and other images */
 #define KEMARI_FEATURE "cpu feature "
 #define KEMARI_CPU_PROPERTY "cpu property "
 #define KEMARI_DISK_SIZE "size of disk "
+#define KEMARI_IMAGE "image of "
 
 /**
  * kemari_machine_describe:

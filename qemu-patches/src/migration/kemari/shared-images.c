@@ -34,6 +34,7 @@
 #include "system/runstate.h"
 #include "system/system.h"
 #include "devices.h"
+#include "machine.h"
 #include "shared-images.h"
 #include "state.h"
 

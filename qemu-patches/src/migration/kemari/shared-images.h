@@ -12,9 +12,6 @@
 #ifndef MIGRATION_KEMARI_SHARED_IMAGES_H
 #define MIGRATION_KEMARI_SHARED_IMAGES_H
 
-/* The prefix of the keys that name images in the machine description */
-#define KEMARI_IMAGE "image of "
-
 /**
  * kemari_blk_name:
  *
