@@ -54,6 +54,7 @@ system_ss.add(files(
   'records.c',
   'replay.c',
   'replay-compare.c',
+  'restrictions.c',
   'resync.c',
   'resync-map.c',
   'resync-plan.c',

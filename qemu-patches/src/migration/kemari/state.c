@@ -1,16 +1,13 @@
 /*
  * Kemari: the role and state of this QEMU
  *
- * qapi/kemari.json describes the states.  Other parts of QEMU query them
- * through include/migration/misc.h, to reject commands that would break the
- * pair.
+ * qapi/kemari.json describes the states.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
 #include "migration/kemari.h"
-#include "migration/misc.h"
 #include "migration/trace.h"
 #include "qapi/error.h"
 #include "qapi/qapi-events-kemari.h"
@@ -23,17 +20,6 @@
 #include "state.h"
 
 KemariVM kemari;
-
-/*
- * Returns true if a change of this machine would make it differ from its peer.
- */
-static bool must_match_peer(void)
-{
-    return kemari_postcopy_enabled() ||
-           (kemari.state != KEMARI_STATE_NONE &&
-            (kemari.role != KEMARI_ROLE_PRIMARY ||
-             kemari.state != KEMARI_STATE_PREPARING));
-}
 
 void kemari_set_state(KemariRole role, KemariState state, const char *reason,
                       ...)
@@ -82,35 +68,6 @@ void kemari_close_stream(void)
         object_unref(OBJECT(kemari.ioc));
         kemari.ioc = NULL;
     }
-}
-
-bool migration_check_not_standby(const char *what, Error **errp)
-{
-    if (kemari.role == KEMARI_ROLE_STANDBY) {
-        error_setg(errp, "%s is not possible: this is the standby of a VM that "
-                   "is protected (x-kemari)", what);
-        return false;
-    }
-    if (kemari_postcopy_source_is_frozen()) {
-        error_setg(errp, "%s is not possible: the guest has migrated", what);
-        return false;
-    }
-    return true;
-}
-
-bool migration_check_unprotected(Error **errp)
-{
-    if (must_match_peer()) {
-        error_setg(errp, "the VM is protected (x-kemari)");
-        return false;
-    }
-    return true;
-}
-
-bool migration_is_stopped_primary(void)
-{
-    return kemari.role == KEMARI_ROLE_PRIMARY &&
-           kemari.state == KEMARI_STATE_PROTECTED && !runstate_is_running();
 }
 
 bool kemari_check_command(const char *instance, uint64_t generation,
