@@ -26,6 +26,7 @@
 #include "backup-filter.h"
 #include "blockers.h"
 #include "shared-images.h"
+#include "state.h"
 
 /* Protected by BQL.  The list holds a reference to each node. */
 static GSList *blocked;
@@ -76,6 +77,13 @@ void kemari_blockers_remove(void)
         blocked = g_slist_delete_link(blocked, blocked);
         bdrv_op_unblock_all(bs, reason);
         bdrv_unref(bs);
+    }
+}
+
+static void state_changed(Notifier *notifier, void *data)
+{
+    if (kemari.state == KEMARI_STATE_NONE) {
+        kemari_blockers_remove();
     }
 }
 
@@ -165,6 +173,8 @@ static void add_hotplug_property(Notifier *notifier, void *data)
 static void __attribute__((constructor)) kemari_blockers_init(void)
 {
     static Notifier machine_done = { .notify = add_hotplug_property };
+    static Notifier state = { .notify = state_changed };
 
     qemu_add_machine_init_done_notifier(&machine_done);
+    kemari_add_state_notifier(&state);
 }

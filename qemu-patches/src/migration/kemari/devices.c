@@ -30,6 +30,7 @@
 #include "compat.h"
 #include "backup-filter.h"
 #include "devices.h"
+#include "state.h"
 
 /* More vCPUs have not been tested. */
 #define KEMARI_MAX_CPUS 64
@@ -441,6 +442,20 @@ void kemari_devices_set_write_through(bool on)
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         blk_set_write_through(blk, on && kemari_blk_needs_write_through(blk));
     }
+}
+
+static void state_changed(Notifier *notifier, void *data)
+{
+    if (kemari.state == KEMARI_STATE_NONE) {
+        kemari_devices_set_write_through(false);
+    }
+}
+
+static void __attribute__((constructor)) kemari_devices_init(void)
+{
+    static Notifier state = { .notify = state_changed };
+
+    kemari_add_state_notifier(&state);
 }
 
 bool kemari_blk_needs_write_through(BlockBackend *blk)

@@ -18,7 +18,7 @@
  * kemari_devices_set_write_through:
  *
  * Enable or disable a flush after each write to the disks that need it.  This
- * overrides the guest's write cache setting.
+ * overrides the guest's write cache setting.  The state "none" disables it.
  */
 void kemari_devices_set_write_through(bool on);
 

@@ -472,7 +472,8 @@ static void alarm_bh(void *opaque)
     timer_mod_ns(overload.timer, 0);
 }
 
-void kemari_overload_state_changed(void)
+/* Starts or stops the throttling. */
+static void state_changed(Notifier *notifier, void *data)
 {
     bool on = kemari.role == KEMARI_ROLE_PRIMARY &&
               kemari.postcopy == KEMARI_POSTCOPY_NONE &&
@@ -503,6 +504,13 @@ void kemari_overload_state_changed(void)
         set_overloaded(false);
     }
     overload.on = on;
+}
+
+static void __attribute__((constructor)) kemari_overload_init(void)
+{
+    static Notifier state = { .notify = state_changed };
+
+    kemari_add_state_notifier(&state);
 }
 
 void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c)

@@ -31,13 +31,6 @@ typedef enum KemariPhase {
 } KemariPhase;
 
 /**
- * kemari_overload_state_changed:
- *
- * Start or stop throttling to match kemari.state.  Called with the BQL held.
- */
-void kemari_overload_state_changed(void);
-
-/**
  * kemari_overload_set_phase:
  *
  * Note that the stream thread enters @phase.  For capturing and sending, @c

@@ -64,7 +64,8 @@ bool kemari_poweroff_guest_has_run(void)
     return poweroff.guest_ran;
 }
 
-void kemari_poweroff_end(void)
+/* Lets a deferred shutdown proceed, if there is one. */
+static void end_deferral(void)
 {
     if (!poweroff.deferred) {
         return;
@@ -143,7 +144,7 @@ static void poll_commit(void *opaque)
     if (poweroff.in_sync) {
         qapi_event_send_kemari_disks_in_sync();
     }
-    kemari_poweroff_end();
+    end_deferral();
 }
 
 /* Returns true if a standby has a complete replica. */
@@ -177,6 +178,11 @@ bool migration_defer_shutdown(void)
     return true;
 }
 
+static void state_changed(Notifier *notifier, void *data)
+{
+    end_deferral();
+}
+
 static void run_state_changed(void *opaque, bool running, RunState state)
 {
     poweroff.guest_ran |= running;
@@ -192,6 +198,9 @@ static void run_state_changed(void *opaque, bool running, RunState state)
 
 static void __attribute__((constructor)) kemari_poweroff_init(void)
 {
+    static Notifier state = { .notify = state_changed };
+
+    kemari_add_state_notifier(&state);
     qemu_add_vm_change_state_handler(run_state_changed, NULL);
 }
 

@@ -35,11 +35,4 @@ bool kemari_poweroff_has_started(void);
  */
 bool kemari_poweroff_guest_has_run(void);
 
-/**
- * kemari_poweroff_end:
- *
- * Let a deferred shutdown proceed, if there is one.
- */
-void kemari_poweroff_end(void);
-
 #endif

@@ -181,11 +181,9 @@ static void expire(void *opaque)
     kemari_ram_log_forget();
 }
 
-void kemari_ram_log_state_changed(void)
+/* The log expires while there is no pair. */
+static void state_changed(Notifier *notifier, void *data)
 {
-    if (!ram_log.rb) {
-        return;
-    }
     if (kemari.state == KEMARI_STATE_NONE) {
         timer_mod(ram_log.expiry,
                   qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + ram_log.keep_ms);
@@ -197,6 +195,7 @@ void kemari_ram_log_state_changed(void)
 void kemari_ram_log_init(RAMBlock *rb, uint32_t keep_ms)
 {
     static NotifierWithReturn notifier = { .notify = precopy_synced };
+    static Notifier state = { .notify = state_changed };
 
     ram_log.rb = rb;
     ram_log.n_pages = rb->used_length / qemu_target_page_size();
@@ -205,4 +204,5 @@ void kemari_ram_log_init(RAMBlock *rb, uint32_t keep_ms)
     ram_log.recent = bitmap_new(ram_log.n_pages);
     ram_log.older = bitmap_new(ram_log.n_pages);
     precopy_add_notifier(&notifier);
+    kemari_add_state_notifier(&state);
 }

@@ -43,13 +43,6 @@ void kemari_ram_log_synced(void);
 void kemari_ram_log_acknowledged(uint64_t seq, unsigned in_flight);
 
 /**
- * kemari_ram_log_state_changed:
- *
- * Let the log expire while there is no pair.
- */
-void kemari_ram_log_state_changed(void);
-
-/**
  * kemari_ram_log_forget:
  *
  * Stop the log, because it has expired, is incomplete or costs too much.

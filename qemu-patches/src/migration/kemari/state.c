@@ -7,19 +7,21 @@
  */
 
 #include "qemu/osdep.h"
-#include "migration/kemari.h"
 #include "migration/trace.h"
 #include "qapi/error.h"
 #include "qapi/qapi-events-kemari.h"
 #include "qemu/main-loop.h"
 #include "system/runstate.h"
-#include "devices.h"
-#include "overload.h"
-#include "poweroff.h"
-#include "ram-log.h"
 #include "state.h"
 
 KemariVM kemari;
+
+static NotifierList notifiers = NOTIFIER_LIST_INITIALIZER(notifiers);
+
+void kemari_add_state_notifier(Notifier *notifier)
+{
+    notifier_list_add(&notifiers, notifier);
+}
 
 void kemari_set_state(KemariRole role, KemariState state, const char *reason,
                       ...)
@@ -39,14 +41,7 @@ void kemari_set_state(KemariRole role, KemariState state, const char *reason,
                        KemariState_str(state), kemari.reason);
     kemari.role = role;
     kemari.state = state;
-    if (state == KEMARI_STATE_NONE) {
-        kemari_blockers_remove();
-        kemari_devices_set_write_through(false);
-    }
-    kemari_overload_state_changed();
-    kemari_ram_log_state_changed();
-    /* Any state change lets a deferred guest shutdown proceed. */
-    kemari_poweroff_end();
+    notifier_list_notify(&notifiers, NULL);
     qapi_event_send_kemari_state(role, state, instance, kemari.generation,
                                  kemari.reason, qatomic_read(&kemari.cause),
                                  stat64_get(&kemari.checkpoint),

@@ -13,6 +13,7 @@
 
 #include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
+#include "qemu/notify.h"
 #include "qemu/stats64.h"
 #include "qemu/units.h"
 #include "qemu/uuid.h"
@@ -122,11 +123,18 @@ typedef struct KemariVM {
 extern KemariVM kemari;
 
 /**
+ * kemari_add_state_notifier:
+ *
+ * Call @notifier in each kemari_set_state(), after the change and before the
+ * event.  Notifiers must not depend on each other, or change the state.
+ */
+void kemari_add_state_notifier(Notifier *notifier);
+
+/**
  * kemari_set_state:
  *
  * Enter @role and @state, and emit KEMARI_STATE with the formatted
- * explanation.  KEMARI_STATE_NONE also lifts the restrictions on the disks.
- * Called with the BQL held.
+ * explanation.  Called with the BQL held.
  */
 void kemari_set_state(KemariRole role, KemariState state, const char *reason,
                       ...) G_GNUC_PRINTF(3, 4);
