@@ -32,7 +32,6 @@
 #include "system/runstate.h"
 #include "bitmap-file.h"
 #include "image-flag.h"
-#include "poweroff.h"
 #include "state.h"
 #include "write-intent.h"
 
@@ -425,7 +424,7 @@ void kemari_bitmap_file_set_disks(void)
         kemari_bitmap.doubt = KEMARI_DOUBT_UNSUPPORTED;
     } else if (!f) {
         kemari_bitmap_file_invalidate(KEMARI_DOUBT_DISKS_CHANGED);
-    } else if (kemari_poweroff_guest_has_run()) {
+    } else if (kemari.guest_ran) {
         /* An ordinary incoming migration has let the guest write unmarked. */
         kemari_bitmap.doubt = KEMARI_DOUBT_STALE;
     } else if (be32_to_cpu(f->n_disks) != kemari_bitmap.n ||
@@ -502,7 +501,7 @@ void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
         close(fd);
         return;
     }
-    if (kemari_poweroff_guest_has_run() || kemari.prepared ||
+    if (kemari.guest_ran || kemari.prepared ||
         kemari_bitmap.open) {
         error_setg(errp, "the bitmap file can be opened only once, before the "
                    "guest first runs, and before x-kemari-prepare");

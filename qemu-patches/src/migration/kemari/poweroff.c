@@ -46,7 +46,6 @@ static struct {
     bool flushed;               /* A flush of each disk has been journaled. */
     uint64_t writes;            /* number of writes before those flushes */
     bool in_sync;               /* KEMARI_DISKS_IN_SYNC was sent. */
-    bool guest_ran;
 } poweroff;
 
 bool kemari_poweroff_is_deferred(void)
@@ -57,11 +56,6 @@ bool kemari_poweroff_is_deferred(void)
 bool kemari_poweroff_has_started(void)
 {
     return poweroff.deferred || poweroff.in_sync;
-}
-
-bool kemari_poweroff_guest_has_run(void)
-{
-    return poweroff.guest_ran;
 }
 
 /* Lets a deferred shutdown proceed, if there is one. */
@@ -185,7 +179,6 @@ static void state_changed(Notifier *notifier, void *data)
 
 static void run_state_changed(void *opaque, bool running, RunState state)
 {
-    poweroff.guest_ran |= running;
     /*
      * A reboot by libvirt resumes a guest that has powered off.  Stop it again,
      * because the replicas were already reported as equal.
@@ -212,7 +205,7 @@ void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
         error_setg(errp, "data-id '%s' is not a UUID", data_id);
         return;
     }
-    if (poweroff.guest_ran || kemari.prepared ||
+    if (kemari.guest_ran || kemari.prepared ||
         !runstate_check(RUN_STATE_PRELAUNCH)) {
         error_setg(errp, "a replica can be assumed to be in sync only before "
                    "the guest first runs, and before x-kemari-prepare");

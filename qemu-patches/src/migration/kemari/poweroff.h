@@ -28,11 +28,4 @@ bool kemari_poweroff_is_deferred(void);
  */
 bool kemari_poweroff_has_started(void);
 
-/**
- * kemari_poweroff_guest_has_run:
- *
- * Returns true if the guest has ever run in this QEMU.
- */
-bool kemari_poweroff_guest_has_run(void);
-
 #endif

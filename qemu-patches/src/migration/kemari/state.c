@@ -93,3 +93,13 @@ bool kemari_check_command(const char *instance, uint64_t generation,
     }
     return true;
 }
+
+static void run_state_changed(void *opaque, bool running, RunState state)
+{
+    kemari.guest_ran |= running;
+}
+
+static void __attribute__((constructor)) kemari_state_init(void)
+{
+    qemu_add_vm_change_state_handler(run_state_changed, NULL);
+}

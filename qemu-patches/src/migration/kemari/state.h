@@ -56,6 +56,7 @@ typedef struct KemariVM {
     KemariRole role;
     KemariState state;
     bool prepared;              /* x-kemari-prepare has succeeded. */
+    bool guest_ran;             /* The guest has run in this QEMU. */
     bool is_spare;              /* x-kemari-spare has followed it. */
     uint64_t generation;        /* generation of the last accepted command */
     char *reason;               /* explanation of the last state change */
