@@ -94,7 +94,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
     if (c->flags & KEMARI_CKPT_FINAL) {
         reason = KEMARI_REASON_HANDOVER;
     }
-    kemari_stats_add_checkpoint(c);
+    kemari_stats_add_checkpoint(c->seq, c->n_pages);
     kemari.reasons[reason]++;
     kemari.large += c->large;
     kemari_stats_add_sample(&kemari.ack, ack_us);
@@ -243,6 +243,21 @@ static void update_timeout(QIOChannel *ioc)
     }
 }
 
+/*
+ * Divides the time since @began_us among the causes of delay.  The standby has
+ * waited @disk_us for its disks.  Called while this thread has the channel.
+ */
+static void count_transfer(int64_t began_us, int64_t disk_us)
+{
+    int64_t us = g_get_monotonic_time() - began_us;
+    int64_t blocked_us = MIN(kemari_channel_take_blocked_us(), us);
+
+    disk_us = MIN(disk_us, blocked_us);
+    kemari_stats_add_delay(KEMARI_BOTTLENECK_DISK, disk_us);
+    kemari_stats_add_delay(KEMARI_BOTTLENECK_LINK, blocked_us - disk_us);
+    kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, us - blocked_us);
+}
+
 /* Sends @c and its attachments, and adds it to the checkpoints in flight. */
 static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                             uint64_t epoch, KemariReason reason, Error **errp)
@@ -278,7 +293,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
          (!(c->flags & KEMARI_CKPT_BACKLOG) ||
           kemari_stream_send_limit(ioc, kemari_backlog_limit(), errp));
     ok = kemari_channel_uncork(ioc, ok, errp);
-    kemari_stats_add_transfer(sent_us, 0);
+    count_transfer(sent_us, 0);
     kemari_heartbeat_unlock_channel();
     /*
      * The acknowledgement may have to wait for the standby's disks.  During a
@@ -361,7 +376,7 @@ static bool wait_for_ack(MigrationState *s, QIOChannel *ioc, Error **errp)
                                           errp)) &&
          (!(oldest.c.flags & KEMARI_CKPT_SCAN) ||
           kemari_disk_verify_recv(ioc, errp));
-    kemari_stats_add_transfer(began_us, oldest.progress.waited_us);
+    count_transfer(began_us, oldest.progress.waited_us);
     kemari_heartbeat_unlock_channel();
     if (!ok) {
         return false;
@@ -391,11 +406,11 @@ static bool send_part(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
     kemari_heartbeat_lock_channel();
     ok = ok && kemari_stream_send_checkpoint(ioc, c, errp) &&
          kemari_stream_recv_ack(ioc, 0, errp);
-    kemari_stats_add_transfer(began_us, 0);
+    count_transfer(began_us, 0);
     kemari_heartbeat_unlock_channel();
     c->seq--;
     if (ok) {
-        kemari_stats_add_pages(c);
+        kemari_stats_add_pages(c->n_pages);
     }
     kemari_checkpoint_trim(c);
     return ok;

@@ -124,7 +124,7 @@ static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     WITH_QEMU_LOCK_GUARD(&kemari_standby.lock) {
         committed = !kemari_standby.acks_disabled;
         if (committed) {
-            kemari_stats_add_checkpoint(c);
+            kemari_stats_add_checkpoint(c->seq, c->n_pages);
             if (joins) {
                 kemari_set_state(KEMARI_ROLE_STANDBY,
                                  KEMARI_STATE_SYNCHRONIZED,
@@ -396,7 +396,7 @@ static bool process_part(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
         kemari_flash_note_pages(c);
     }
     kemari_spare_log_apply(c);
-    kemari_stats_add_pages(c);
+    kemari_stats_add_pages(c->n_pages);
     kemari_checkpoint_trim(c);
     return kemari_stream_send_ack(ioc, 0, errp);
 }

@@ -15,7 +15,6 @@
 #include "qemu/timer.h"
 #include "system/block-backend.h"
 #include "channel.h"
-#include "checkpoint.h"
 #include "disks.h"
 #include "postcopy.h"
 #include "state.h"
@@ -44,17 +43,6 @@ void kemari_stats_add_delay(KemariBottleneck cause, int64_t us)
         }
     }
     stat64_add(&delays[0].us[cause], us);
-}
-
-void kemari_stats_add_transfer(int64_t began_us, int64_t disk_us)
-{
-    int64_t us = g_get_monotonic_time() - began_us;
-    int64_t blocked_us = MIN(kemari_channel_take_blocked_us(), us);
-
-    disk_us = MIN(disk_us, blocked_us);
-    kemari_stats_add_delay(KEMARI_BOTTLENECK_DISK, disk_us);
-    kemari_stats_add_delay(KEMARI_BOTTLENECK_LINK, blocked_us - disk_us);
-    kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, us - blocked_us);
 }
 
 static void find_bottleneck(KemariInfo *info)
@@ -118,17 +106,17 @@ void kemari_stats_add_sample(KemariSamples *samples, int64_t us)
     stat64_add(&samples->n, 1);
 }
 
-void kemari_stats_add_pages(const KemariCheckpoint *c)
+void kemari_stats_add_pages(uint32_t n_pages)
 {
-    stat64_add(&kemari.pages, c->n_pages);
-    stat64_max(&kemari.largest, c->n_pages * (uint64_t)qemu_target_page_size());
+    stat64_add(&kemari.pages, n_pages);
+    stat64_max(&kemari.largest, n_pages * (uint64_t)qemu_target_page_size());
 }
 
-void kemari_stats_add_checkpoint(const KemariCheckpoint *c)
+void kemari_stats_add_checkpoint(uint64_t seq, uint32_t n_pages)
 {
-    stat64_set(&kemari.checkpoint, c->seq);
+    stat64_set(&kemari.checkpoint, seq);
     stat64_add(&kemari.checkpoints, 1);
-    kemari_stats_add_pages(c);
+    kemari_stats_add_pages(n_pages);
     stat64_set(&kemari.committed_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
 }
 

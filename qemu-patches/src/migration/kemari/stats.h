@@ -9,7 +9,6 @@
 
 #include "qapi/qapi-types-kemari-common.h"
 #include "qemu/stats64.h"
-#include "checkpoint.h"
 
 /* Percentiles cover this many recent samples, as KemariTimes documents. */
 #define KEMARI_SAMPLES 1024
@@ -47,16 +46,16 @@ void kemari_stats_add_sample(KemariSamples *samples, int64_t us);
 /**
  * kemari_stats_add_pages:
  *
- * Count the pages of @c, which is a checkpoint or a part.
+ * Count the pages of a checkpoint or a part.
  */
-void kemari_stats_add_pages(const KemariCheckpoint *c);
+void kemari_stats_add_pages(uint32_t n_pages);
 
 /**
  * kemari_stats_add_checkpoint:
  *
- * Count @c as committed.  Called in the stream thread.
+ * Count checkpoint @seq as committed.  Called in the stream thread.
  */
-void kemari_stats_add_checkpoint(const KemariCheckpoint *c);
+void kemari_stats_add_checkpoint(uint64_t seq, uint32_t n_pages);
 
 /**
  * kemari_stats_reset_delays:
@@ -71,14 +70,6 @@ void kemari_stats_reset_delays(void);
  * Note that @cause has delayed a checkpoint.  Called in the stream thread.
  */
 void kemari_stats_add_delay(KemariBottleneck cause, int64_t us);
-
-/**
- * kemari_stats_add_transfer:
- *
- * Divide the time since @began_us among the causes.  The standby has waited
- * @disk_us for its disks.  Called while this thread has the channel.
- */
-void kemari_stats_add_transfer(int64_t began_us, int64_t disk_us);
 
 /**
  * kemari_stats_query:
