@@ -227,15 +227,6 @@ void qmp_x_kemari_prepare(
                      KEMARI_STATE_PREPARING, "prepared, peer %s", peer);
 }
 
-KemariInfo *qmp_query_kemari(Error **errp)
-{
-    KemariInfo *info = kemari_stats_query();
-
-    info->spare = kemari_feed_query();
-    kemari_spare_query(info->spare);
-    return info;
-}
-
 void qmp_x_kemari_expedite(Error **errp)
 {
     qatomic_set(&kemari.expedited, true);

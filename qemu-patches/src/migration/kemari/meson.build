@@ -47,6 +47,7 @@ system_ss.add(files(
   'poweroff.c',
   'primary.c',
   'primary-thread.c',
+  'query.c',
   'ram-compare.c',
   'ram-digest.c',
   'ram-log.c',

@@ -1,5 +1,5 @@
 /*
- * Kemari: statistics, and the query-kemari command
+ * Kemari: statistics for query-kemari
  *
  * The counters are in the global @kemari (state.h).  KemariInfo in the QAPI
  * schema documents what each one measures.
@@ -9,14 +9,9 @@
 
 #include "qemu/osdep.h"
 #include "exec/target_page.h"
-#include "net/filter-kemari.h"
 #include "qapi/util.h"
 #include "qemu/host-utils.h"
 #include "qemu/timer.h"
-#include "system/block-backend.h"
-#include "channel.h"
-#include "disks.h"
-#include "postcopy.h"
 #include "state.h"
 #include "stats.h"
 
@@ -45,7 +40,7 @@ void kemari_stats_add_delay(KemariBottleneck cause, int64_t us)
     stat64_add(&delays[0].us[cause], us);
 }
 
-static void find_bottleneck(KemariInfo *info)
+void kemari_stats_find_bottleneck(KemariInfo *info)
 {
     uint64_t span_us = g_get_monotonic_time() - stat64_get(&delays[1].since_us);
     uint64_t sum_us = 0, max_us = 0;
@@ -60,8 +55,7 @@ static void find_bottleneck(KemariInfo *info)
             info->bottleneck = i;
         }
     }
-    if (kemari.state == KEMARI_STATE_PROTECTED &&
-        sum_us * 100 > span_us * DELAY_MIN_PERCENT) {
+    if (sum_us * 100 > span_us * DELAY_MIN_PERCENT) {
         info->has_bottleneck = info->has_bottleneck_percent = true;
         info->bottleneck_percent = max_us * 100 / sum_us;
     }
@@ -157,25 +151,10 @@ static KemariTimes *summarize_samples(const KemariSamples *samples)
     return times;
 }
 
-KemariInfo *kemari_stats_query(void)
+void kemari_stats_query(KemariInfo *info)
 {
-    KemariInfo *info = g_new0(KemariInfo, 1);
     int64_t committed_ms = stat64_get(&kemari.committed_ms);
-    BlockBackend *blk;
 
-    kemari_postcopy_target_update();
-    info->postcopy = kemari.postcopy;
-    info->role = kemari.role;
-    info->state = kemari.state;
-    info->generation = kemari.generation;
-    info->sync_channels = MAX(kemari.sync_channels, 1);
-    /* x-kemari-prepare assigns the UUIDs of this QEMU and of its peer. */
-    if (kemari.prepared) {
-        info->instance = qemu_uuid_unparse_strdup(&kemari.instance);
-        info->peer = qemu_uuid_unparse_strdup(&kemari.peer);
-    }
-    info->reason = g_strdup(kemari.reason ?: "");
-    info->cause = qatomic_read(&kemari.cause);
     info->checkpoint = stat64_get(&kemari.checkpoint);
     info->checkpoints = stat64_get(&kemari.checkpoints);
     for (int i = KEMARI_REASON__MAX - 1; i >= 0; i--) {
@@ -193,28 +172,11 @@ KemariInfo *kemari_stats_query(void)
     info->trial_us = summarize_samples(&kemari.trial);
     info->pages = stat64_get(&kemari.pages);
     info->bytes = stat64_get(&kemari.bytes);
-    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        info->held_requests += blk_output_commit_held(blk);
-    }
-    info->throttle = kemari.throttle;
-    info->overload = g_new0(KemariOverload, 1);
-    info->overload->policy = kemari.overload;
-    info->overload->active = kemari.overloaded;
-    info->overload->staging = qatomic_read_u64(&kemari.staging);
     info->overload->largest = stat64_get(&kemari.largest);
     info->overload->pauses = stat64_get(&kemari.pauses.n);
     info->overload->pause_us = summarize_samples(&kemari.pauses);
-    info->held_packets = filter_kemari_held();
-    info->dropped_packets = filter_kemari_dropped();
     info->peer_busy_ms = qatomic_read(&kemari.peer_busy_ms);
-    info->silent_ms = kemari.ioc ? kemari_channel_silent_ms(kemari.ioc) : 0;
-    info->has_silent_ms = info->silent_ms;
-    info->compressed = qatomic_read(&kemari.compressed);
-    find_bottleneck(info);
-    info->has_disks = kemari.replicated_disks;
-    info->disks = kemari_disks_query();
     if (committed_ms) {
         info->lag_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) - committed_ms;
     }
-    return info;
 }

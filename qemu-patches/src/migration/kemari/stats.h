@@ -72,10 +72,18 @@ void kemari_stats_reset_delays(void);
 void kemari_stats_add_delay(KemariBottleneck cause, int64_t us);
 
 /**
+ * kemari_stats_find_bottleneck:
+ *
+ * Set the bottleneck in @info, if the recent delays are significant.
+ */
+void kemari_stats_find_bottleneck(KemariInfo *info);
+
+/**
  * kemari_stats_query:
  *
- * Returns a new status without its member @spare.  Called with the BQL held.
+ * Set the counters and the durations in @info, and in @info->overload.  Called
+ * with the BQL held.
  */
-KemariInfo *kemari_stats_query(void);
+void kemari_stats_query(KemariInfo *info);
 
 #endif

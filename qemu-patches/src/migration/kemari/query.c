@@ -1,0 +1,61 @@
+/*
+ * Kemari: the command query-kemari
+ *
+ * KemariInfo in the QAPI schema documents the members.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "net/filter-kemari.h"
+#include "qapi/qapi-commands-kemari.h"
+#include "system/block-backend.h"
+#include "channel.h"
+#include "disks.h"
+#include "feed.h"
+#include "postcopy.h"
+#include "spare.h"
+#include "state.h"
+#include "stats.h"
+
+KemariInfo *qmp_query_kemari(Error **errp)
+{
+    KemariInfo *info = g_new0(KemariInfo, 1);
+    BlockBackend *blk;
+
+    kemari_postcopy_target_update();
+    info->postcopy = kemari.postcopy;
+    info->role = kemari.role;
+    info->state = kemari.state;
+    info->generation = kemari.generation;
+    info->sync_channels = MAX(kemari.sync_channels, 1);
+    /* x-kemari-prepare assigns the UUIDs of this QEMU and of its peer. */
+    if (kemari.prepared) {
+        info->instance = qemu_uuid_unparse_strdup(&kemari.instance);
+        info->peer = qemu_uuid_unparse_strdup(&kemari.peer);
+    }
+    info->reason = g_strdup(kemari.reason ?: "");
+    info->cause = qatomic_read(&kemari.cause);
+    for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
+        info->held_requests += blk_output_commit_held(blk);
+    }
+    info->throttle = kemari.throttle;
+    info->overload = g_new0(KemariOverload, 1);
+    info->overload->policy = kemari.overload;
+    info->overload->active = kemari.overloaded;
+    info->overload->staging = qatomic_read_u64(&kemari.staging);
+    kemari_stats_query(info);
+    if (kemari.state == KEMARI_STATE_PROTECTED) {
+        kemari_stats_find_bottleneck(info);
+    }
+    info->held_packets = filter_kemari_held();
+    info->dropped_packets = filter_kemari_dropped();
+    info->silent_ms = kemari.ioc ? kemari_channel_silent_ms(kemari.ioc) : 0;
+    info->has_silent_ms = info->silent_ms;
+    info->compressed = qatomic_read(&kemari.compressed);
+    info->has_disks = kemari.replicated_disks;
+    info->disks = kemari_disks_query();
+    info->spare = kemari_feed_query();
+    kemari_spare_query(info->spare);
+    return info;
+}
