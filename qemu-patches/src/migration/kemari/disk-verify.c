@@ -22,10 +22,8 @@
 #include "qemu/osdep.h"
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari.h"
-#include "qapi/qapi-events-kemari.h"
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
-#include "qemu/main-loop.h"
 #include "disk-scan.h"
 #include "disk-verify.h"
 #include "disks.h"
@@ -68,8 +66,6 @@ static struct {
     KemariBlock block[KEMARI_SCAN_BLOCKS];
 } run;
 
-static bool event_pending;      /* protected by kemari_disks.lock */
-
 /* Private to the stream thread */
 static struct {
     KemariScan *ours;           /* NULL between two scans */
@@ -79,22 +75,6 @@ static struct {
     KemariScanResult theirs;
 } scan;
 
-static void send_event(void *opaque)
-{
-    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
-        event_pending = false;
-    }
-    qapi_event_send_kemari_verify();
-}
-
-void kemari_disk_verify_notify(void)
-{
-    if (!event_pending) {
-        event_pending = true;
-        aio_bh_schedule_oneshot(qemu_get_aio_context(), send_event, NULL);
-    }
-}
-
 static bool is_running(void)
 {
     return run.state == KEMARI_VERIFY_STATE_RUNNING;
@@ -103,7 +83,7 @@ static bool is_running(void)
 static void set_state(KemariVerifyState state)
 {
     run.state = state;
-    kemari_disk_verify_notify();
+    kemari_mismatch_notify();
 }
 
 static KemariBlock *block_at(int64_t offset)

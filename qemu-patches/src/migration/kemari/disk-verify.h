@@ -21,13 +21,6 @@
 #include "disks.h"
 
 /**
- * kemari_disk_verify_notify:
- *
- * Schedule a KEMARI_VERIFY event.  Called with kemari_disks.lock held.
- */
-void kemari_disk_verify_notify(void);
-
-/**
  * kemari_disk_verify_written:
  *
  * Note that a guest write has completed with @ret.  Called with

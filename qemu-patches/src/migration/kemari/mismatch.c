@@ -22,15 +22,16 @@
 #include "block/lost-sectors.h"
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari.h"
+#include "qapi/qapi-events-kemari.h"
 #include "qapi/util.h"
 #include "qemu/bitops.h"
 #include "qemu/bswap.h"
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
+#include "qemu/main-loop.h"
 #include "system/runstate.h"
 #include "change-log.h"
 #include "channel.h"
-#include "disk-verify.h"
 #include "disks.h"
 #include "extents.h"
 #include "mismatch.h"
@@ -66,6 +67,7 @@ static bool is_valid;           /* The table was loaded, received or changed. */
 static bool is_unsent;          /* The standby lacks the latest change. */
 static QemuUUID named_replica;  /* the local replica's name, or the null UUID */
 static QemuUUID peer_replica;
+static bool event_pending;
 
 /* The table in the current checkpoint, private to the stream thread */
 static MismatchList in_transit;
@@ -119,6 +121,22 @@ static bool is_lost_here(const Mismatch *m)
     return is_lost(m) && qemu_uuid_is_equal(&m->replica, &name);
 }
 
+static void send_event(void *opaque)
+{
+    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
+        event_pending = false;
+    }
+    qapi_event_send_kemari_verify();
+}
+
+void kemari_mismatch_notify(void)
+{
+    if (!event_pending) {
+        event_pending = true;
+        aio_bh_schedule_oneshot(qemu_get_aio_context(), send_event, NULL);
+    }
+}
+
 static const BdrvLostSectors lost_ops;
 
 static void table_changed(void)
@@ -130,7 +148,7 @@ static void table_changed(void)
     }
     qatomic_set(&bdrv_lost_sectors, any_lost ? &lost_ops : NULL);
     is_valid = is_unsent = true;
-    kemari_disk_verify_notify();
+    kemari_mismatch_notify();
 }
 
 static void drop(Mismatch *m)

@@ -36,6 +36,13 @@
 bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp);
 
 /**
+ * kemari_mismatch_notify:
+ *
+ * Schedule a KEMARI_VERIFY event.  Each change of the table does that, too.
+ */
+void kemari_mismatch_notify(void);
+
+/**
  * kemari_mismatch_is_listed:
  *
  * Returns true if the block at @offset is known to differ from the peer's.
