@@ -29,7 +29,6 @@
 #include "disks.h"
 #include "journal.h"
 #include "mismatch.h"
-#include "poweroff.h"
 #include "records.h"
 #include "state.h"
 #include "trigger.h"
@@ -320,7 +319,7 @@ bool kemari_disk_verify_begin_stream(Error **errp)
     return kemari_mismatch_check_resync(errp);
 }
 
-void kemari_disk_verify_end_stream(void)
+void kemari_disk_verify_end_stream(bool powered_off)
 {
     g_clear_pointer(&scan.ours, kemari_disk_scan_unref);
     QEMU_LOCK_GUARD(&kemari_disks.lock);
@@ -328,7 +327,7 @@ void kemari_disk_verify_end_stream(void)
      * After a power-off, QEMU exits and loses its write-intent bitmaps.  Abort
      * a repair instead of moving its mismatches there, so they stay listed.
      */
-    if (is_running() && kemari_poweroff_has_started()) {
+    if (is_running() && powered_off) {
         set_state(KEMARI_VERIFY_STATE_ABORTED);
     }
     end_without_pair();

@@ -71,9 +71,9 @@ bool kemari_disk_verify_begin_stream(Error **errp);
  * kemari_disk_verify_end_stream:
  *
  * Abort a running comparison.  A running repair leaves its remaining blocks to
- * the next resync, or is aborted if the guest has powered off.  Called with
+ * the next resync, or is aborted if the guest has @powered_off.  Called with
  * the BQL held.
  */
-void kemari_disk_verify_end_stream(void);
+void kemari_disk_verify_end_stream(bool powered_off);
 
 #endif

@@ -601,7 +601,7 @@ void kemari_primary_run(MigrationState *s)
         error_setg(&err, "the stream was closed");
     }
     handle_stream_end(s, err);
-    kemari_disk_verify_end_stream();
+    kemari_disk_verify_end_stream(kemari_poweroff_has_started());
     kemari_close_stream();
     migrate_set_state(&s->state, MIGRATION_STATUS_KEMARI,
                       kemari.state == KEMARI_STATE_HANDED_OVER ?
