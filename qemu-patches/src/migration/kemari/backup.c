@@ -173,11 +173,6 @@ void kemari_backup_init(void)
     vmstate_register(NULL, 0, &vmstate_bitmap_names, &names);
 }
 
-static void fill(BdrvDirtyBitmap *bitmap)
-{
-    bdrv_set_dirty_bitmap(bitmap, 0, bdrv_dirty_bitmap_size(bitmap));
-}
-
 /* A failure must not stop the takeover.  The next increment is then refused. */
 static void inherit(const char *path, const char *name)
 {
@@ -195,7 +190,7 @@ static void inherit(const char *path, const char *name)
         return;
     }
     bdrv_dirty_bitmap_set_kind(bitmap, BDRV_BITMAP_INHERITED);
-    fill(bitmap);
+    bdrv_set_dirty_bitmap(bitmap, 0, bdrv_dirty_bitmap_size(bitmap));
 }
 
 void kemari_backup_inherit_bitmaps(void)
@@ -210,18 +205,6 @@ void kemari_backup_inherit_bitmaps(void)
             path = at;
         } else {
             inherit(path, at);
-        }
-    }
-}
-
-void kemari_backup_fill_stored_bitmaps(BlockBackend *blk)
-{
-    BdrvDirtyBitmap *bitmap;
-
-    FOR_EACH_DIRTY_BITMAP(format_node(blk), bitmap) {
-        if (bdrv_dirty_bitmap_get_persistence(bitmap) &&
-            !bdrv_dirty_bitmap_readonly(bitmap)) {
-            fill(bitmap);
         }
     }
 }

@@ -25,12 +25,4 @@ void kemari_backup_init(void);
  */
 void kemari_backup_inherit_bitmaps(void);
 
-/**
- * kemari_backup_fill_stored_bitmaps:
- *
- * Set all bits of the bitmaps that the image of the replicated disk @blk
- * brought along.  They miss what happens on other replicas.
- */
-void kemari_backup_fill_stored_bitmaps(BlockBackend *blk);
-
 #endif

@@ -11,6 +11,7 @@
 
 #include "qemu/osdep.h"
 #include "block/block_int.h"
+#include "block/dirty-bitmap.h"
 #include "crypto/hash.h"
 #include "migration/kemari.h"
 #include "qapi/error.h"
@@ -21,7 +22,6 @@
 #include "qemu/main-loop.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
-#include "backup.h"
 #include "channel.h"
 #include "devices.h"
 #include "disk-discard.h"
@@ -165,6 +165,20 @@ static void force_next_flush(BlockDriverState *bs)
     }
 }
 
+/* The bitmaps that an image brings along miss the writes to other replicas. */
+static void fill_stored_bitmaps(BlockDriverState *bs)
+{
+    BdrvDirtyBitmap *bitmap;
+
+    GRAPH_RDLOCK_GUARD_MAINLOOP();
+    FOR_EACH_DIRTY_BITMAP(bdrv_skip_filters(bs), bitmap) {
+        if (bdrv_dirty_bitmap_get_persistence(bitmap) &&
+            !bdrv_dirty_bitmap_readonly(bitmap)) {
+            bdrv_set_dirty_bitmap(bitmap, 0, bdrv_dirty_bitmap_size(bitmap));
+        }
+    }
+}
+
 /*
  * Returns the disk for @blk.  The first call diverts its writes to the
  * journal.
@@ -190,7 +204,7 @@ static KemariDisk *get_disk(BlockBackend *blk)
     all_disks = g_slist_prepend(all_disks, disk);
     blk_add_remove_bs_notifier(blk, &disk->removed);
     force_next_flush(blk_bs(blk));
-    kemari_backup_fill_stored_bitmaps(blk);
+    fill_stored_bitmaps(blk_bs(blk));
     blk_divert(blk, kemari_journal_request, disk);
     return disk;
 }
