@@ -25,7 +25,6 @@
 #include "channel.h"
 #include "devices.h"
 #include "disk-discard.h"
-#include "disk-verify.h"
 #include "disks.h"
 #include "extents.h"
 #include "flash.h"
@@ -302,28 +301,6 @@ void kemari_disk_clear_region(KemariDisk *disk, size_t region)
     memmove(disk->last_cleaned + 1, disk->last_cleaned,
             sizeof(disk->last_cleaned) - sizeof(disk->last_cleaned[0]));
     disk->last_cleaned[0] = region;
-}
-
-void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
-                         int ret)
-{
-    KemariSpan span = { disk, offset, bytes };
-
-    if (ret < 0 && disk->n_failed_writes++ < KEMARI_MAX_FAILED_WRITES) {
-        disk->failed_writes[disk->n_failed_writes - 1] = span;
-    }
-    /* A sector that the guest has rewritten is no longer bad. */
-    for (unsigned i = disk->bad->len; ret >= 0 && i--;) {
-        int64_t at = g_array_index(disk->bad, KemariBadSector, i).offset;
-
-        if (at >= offset && at + disk->sector_size <= offset + bytes) {
-            g_array_remove_index_fast(disk->bad, i);
-        }
-    }
-    kemari_change_log_add(&kemari_spare_log, span);
-    kemari_change_log_add(&kemari_handover_log, span);
-    kemari_resync_map_invalidate(disk, offset, bytes);
-    kemari_disk_verify_written(disk, offset, bytes, ret);
 }
 
 void kemari_disk_flushed(KemariDisk *disk, int ret)

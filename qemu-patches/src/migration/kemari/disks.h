@@ -160,15 +160,6 @@ bool kemari_disks_handshake(QIOChannel *ioc, Error **errp);
 void kemari_disk_clear_region(KemariDisk *disk, size_t region);
 
 /**
- * kemari_disk_written:
- *
- * Tell the resync, the verification and the change logs that a guest's write
- * has ended with @ret.  Called with kemari_disks.lock held.
- */
-void kemari_disk_written(KemariDisk *disk, int64_t offset, int64_t bytes,
-                         int ret);
-
-/**
  * kemari_disk_flushed:
  *
  * Note that a flush on the primary has ended with @ret.  A failure may have

@@ -34,12 +34,14 @@
 #include "qemu/timer.h"
 #include "system/block-backend.h"
 #include "disk-discard.h"
+#include "disk-verify.h"
 #include "disks.h"
 #include "extents.h"
 #include "heartbeat.h"
 #include "journal.h"
 #include "journal-internal.h"
 #include "records.h"
+#include "resync-map.h"
 #include "state.h"
 #include "trigger.h"
 #include "write-intent.h"
@@ -250,6 +252,31 @@ static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
     return e;
 }
 
+/*
+ * Tells the resync, the verification and the change logs that a guest's write
+ * has ended with @ret.  Called with kemari_disks.lock held.
+ */
+static void note_write(KemariDisk *disk, int64_t offset, int64_t bytes, int ret)
+{
+    KemariSpan span = { disk, offset, bytes };
+
+    if (ret < 0 && disk->n_failed_writes++ < KEMARI_MAX_FAILED_WRITES) {
+        disk->failed_writes[disk->n_failed_writes - 1] = span;
+    }
+    /* A sector that the guest has rewritten is no longer bad. */
+    for (unsigned i = disk->bad->len; ret >= 0 && i--;) {
+        int64_t at = g_array_index(disk->bad, KemariBadSector, i).offset;
+
+        if (at >= offset && at + disk->sector_size <= offset + bytes) {
+            g_array_remove_index_fast(disk->bad, i);
+        }
+    }
+    kemari_change_log_add(&kemari_spare_log, span);
+    kemari_change_log_add(&kemari_handover_log, span);
+    kemari_resync_map_invalidate(disk, offset, bytes);
+    kemari_disk_verify_written(disk, offset, bytes, ret);
+}
+
 /* Queues a completed write, or leaves its regions to the next resync pass. */
 static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
                                         BdrvRequestFlags flags, int ret)
@@ -258,7 +285,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
     QLIST_REMOVE(e, next);
     kemari_journal.writing_weight -= kemari_journal_weight(e);
     qemu_co_queue_restart_all(&disk->overlapping);
-    kemari_disk_written(disk, e->record.offset, e->record.bytes, ret);
+    note_write(disk, e->record.offset, e->record.bytes, ret);
     if (ret < 0) {
         disk->failed = true; /* The write may have partly succeeded. */
     } else if (e->session && e->session == kemari_journal.session) {
