@@ -26,6 +26,7 @@
 #include "backup-filter.h"
 #include "channel.h"
 #include "disk-discard.h"
+#include "disk-io.h"
 #include "disks.h"
 #include "records.h"
 

@@ -15,6 +15,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
 #include "channel.h"
+#include "disk-io.h"
 #include "disk-scan.h"
 #include "disks.h"
 #include "records.h"

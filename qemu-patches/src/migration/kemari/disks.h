@@ -169,31 +169,6 @@ void kemari_disk_clear_region(KemariDisk *disk, size_t region);
 void kemari_disk_flushed(KemariDisk *disk, int ret);
 
 /**
- * kemari_disk_submit:
- *
- * Execute @op without journaling it.  Returns 0 or -errno.  Called in the main
- * loop.
- */
-int coroutine_fn kemari_disk_submit(KemariDisk *disk, const BlkOp *op);
-
-/**
- * kemari_disk_read:
- *
- * Read into @buf.  Returns 0, -errno, or 1 if the range is a hole, in which
- * case @buf is untouched.  Called in the main loop.
- */
-int coroutine_fn kemari_disk_read(KemariDisk *disk, int64_t offset,
-                                  int64_t bytes, uint8_t *buf);
-
-/**
- * kemari_disk_hole_size:
- *
- * Returns how many bytes from @offset on are known to be zero, at most 16 GiB.
- * Called in the main loop.
- */
-int64_t coroutine_fn kemari_disk_hole_size(KemariDisk *disk, int64_t offset);
-
-/**
  * kemari_block_digest:
  *
  * Compute the @digest of a block of @size bytes.

@@ -16,6 +16,7 @@ system_ss.add(files(
   'delta.c',
   'devices.c',
   'disk-discard.c',
+  'disk-io.c',
   'disk-progress.c',
   'disk-scan.c',
   'disk-verify.c',

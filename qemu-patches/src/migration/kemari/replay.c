@@ -21,6 +21,7 @@
 #include "channel.h"
 #include "checkpoint.h"
 #include "disk-discard.h"
+#include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "flash.h"

@@ -14,6 +14,7 @@
 #include "qemu/bitmap.h"
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
+#include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "journal.h"

@@ -11,6 +11,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
 #include "system/block-backend.h"
+#include "disk-io.h"
 #include "resync-read.h"
 
 QEMU_BUILD_BUG_ON(KEMARI_REGION_BLOCKS > 64);

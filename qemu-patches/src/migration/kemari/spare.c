@@ -23,6 +23,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
 #include "compat.h"
+#include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "feed-wire.h"

@@ -25,6 +25,7 @@
 #include "qemu/lockable.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "journal-internal.h"
