@@ -20,16 +20,13 @@
 
 #include "qemu/osdep.h"
 #include "block/block_int.h"
-#include "monitor/monitor.h"
 #include "qapi/error.h"
-#include "qapi/qapi-commands-kemari-common.h"
 #include "qapi/qapi-events-kemari-common.h"
 #include "qemu/bswap.h"
 #include "qemu/error-report.h"
 #include "qemu/lockable.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
-#include "system/runstate.h"
 #include "bitmap-file.h"
 #include "image-flag.h"
 #include "state.h"
@@ -483,36 +480,16 @@ static KemariDoubt load(const QemuUUID *previous)
     return KEMARI_DOUBT_EMPTY;
 }
 
-void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
-                              const char *writer, const char *previous,
-                              Error **errp)
+void kemari_bitmap_file_open(int fd, const QemuUUID *data_id,
+                             const QemuUUID *writer, const QemuUUID *previous)
 {
-    int fd = monitor_get_fd(monitor_cur(), fdname, errp);
-    QemuUUID data_uuid, writer_uuid, previous_uuid = {};
     KemariDoubt doubt;
 
-    if (fd < 0) {
-        return;
-    }
-    if (qemu_uuid_parse(data_id, &data_uuid) < 0 ||
-        qemu_uuid_parse(writer, &writer_uuid) < 0 ||
-        (previous && qemu_uuid_parse(previous, &previous_uuid) < 0)) {
-        error_setg(errp, "data-id, writer and previous must be UUIDs");
-        close(fd);
-        return;
-    }
-    if (kemari.guest_ran || kemari.prepared ||
-        kemari_bitmap.open) {
-        error_setg(errp, "the bitmap file can be opened only once, before the "
-                   "guest first runs, and before x-kemari-prepare");
-        close(fd);
-        return;
-    }
     file.fd = fd;
-    file.data_id = data_uuid;
-    file.writer = writer_uuid;
-    file.previous = previous_uuid;
-    doubt = load(&previous_uuid);
+    file.data_id = *data_id;
+    file.writer = *writer;
+    file.previous = *previous;
+    doubt = load(previous);
     qemu_cond_init(&file.cond);
     file.stuck_timer = timer_new_ms(QEMU_CLOCK_REALTIME, file_is_stuck, NULL);
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
@@ -524,9 +501,4 @@ void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
                        QEMU_THREAD_DETACHED);
     qemu_thread_create(&file.watchdog, "kemari/bmapwdt", watchdog_thread, NULL,
                        QEMU_THREAD_DETACHED);
-    /* A standby attaches its disks in x-kemari-prepare. */
-    if (!runstate_check(RUN_STATE_INMIGRATE) &&
-        kemari_disks_attach(false, errp)) {
-        kemari.replicated_disks = true;
-    }
 }

@@ -2,7 +2,7 @@
  * Kemari: the file that keeps a coarse write-intent bitmap across a crash
  *
  * extents.h explains what the file means.  This header has its contents, and
- * the thread that stores them.  Only extents.c and bitmap-file.c use it.
+ * the thread that stores them.  Only extents.c changes the contents.
  *
  * The functions are called with kemari_disks.lock held, which also protects
  * kemari_bitmap.
@@ -97,6 +97,15 @@ static inline bool kemari_marks_test(const KemariMarks *marks, size_t extent)
 {
     return marks->bits[extent / 8] & 1 << extent % 8;
 }
+
+/**
+ * kemari_bitmap_file_open:
+ *
+ * Take over and read the file @fd, and start its threads.  x-kemari-open-bitmap
+ * explains the UUIDs.  Called once, with the BQL and without the lock.
+ */
+void kemari_bitmap_file_open(int fd, const QemuUUID *data_id,
+                             const QemuUUID *writer, const QemuUUID *previous);
 
 /**
  * kemari_bitmap_file_get_marks:

@@ -23,12 +23,12 @@
 #include "backup.h"
 #include "blockers.h"
 #include "devices.h"
-#include "disks.h"
 #include "feed.h"
 #include "heartbeat.h"
 #include "kept-memory.h"
 #include "primary.h"
 #include "ram-compare.h"
+#include "replica.h"
 #include "spare.h"
 #include "state.h"
 #include "stats.h"
@@ -183,7 +183,7 @@ void qmp_x_kemari_prepare(
         return;
     }
     /* The argument "true" means "standby", which also activates the images. */
-    if (data_id && standby && !kemari_disks_attach(true, errp)) {
+    if (data_id && standby && !kemari_replica_attach(true, errp)) {
         return;
     }
 

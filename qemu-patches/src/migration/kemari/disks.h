@@ -20,7 +20,6 @@
 #ifndef MIGRATION_KEMARI_DISKS_H
 #define MIGRATION_KEMARI_DISKS_H
 
-#include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
 #include "qemu/coroutine.h"
 #include "qemu/notify.h"
@@ -120,37 +119,12 @@ typedef struct KemariDisks {
 extern KemariDisks kemari_disks;
 
 /**
- * kemari_disks_joined:
- *
- * Note at the join that the write-intent bitmaps now refer to the peer's
- * replica.
- */
-void kemari_disks_joined(void);
-
-/**
  * kemari_disk_activate:
  *
  * Activate the image of @blk and take its permissions, so that the standby can
  * write to it.  Fails if the image is locked.  Called with the BQL held.
  */
 bool kemari_disk_activate(BlockBackend *blk, Error **errp);
-
-/**
- * kemari_disks_attach:
- *
- * Rebuild kemari_disks from the writable disks; a @standby also activates
- * them.  After the first call, all writes update the write-intent bitmaps.
- * Called with the BQL held, before each stream.
- */
-bool kemari_disks_attach(bool standby, Error **errp);
-
-/**
- * kemari_disks_handshake:
- *
- * Exchange the replicas' data IDs and names with the peer.  Called in the
- * stream thread.
- */
-bool kemari_disks_handshake(QIOChannel *ioc, Error **errp);
 
 /**
  * kemari_disk_clear_region:
@@ -175,13 +149,6 @@ void kemari_disk_flushed(KemariDisk *disk, int ret);
  */
 void kemari_block_digest(const uint8_t *data, size_t size,
                          KemariDigest *digest);
-
-/**
- * kemari_disks_query:
- *
- * Returns a new list for query-kemari.  Called with the BQL held.
- */
-KemariDiskInfoList *kemari_disks_query(void);
 
 /**
  * kemari_disks_list_areas:

@@ -56,6 +56,7 @@ system_ss.add(files(
   'records.c',
   'replay.c',
   'replay-compare.c',
+  'replica.c',
   'restrictions.c',
   'resync.c',
   'resync-map.c',

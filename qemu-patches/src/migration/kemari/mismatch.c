@@ -21,7 +21,6 @@
 #include "qemu/osdep.h"
 #include "block/lost-sectors.h"
 #include "qapi/error.h"
-#include "qapi/qapi-commands-kemari.h"
 #include "qapi/qapi-events-kemari.h"
 #include "qapi/util.h"
 #include "qemu/bitops.h"
@@ -29,7 +28,6 @@
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
-#include "system/runstate.h"
 #include "change-log.h"
 #include "channel.h"
 #include "disks.h"
@@ -658,37 +656,19 @@ static bool parse_entry(const KemariMismatch *from, MismatchList *list,
     return check_entry(&m, errp);
 }
 
-void qmp_x_kemari_load_mismatches(const char *replica,
-                                  KemariMismatchList *mismatches, Error **errp)
+bool kemari_mismatch_name_replica(const QemuUUID *name)
+{
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    if (!is_valid) {
+        named_replica = *name;
+    }
+    return !is_valid;
+}
+
+void kemari_mismatch_load(KemariMismatchList *mismatches, Error **errp)
 {
     g_autofree MismatchList *list = g_new0(MismatchList, 1);
-    QemuUUID uuid;
 
-    if (qemu_uuid_parse(replica, &uuid) < 0) {
-        error_setg(errp, "replica '%s' is not a UUID", replica);
-        return;
-    }
-    WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
-        /* A table that is already in use takes precedence over a stored one. */
-        if (is_valid) {
-            return;
-        }
-        named_replica = uuid;
-    }
-    /* A standby needs only its name; it gets the table from the primary. */
-    if (runstate_check(RUN_STATE_INMIGRATE) || !mismatches) {
-        return;
-    }
-    if (kemari.state != KEMARI_STATE_NONE) {
-        error_setg(errp, "the list of disk mismatches can't be loaded in a "
-                         "pair: load it before x-kemari-prepare");
-        return;
-    }
-    /* Attach the disks as a primary, so that their names can be looked up. */
-    if (!kemari.replicated_disks && !kemari_disks_attach(false, errp)) {
-        return;
-    }
-    kemari.replicated_disks = true;
     for (KemariMismatchList *at = mismatches; at; at = at->next) {
         if (!parse_entry(at->value, list, errp)) {
             return;

@@ -205,4 +205,20 @@ void kemari_mismatch_commit(void);
  */
 void kemari_mismatch_query(KemariVerifyInfo *info);
 
+/**
+ * kemari_mismatch_name_replica:
+ *
+ * Set the @name of the local replica.  Returns false, and does nothing, if the
+ * table is in use already.  Takes the lock itself.
+ */
+bool kemari_mismatch_name_replica(const QemuUUID *name);
+
+/**
+ * kemari_mismatch_load:
+ *
+ * Replace the table by stored @mismatches.  The disks must be attached.  Takes
+ * the lock itself.
+ */
+void kemari_mismatch_load(KemariMismatchList *mismatches, Error **errp);
+
 #endif

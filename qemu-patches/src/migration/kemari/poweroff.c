@@ -21,8 +21,6 @@
 #include "qemu/osdep.h"
 #include "migration/global_state.h"
 #include "migration/misc.h"
-#include "qapi/error.h"
-#include "qapi/qapi-commands-kemari.h"
 #include "qapi/qapi-events-kemari.h"
 #include "qemu/lockable.h"
 #include "qemu/timer.h"
@@ -195,27 +193,4 @@ static void __attribute__((constructor)) kemari_poweroff_init(void)
 
     kemari_add_state_notifier(&state);
     qemu_add_vm_change_state_handler(run_state_changed, NULL);
-}
-
-void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
-{
-    QemuUUID uuid;
-
-    if (qemu_uuid_parse(data_id, &uuid) < 0) {
-        error_setg(errp, "data-id '%s' is not a UUID", data_id);
-        return;
-    }
-    if (kemari.guest_ran || kemari.prepared ||
-        !runstate_check(RUN_STATE_PRELAUNCH)) {
-        error_setg(errp, "a replica can be assumed to be in sync only before "
-                   "the guest first runs, and before x-kemari-prepare");
-        return;
-    }
-    /* Start to track writes, as the primary. */
-    if (!kemari_disks_attach(false, errp)) {
-        return;
-    }
-    kemari.replicated_disks = true;
-    QEMU_LOCK_GUARD(&kemari_disks.lock);
-    kemari_disks.bitmap_data_id = uuid;
 }

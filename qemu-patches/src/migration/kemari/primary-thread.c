@@ -44,6 +44,7 @@
 #include "primary.h"
 #include "ram-log.h"
 #include "records.h"
+#include "replica.h"
 #include "resync.h"
 #include "shared-images.h"
 #include "spare-log.h"
@@ -129,7 +130,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
      * from the cluster manager.
      */
     if (kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) {
-        kemari_disks_joined();
+        kemari_replica_joined();
         kemari_stats_reset_delays();
         kemari_set_state(KEMARI_ROLE_PRIMARY,
                          kemari.confirm ? KEMARI_STATE_IN_SYNC :
@@ -225,7 +226,7 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
     return kemari_handshake_send_machine(ioc, machine, errp) &&
            kemari_stream_recv_ack(ioc, 0, errp) &&
            (!kemari.replicated_disks ||
-            (kemari_disks_handshake(ioc, errp) &&
+            (kemari_replica_handshake(ioc, errp) &&
              kemari_disk_discard_recv_limits(ioc, NULL, errp) &&
              kemari_disk_verify_begin_stream(errp)));
 }

@@ -24,11 +24,11 @@
 #include "system/runstate.h"
 #include "blockers.h"
 #include "devices.h"
-#include "disks.h"
 #include "heartbeat.h"
 #include "output.h"
 #include "postcopy.h"
 #include "primary.h"
+#include "replica.h"
 #include "state.h"
 #include "stream.h"
 #include "sync-channels.h"
@@ -141,7 +141,7 @@ bool kemari_primary_start(Error **errp)
      * x-kemari-prepare.  Attach the replicated disks as the primary (false).
      */
     if (!kemari_devices_check(kemari.replicated_disks, errp) ||
-        (kemari.replicated_disks && !kemari_disks_attach(false, errp))) {
+        (kemari.replicated_disks && !kemari_replica_attach(false, errp))) {
         return false;
     }
     if (!kemari_trigger.initialized) {

@@ -11,9 +11,9 @@
 #include "qapi/qapi-commands-kemari.h"
 #include "system/block-backend.h"
 #include "channel.h"
-#include "disks.h"
 #include "feed.h"
 #include "postcopy.h"
+#include "replica.h"
 #include "spare.h"
 #include "state.h"
 #include "stats.h"
@@ -54,7 +54,7 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->has_silent_ms = info->silent_ms;
     info->compressed = qatomic_read(&kemari.compressed);
     info->has_disks = kemari.replicated_disks;
-    info->disks = kemari_disks_query();
+    info->disks = kemari_replica_query();
     info->spare = kemari_feed_query();
     kemari_spare_query(info->spare);
     return info;

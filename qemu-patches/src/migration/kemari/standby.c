@@ -44,6 +44,7 @@
 #include "parts.h"
 #include "ram-log.h"
 #include "replay.h"
+#include "replica.h"
 #include "shared-images.h"
 #include "spare-log.h"
 #include "standby.h"
@@ -118,7 +119,7 @@ static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         kemari_standby.joined = true;
         kemari_channel_join(ioc);
         /* The write-intent bitmaps now refer to the primary's replica. */
-        kemari_disks_joined();
+        kemari_replica_joined();
         bql_lock();
     }
     WITH_QEMU_LOCK_GUARD(&kemari_standby.lock) {
@@ -487,7 +488,7 @@ static bool check_primary(QIOChannel *ioc, Error **errp)
     }
     return kemari_stream_send_ack(ioc, 0, errp) &&
            (!kemari.replicated_disks ||
-            (kemari_disks_handshake(ioc, errp) &&
+            (kemari_replica_handshake(ioc, errp) &&
              kemari_disk_discard_send_limits(ioc, NULL, errp)));
 }
 

@@ -77,7 +77,7 @@ bool kemari_write_intent_mark(KemariDisk *disk, int64_t offset, int64_t bytes)
 {
     bool active = true;
 
-    /* kemari_disks_attach() marks the part by which the disk has grown. */
+    /* kemari_replica_attach() marks the part by which the disk has grown. */
     bytes = MIN(bytes, disk->size - offset);
     if (bytes <= 0) {
         return true;
