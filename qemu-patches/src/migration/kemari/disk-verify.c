@@ -27,7 +27,7 @@
 #include "disk-scan.h"
 #include "disk-verify.h"
 #include "disks.h"
-#include "journal.h"
+#include "journal-queue.h"
 #include "mismatch.h"
 #include "records.h"
 #include "state.h"

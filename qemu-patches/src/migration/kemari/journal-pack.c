@@ -22,7 +22,7 @@
 #include "system/block-backend.h"
 #include "checkpoint.h"
 #include "disks.h"
-#include "journal-internal.h"
+#include "journal-queue.h"
 #include "journal.h"
 #include "records.h"
 #include "resync-map.h"

@@ -29,8 +29,6 @@
 #include "block/block_int.h"
 #include "qemu/interval-tree.h"
 #include "qemu/lockable.h"
-#include "qemu/memalign.h"
-#include "qemu/range.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
 #include "disk-discard.h"
@@ -38,8 +36,8 @@
 #include "disks.h"
 #include "extents.h"
 #include "heartbeat.h"
+#include "journal-queue.h"
 #include "journal.h"
-#include "journal-internal.h"
 #include "records.h"
 #include "resync-map.h"
 #include "state.h"
@@ -52,131 +50,10 @@
  */
 #define UNFLUSHED_MAX (32 * MiB)
 
-/* The fixed cost of a request, as an equivalent number of bytes */
-#define RECORD_WEIGHT (32 * KiB)
-
 /*
  * Queued writes and writes in flight may each exceed the window by one write.
  */
 QEMU_BUILD_BUG_ON(2 * (KEMARI_WINDOW_MAX + KEMARI_MAX_WRITE) > KEMARI_MAX_DATA);
-
-KemariJournal kemari_journal;
-
-static void entry_clear(void *opaque)
-{
-    KemariEntry *e = opaque;
-
-    qemu_vfree(e->data);
-    g_clear_pointer(&e->sources, g_array_unref);
-}
-
-static void entry_unref(void *e)
-{
-    g_atomic_rc_box_release_full(e, entry_clear);
-}
-
-G_DEFINE_AUTOPTR_CLEANUP_FUNC(KemariEntry, entry_unref)
-
-/* Called with kemari_disks.lock held. */
-static KemariEntry *entry_new(KemariDisk *disk, KemariRecordKind kind,
-                              int64_t offset, int64_t bytes)
-{
-    KemariEntry *e = g_atomic_rc_box_new0(KemariEntry);
-
-    e->record =
-        (KemariRecord) { .kind = kind, .offset = offset, .bytes = bytes };
-    e->record.disk = kemari_journal.session ? disk->index : 0;
-    e->session = kemari_journal.session;
-    /* The standby must replay it after all entries queued so far. */
-    e->after = kemari_journal.n_queued;
-    return e;
-}
-
-uint64_t kemari_journal_weight(const KemariEntry *e)
-{
-    if (!e->session) {
-        return 0;
-    }
-    switch (e->record.kind) {
-    case KEMARI_RECORD_WRITE:
-        return RECORD_WEIGHT + e->record.bytes;
-    case KEMARI_RECORD_ZEROES:
-        /* Zeroing that needs no writing counts as 1/64 of its size. */
-        return RECORD_WEIGHT + e->record.bytes / (e->cheap ? 64 : 1);
-    case KEMARI_RECORD_FLUSH:
-        return RECORD_WEIGHT;
-    default:
-        return 0;
-    }
-}
-
-/* Queues @e for the next checkpoint.  Called with kemari_disks.lock held. */
-static void queue_entry(KemariEntry *e)
-{
-    g_ptr_array_add(kemari_journal.queued, g_atomic_rc_box_acquire(e));
-    kemari_journal.n_queued++;
-    kemari_journal.queued_weight += kemari_journal_weight(e);
-    /* Request a checkpoint well before the journal is full. */
-    if (kemari_journal.queued_weight >= kemari_backlog_window() / 4) {
-        kemari_trigger_request(KEMARI_REASON_WRITE);
-    }
-}
-
-void kemari_journal_queue_region(KemariDisk *disk, KemariRecordKind kind,
-                                 uint8_t flags, size_t region)
-{
-    int64_t offset = region * KEMARI_REGION_SIZE;
-    int64_t bytes = MIN(KEMARI_REGION_SIZE, disk->size - offset);
-    unsigned n = kemari_journal.queued->len;
-    KemariEntry *last = n ? kemari_journal.queued->pdata[n - 1] : NULL;
-
-    if (last && last->record.kind == kind && last->record.disk == disk->index &&
-        last->record.flags == flags &&
-        last->record.offset + last->record.bytes == offset) {
-        last->record.bytes += bytes;
-    } else {
-        g_autoptr(KemariEntry) e = entry_new(disk, kind, offset, bytes);
-
-        e->record.flags = flags;
-        queue_entry(e);
-    }
-}
-
-/* Called with kemari_disks.lock held. */
-static void queue_flush(KemariDisk *disk)
-{
-    g_autoptr(KemariEntry) e = entry_new(disk, KEMARI_RECORD_FLUSH, 0, 0);
-
-    queue_entry(e);
-    disk->flushed = disk->written;
-    disk->last_flush = kemari_journal.n_queued;
-    disk->unflushed = 0;
-}
-
-uint64_t kemari_journal_cover_writes(KemariDisk *disk)
-{
-    if (disk->written > disk->flushed) {
-        queue_flush(disk);
-    }
-    return disk->last_flush;
-}
-
-/*
- * Overlapping writes are serialized, or their order on the disk would be
- * unknown.
- */
-static bool overlaps(KemariDisk *disk, const BlkOp *op)
-{
-    KemariEntry *e;
-
-    QLIST_FOREACH(e, &disk->writing, next) {
-        if (ranges_overlap(e->record.offset, e->record.bytes, op->offset,
-                           op->bytes)) {
-            return true;
-        }
-    }
-    return false;
-}
 
 /* Returns true if a write that does not fit is left to the resync. */
 static bool may_skip(void)
@@ -224,7 +101,8 @@ static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
     bool durable;
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
-    while (overlaps(disk, op)) {
+    /* The order of overlapping writes on the disk would be unknown. */
+    while (kemari_journal_is_writing(disk, op->offset, op->bytes)) {
         qemu_co_queue_wait(&disk->overlapping, &kemari_disks.lock);
     }
     /*
@@ -236,8 +114,9 @@ static KemariEntry *coroutine_fn admit_write(KemariDisk *disk, const BlkOp *op)
         (kemari_journal.joined && !durable) || (is_full() && !may_skip())) {
         return NULL;
     }
-    e = entry_new(disk, op->qiov ? KEMARI_RECORD_WRITE : KEMARI_RECORD_ZEROES,
-                  op->offset, op->bytes);
+    e = kemari_entry_new(disk,
+                         op->qiov ? KEMARI_RECORD_WRITE : KEMARI_RECORD_ZEROES,
+                         op->offset, op->bytes);
     if (is_full()) {
         /* Leave it out: complete_write() marks its regions for the resync. */
         e->session = 0;
@@ -296,7 +175,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
         if (flags & BDRV_REQ_MAY_UNMAP) {
             e->record.flags |= KEMARI_RECORD_UNMAP;
         }
-        queue_entry(e);
+        kemari_journal_queue(e);
         /* The reply to the first discard must have the standby's result. */
         if (e->record.flags & KEMARI_RECORD_FUA ||
             (e->record.flags & KEMARI_RECORD_DISCARD && !disk->discard_tried)) {
@@ -305,7 +184,7 @@ static void coroutine_fn complete_write(KemariDisk *disk, KemariEntry *e,
         disk->written++;
         disk->unflushed += e->data ? e->record.bytes : 0;
         if (disk->unflushed >= UNFLUSHED_MAX) {
-            queue_flush(disk);
+            kemari_journal_queue_flush(disk);
         }
     } else if (kemari_journal.session) {
         /* The write did not fit, or started before the current stream. */
@@ -493,10 +372,12 @@ void kemari_journal_begin(void)
                          NULL);
         kemari_journal.stall_timer = timer_new_ms(QEMU_CLOCK_REALTIME,
                                                   target_stalled, NULL);
-        kemari_journal.queued = g_ptr_array_new_with_free_func(entry_unref);
-        kemari_journal.cut = g_ptr_array_new_with_free_func(entry_unref);
-        kemari_journal.cut_writing = g_ptr_array_new_with_free_func(
-            entry_unref);
+        kemari_journal.queued =
+            g_ptr_array_new_with_free_func(kemari_entry_unref);
+        kemari_journal.cut =
+            g_ptr_array_new_with_free_func(kemari_entry_unref);
+        kemari_journal.cut_writing =
+            g_ptr_array_new_with_free_func(kemari_entry_unref);
         kemari_journal.cut_dma = g_array_new(false, false,
                                              sizeof(IntervalTreeNode));
     }
@@ -557,36 +438,6 @@ bool kemari_journal_end_resync(void)
     }
     kemari_journal.overflow = OVERFLOW_WAIT;
     return true;
-}
-
-bool kemari_journal_is_writing(KemariDisk *disk, int64_t offset, int64_t bytes)
-{
-    return overlaps(disk, &(BlkOp) { .offset = offset, .bytes = bytes });
-}
-
-void kemari_journal_repair(KemariDisk *disk, int64_t offset, int64_t bytes,
-                           const uint8_t *data)
-{
-    g_autoptr(KemariEntry) e = NULL;
-    KemariSource source = { .segment = { KEMARI_SEGMENT_INLINE, bytes } };
-
-    if (!kemari_journal.session) {
-        return;
-    }
-    e = entry_new(disk, KEMARI_RECORD_WRITE, offset, bytes);
-    e->data = memcpy(qemu_memalign(BDRV_SECTOR_SIZE, bytes), data, bytes);
-    e->sources = g_array_new(false, false, sizeof(KemariSource));
-    g_array_append_val(e->sources, source);
-    queue_entry(e);
-    disk->written++;
-}
-
-void kemari_journal_flush(void)
-{
-    for (unsigned i = 0; kemari_journal.session && i < kemari_disks.n; i++) {
-        queue_flush(kemari_disks.disk[i]);
-    }
-    kemari_journal.n_needed = kemari_journal.n_queued;
 }
 
 void kemari_journal_join(void)

@@ -82,31 +82,6 @@ void kemari_journal_throttle(void);
 bool kemari_journal_end_resync(void);
 
 /**
- * kemari_journal_is_writing:
- *
- * Returns true if a write in flight overlaps the range.  Called with
- * kemari_disks.lock held.
- */
-bool kemari_journal_is_writing(KemariDisk *disk, int64_t offset, int64_t bytes);
-
-/**
- * kemari_journal_repair:
- *
- * Queue a write of a copy of @data, which the local disk already has.  Called
- * with kemari_disks.lock held.
- */
-void kemari_journal_repair(KemariDisk *disk, int64_t offset, int64_t bytes,
-                           const uint8_t *data);
-
-/**
- * kemari_journal_flush:
- *
- * Queue a flush of each of the standby's disks, for which the next checkpoint
- * waits.  Called with kemari_disks.lock held.
- */
-void kemari_journal_flush(void);
-
-/**
  * kemari_journal_join:
  *
  * Queue a flush of each disk, and records that mark its dirty regions in the

@@ -34,6 +34,7 @@ system_ss.add(files(
   'iothreads.c',
   'journal.c',
   'journal-pack.c',
+  'journal-queue.c',
   'kept-memory.c',
   'lazy-alloc.c',
   'machine.c',

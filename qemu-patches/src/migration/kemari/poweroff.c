@@ -28,7 +28,7 @@
 #include "system/runstate.h"
 #include "disks.h"
 #include "flash.h"
-#include "journal.h"
+#include "journal-queue.h"
 #include "poweroff.h"
 #include "primary.h"
 #include "state.h"

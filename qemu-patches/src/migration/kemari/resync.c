@@ -33,6 +33,7 @@
 #include "disks.h"
 #include "extents.h"
 #include "heartbeat.h"
+#include "journal-queue.h"
 #include "journal.h"
 #include "mismatch.h"
 #include "records.h"

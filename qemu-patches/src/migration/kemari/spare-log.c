@@ -19,7 +19,7 @@
 #include "channel.h"
 #include "compat.h"
 #include "disks.h"
-#include "journal-internal.h"
+#include "journal-queue.h"
 #include "mismatch.h"
 #include "ram-log.h"
 #include "spare-log.h"

@@ -28,7 +28,7 @@
 #include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
-#include "journal-internal.h"
+#include "journal-queue.h"
 #include "mark-ahead.h"
 #include "records.h"
 #include "state.h"

@@ -1,18 +1,16 @@
 /*
- * Kemari: the journal's state
+ * Kemari: the journal's state, and its queue of records
  *
  * The journal queues the guest's completed disk writes as records, which the
  * next checkpoint carries to the standby.  Capturing that checkpoint takes
  * them off the queue, which is called the cut.  A record's weight estimates
  * its cost for the standby's disk, and the window limits the queued weight.
  *
- * Only the journal and the write-intent bitmap use this header.
- *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
-#ifndef MIGRATION_KEMARI_JOURNAL_INTERNAL_H
-#define MIGRATION_KEMARI_JOURNAL_INTERNAL_H
+#ifndef MIGRATION_KEMARI_JOURNAL_QUEUE_H
+#define MIGRATION_KEMARI_JOURNAL_QUEUE_H
 
 #include "system/block-divert.h"
 #include "backlog.h"
@@ -76,6 +74,38 @@ typedef struct KemariJournal {
 extern KemariJournal kemari_journal;
 
 /**
+ * kemari_entry_new:
+ *
+ * Returns a new entry of the current session.  Called with kemari_disks.lock
+ * held.
+ */
+KemariEntry *kemari_entry_new(KemariDisk *disk, KemariRecordKind kind,
+                              int64_t offset, int64_t bytes);
+
+/**
+ * kemari_entry_unref:
+ *
+ * Drop a reference to the KemariEntry @e.
+ */
+void kemari_entry_unref(void *e);
+
+G_DEFINE_AUTOPTR_CLEANUP_FUNC(KemariEntry, kemari_entry_unref)
+
+/**
+ * kemari_journal_queue:
+ *
+ * Queue @e for the next checkpoint.  Called with kemari_disks.lock held.
+ */
+void kemari_journal_queue(KemariEntry *e);
+
+/**
+ * kemari_journal_queue_flush:
+ *
+ * Queue a flush of the standby's @disk.  Called with kemari_disks.lock held.
+ */
+void kemari_journal_queue_flush(KemariDisk *disk);
+
+/**
  * kemari_journal_queue_region:
  *
  * Queue a MARK or CLEAR record, which sets or clears @region in the standby's
@@ -117,5 +147,30 @@ uint64_t kemari_journal_note_progress(const KemariProgress *progress);
  */
 void kemari_journal_copy_data(KemariEntry *e, BlockBackend *blk,
                               const BlkOp *op);
+
+/**
+ * kemari_journal_is_writing:
+ *
+ * Returns true if a write in flight overlaps the range.  Called with
+ * kemari_disks.lock held.
+ */
+bool kemari_journal_is_writing(KemariDisk *disk, int64_t offset, int64_t bytes);
+
+/**
+ * kemari_journal_repair:
+ *
+ * Queue a write of a copy of @data, which the local disk already has.  Called
+ * with kemari_disks.lock held.
+ */
+void kemari_journal_repair(KemariDisk *disk, int64_t offset, int64_t bytes,
+                           const uint8_t *data);
+
+/**
+ * kemari_journal_flush:
+ *
+ * Queue a flush of each of the standby's disks, for which the next checkpoint
+ * waits.  Called with kemari_disks.lock held.
+ */
+void kemari_journal_flush(void);
 
 #endif
