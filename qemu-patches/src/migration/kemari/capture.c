@@ -41,7 +41,7 @@
 #include "group-commit.h"
 #include "heartbeat.h"
 #include "iothreads.h"
-#include "journal.h"
+#include "journal-pack.h"
 #include "mismatch.h"
 #include "output.h"
 #include "overload.h"

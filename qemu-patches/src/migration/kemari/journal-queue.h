@@ -132,23 +132,6 @@ uint64_t kemari_journal_cover_writes(KemariDisk *disk);
 uint64_t kemari_journal_weight(const KemariEntry *e);
 
 /**
- * kemari_journal_note_progress:
- *
- * Update the backlog.  Returns how many entries ever queued are replayed.
- * Called with kemari_disks.lock held.
- */
-uint64_t kemari_journal_note_progress(const KemariProgress *progress);
-
-/**
- * kemari_journal_copy_data:
- *
- * Copy the data of @op into @e, and note its guest pages.  This does not
- * yield, so no checkpoint can separate it from the admission of the write.
- */
-void kemari_journal_copy_data(KemariEntry *e, BlockBackend *blk,
-                              const BlkOp *op);
-
-/**
  * kemari_journal_is_writing:
  *
  * Returns true if a write in flight overlaps the range.  Called with

@@ -36,6 +36,7 @@
 #include "disks.h"
 #include "extents.h"
 #include "heartbeat.h"
+#include "journal-pack.h"
 #include "journal-queue.h"
 #include "journal.h"
 #include "records.h"

@@ -35,7 +35,6 @@
 
 #include "system/block-divert.h"
 #include "backlog.h"
-#include "checkpoint.h"
 #include "disks.h"
 #include "records.h"
 
@@ -97,22 +96,5 @@ void kemari_journal_join(void);
  */
 void kemari_journal_acknowledged(const KemariRecords *records,
                                  KemariProgress progress, int64_t ack_us);
-
-/**
- * kemari_journal_cut:
- *
- * Assign the queued records to the current checkpoint.  With @defer, they wait
- * for a later one, like the writes in flight.  Called in each freeze.
- */
-void kemari_journal_cut(bool defer);
-
-/**
- * kemari_journal_pack:
- *
- * Fill @records with the records of checkpoint @c.  Requests that were
- * concurrent here may be concurrent on the standby; barriers mark all the
- * others.  Called after each kemari_journal_cut(), without the BQL.
- */
-void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records);
 
 #endif

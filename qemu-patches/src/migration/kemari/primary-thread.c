@@ -35,6 +35,7 @@
 #include "disks.h"
 #include "handshake.h"
 #include "heartbeat.h"
+#include "journal-pack.h"
 #include "journal.h"
 #include "machine.h"
 #include "mismatch.h"
