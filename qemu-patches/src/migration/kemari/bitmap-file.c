@@ -29,8 +29,8 @@
 #include "system/block-backend.h"
 #include "bitmap-file.h"
 #include "image-flag.h"
+#include "journal-queue.h"
 #include "state.h"
-#include "write-intent.h"
 
 /* A QEMU that knows only the old magic would ignore an image's flag. */
 #define FILE_MAGIC "KMRBMAP2"
@@ -301,7 +301,7 @@ static void file_is_stuck(void *opaque)
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     if (file.busy && kemari_bitmap.binding) {
         if (!kemari_bitmap.others) {
-            kemari_write_intent_revoke();
+            kemari_journal_revoke();
         }
         arm_stuck_timer();
     }

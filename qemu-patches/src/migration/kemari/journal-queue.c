@@ -8,6 +8,7 @@
 #include "qemu/memalign.h"
 #include "qemu/range.h"
 #include "journal-queue.h"
+#include "state.h"
 #include "trigger.h"
 
 /* The fixed cost of a request, as an equivalent number of bytes */
@@ -145,4 +146,17 @@ void kemari_journal_flush(void)
         kemari_journal_queue_flush(kemari_disks.disk[i]);
     }
     kemari_journal.n_needed = kemari_journal.n_queued;
+}
+
+void kemari_journal_revoke(void)
+{
+    if (!kemari_disks.n || !kemari_journal.joined ||
+        (kemari.state != KEMARI_STATE_IN_SYNC &&
+         kemari.state != KEMARI_STATE_PROTECTED)) {
+        return;
+    }
+    kemari_journal_queue_region(kemari_disks.disk[0], KEMARI_RECORD_REVOKE, 0,
+                                0);
+    kemari_journal.n_needed = kemari_journal.n_queued;
+    kemari_trigger_request(KEMARI_REASON_WRITE);
 }

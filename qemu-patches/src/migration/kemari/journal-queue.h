@@ -156,4 +156,12 @@ void kemari_journal_repair(KemariDisk *disk, int64_t offset, int64_t bytes,
  */
 void kemari_journal_flush(void);
 
+/**
+ * kemari_journal_revoke:
+ *
+ * Ask the standby to empty its bitmap file, if this is the primary of a pair.
+ * Called with the BQL and kemari_disks.lock held.
+ */
+void kemari_journal_revoke(void);
+
 #endif

@@ -32,7 +32,6 @@
 #include "mark-ahead.h"
 #include "records.h"
 #include "state.h"
-#include "trigger.h"
 #include "write-intent.h"
 
 /* This bounds what marks ahead of the writer add to a resync. */
@@ -158,19 +157,6 @@ void kemari_write_intent_acknowledged(const KemariRecords *records,
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         clear_if_flushed(kemari_disks.disk[i], n_replayed);
     }
-}
-
-void kemari_write_intent_revoke(void)
-{
-    if (!kemari_disks.n || !kemari_journal.joined ||
-        (kemari.state != KEMARI_STATE_IN_SYNC &&
-         kemari.state != KEMARI_STATE_PROTECTED)) {
-        return;
-    }
-    kemari_journal_queue_region(kemari_disks.disk[0], KEMARI_RECORD_REVOKE, 0,
-                                0);
-    kemari_journal.n_needed = kemari_journal.n_queued;
-    kemari_trigger_request(KEMARI_REASON_WRITE);
 }
 
 /* This flush bypasses the journal, because no output has to wait for it. */

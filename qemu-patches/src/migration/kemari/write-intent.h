@@ -58,14 +58,6 @@ void kemari_write_intent_acknowledged(const KemariRecords *records,
                                       uint64_t n_replayed);
 
 /**
- * kemari_write_intent_revoke:
- *
- * Ask the standby to empty its bitmap file, if this is the primary of a pair.
- * Called with the BQL and kemari_disks.lock held.
- */
-void kemari_write_intent_revoke(void);
-
-/**
  * kemari_write_intent_schedule:
  *
  * Schedule the next pass that clears idle regions.
