@@ -23,7 +23,6 @@
 #include "resync-map.h"
 #include "resync-plan.h"
 #include "resync-read.h"
-#include "resync.h"
 #include "state.h"
 
 /* This many random regions of each disk are compared even if they are clean. */

@@ -33,7 +33,6 @@
 #include "io/channel.h"
 #include "disks.h"
 #include "records.h"
-#include "resync.h"
 
 /*
  * The flush of one local disk in step 1.  It is reference-counted
@@ -51,7 +50,7 @@ typedef struct KemariCompared {
     bool copied;
 } KemariCompared;
 
-struct KemariResync {
+typedef struct KemariResync {
     QIOChannel *ioc;
     uint64_t *seq;              /* the stream's last checkpoint number */
     KemariFlush *flush;         /* the flush in progress, or NULL */
@@ -92,7 +91,7 @@ struct KemariResync {
     /* The current region's block hashes on the target */
     KemariDigest theirs[KEMARI_REGION_BLOCKS];
     uint64_t their_hole;        /* target: zero bytes from the region's start */
-};
+} KemariResync;
 
 /**
  * kemari_resync_plan:
