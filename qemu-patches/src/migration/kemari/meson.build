@@ -67,6 +67,7 @@ system_ss.add(files(
   'spare.c',
   'spare-log.c',
   'standby.c',
+  'standby-state.c',
   'state.c',
   'stats.c',
   'stream.c',

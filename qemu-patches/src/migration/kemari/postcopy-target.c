@@ -25,7 +25,7 @@
 #include "system/cpus.h"
 #include "compat.h"
 #include "postcopy.h"
-#include "standby.h"
+#include "standby-state.h"
 #include "state.h"
 
 static struct {

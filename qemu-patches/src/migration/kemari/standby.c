@@ -47,14 +47,12 @@
 #include "replica.h"
 #include "shared-images.h"
 #include "spare-log.h"
-#include "standby.h"
+#include "standby-state.h"
 #include "state.h"
 #include "stats.h"
 #include "stream.h"
 #include "sync-channels.h"
 #include "takeover.h"
-
-KemariStandby kemari_standby;
 
 bool kemari_standby_start(Error **errp)
 {

@@ -33,7 +33,7 @@
 #include "backup.h"
 #include "compat.h"
 #include "kept-memory.h"
-#include "standby.h"
+#include "standby-state.h"
 #include "state.h"
 #include "takeover.h"
 

@@ -9,8 +9,8 @@
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
-#ifndef MIGRATION_KEMARI_STANDBY_H
-#define MIGRATION_KEMARI_STANDBY_H
+#ifndef MIGRATION_KEMARI_STANDBY_STATE_H
+#define MIGRATION_KEMARI_STANDBY_STATE_H
 
 #include "qemu/thread.h"
 #include "system/runstate.h"
