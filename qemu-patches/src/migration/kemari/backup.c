@@ -28,7 +28,7 @@
 #include "system/block-backend.h"
 #include "system/runstate.h"
 #include "backup.h"
-#include "primary.h"
+#include "primary-state.h"
 #include "state.h"
 #include "trigger.h"
 

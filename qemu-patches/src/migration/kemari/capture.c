@@ -46,6 +46,7 @@
 #include "output.h"
 #include "overload.h"
 #include "poweroff.h"
+#include "primary-state.h"
 #include "primary.h"
 #include "ram-log.h"
 #include "resync.h"

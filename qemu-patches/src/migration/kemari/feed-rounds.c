@@ -17,7 +17,7 @@
 #include "feed-rounds.h"
 #include "handshake.h"
 #include "kept-memory.h"
-#include "primary.h"
+#include "primary-state.h"
 #include "resync-read.h"
 #include "shared-images.h"
 #include "spare-log.h"

@@ -48,6 +48,7 @@ system_ss.add(files(
   'postcopy-target.c',
   'poweroff.c',
   'primary.c',
+  'primary-state.c',
   'primary-thread.c',
   'query.c',
   'ram-compare.c',

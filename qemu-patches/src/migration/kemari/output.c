@@ -32,7 +32,7 @@
 #include "group-commit.h"
 #include "journal.h"
 #include "output.h"
-#include "primary.h"
+#include "primary-state.h"
 #include "state.h"
 #include "stats.h"
 #include "trigger.h"

@@ -30,7 +30,7 @@
 #include "flash.h"
 #include "journal-queue.h"
 #include "poweroff.h"
-#include "primary.h"
+#include "primary-state.h"
 #include "state.h"
 
 #define POLL_MS 2

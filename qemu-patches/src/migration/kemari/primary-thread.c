@@ -42,6 +42,7 @@
 #include "output.h"
 #include "overload.h"
 #include "poweroff.h"
+#include "primary-state.h"
 #include "primary.h"
 #include "ram-log.h"
 #include "records.h"

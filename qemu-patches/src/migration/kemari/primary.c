@@ -27,6 +27,7 @@
 #include "heartbeat.h"
 #include "output.h"
 #include "postcopy.h"
+#include "primary-state.h"
 #include "primary.h"
 #include "replica.h"
 #include "state.h"
@@ -37,8 +38,6 @@
 /* This bounds the wait for an ending stream, which blocks the main loop. */
 #define CLEANUP_TIMEOUT_US (2 * G_USEC_PER_SEC)
 #define CLEANUP_POLL_US 500
-
-KemariPrimary kemari_primary;
 
 /*
  * A takeover restores the run state of the last checkpoint.  Request one after
@@ -256,15 +255,4 @@ void kemari_primary_handover(void)
     kemari_primary.handover = true;
     kemari_primary.was_running = false; /* A failed handover may have set it. */
     kemari_trigger_request(KEMARI_REASON_HANDOVER);
-}
-
-uint64_t kemari_primary_request_commit(void)
-{
-    kemari_trigger_request(KEMARI_REASON_RUN_STATE);
-    return kemari_primary.epoch;
-}
-
-bool kemari_primary_has_committed(uint64_t epoch)
-{
-    return kemari_primary.committed_epoch >= epoch;
 }
