@@ -19,6 +19,7 @@
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari.h"
 #include "qapi/qapi-commands-kemari-migration.h"
+#include "qemu/job.h"
 #include "system/runstate.h"
 #include "backup.h"
 #include "blockers.h"
@@ -26,6 +27,9 @@
 #include "feed.h"
 #include "heartbeat.h"
 #include "kept-memory.h"
+#include "postcopy-source.h"
+#include "postcopy-target.h"
+#include "postcopy.h"
 #include "primary.h"
 #include "ram-compare.h"
 #include "replica.h"
@@ -303,4 +307,37 @@ void qmp_x_kemari_handover(const char *instance, uint64_t generation,
     }
     kemari.generation = generation;
     kemari_primary_handover();
+}
+
+void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
+{
+    ERRP_GUARD();
+
+    if (kemari.state != KEMARI_STATE_PREPARING || kemari.is_spare ||
+        kemari_postcopy_enabled() || migration_is_running()) {
+        error_setg(errp, "post-copy needs x-kemari-prepare first");
+        return;
+    }
+    if (kemari.replicated_disks) {
+        error_setg(errp, "post-copy is not possible with replicated disks");
+        return;
+    }
+    /* The switch could not inactivate the images of a job. */
+    if (job_next(NULL)) {
+        error_setg(errp, "post-copy is not possible during a backup");
+        return;
+    }
+    if (!g_str_has_prefix(uri, "tcp:")) {
+        error_setg(errp, "post-copy needs a TCP address");
+        return;
+    }
+    kemari_postcopy_enable();
+    if (kemari.role == KEMARI_ROLE_PRIMARY) {
+        kemari_postcopy_source_start(uri, hybrid, errp);
+    } else {
+        kemari_postcopy_target_start(uri, errp);
+    }
+    if (*errp) {
+        kemari_postcopy_disable();
+    }
 }

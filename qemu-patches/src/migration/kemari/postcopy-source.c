@@ -24,6 +24,7 @@
 #include "system/runstate.h"
 #include "blockers.h"
 #include "compat.h"
+#include "postcopy-source.h"
 #include "postcopy.h"
 #include "state.h"
 

@@ -24,6 +24,7 @@
 #include "qemu/timer.h"
 #include "system/cpus.h"
 #include "compat.h"
+#include "postcopy-target.h"
 #include "postcopy.h"
 #include "standby-state.h"
 #include "state.h"

@@ -12,9 +12,7 @@
 #include "migration/postcopy-ram.h"
 #include "migration/vmstate.h"
 #include "qapi/error.h"
-#include "qapi/qapi-commands-kemari-migration.h"
 #include "qemu/error-report.h"
-#include "qemu/job.h"
 #include "qemu/main-loop.h"
 #include "qemu/sockets.h"
 #include "system/kvm.h"
@@ -211,35 +209,10 @@ static void set_enabled(bool on)
     qatomic_set(&enabled, on);
 }
 
-void kemari_postcopy_disable(void)
+void kemari_postcopy_enable(void)
 {
-    g_clear_pointer(&images, g_ptr_array_unref);
-    set_enabled(false);
-}
-
-void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
-{
-    ERRP_GUARD();
     static bool registered;
 
-    if (kemari.state != KEMARI_STATE_PREPARING || kemari.is_spare || enabled ||
-        migration_is_running()) {
-        error_setg(errp, "post-copy needs x-kemari-prepare first");
-        return;
-    }
-    if (kemari.replicated_disks) {
-        error_setg(errp, "post-copy is not possible with replicated disks");
-        return;
-    }
-    /* The switch could not inactivate the images of a job. */
-    if (job_next(NULL)) {
-        error_setg(errp, "post-copy is not possible during a backup");
-        return;
-    }
-    if (!g_str_has_prefix(uri, "tcp:")) {
-        error_setg(errp, "post-copy needs a TCP address");
-        return;
-    }
     if (!registered) {
         vmstate_register(NULL, 0, &vmstate_hello, &hello);
         registered = true;
@@ -248,12 +221,10 @@ void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
     set_enabled(true);
     images = kemari_shared_images_list();
     avoid_tls_rekey();
-    if (kemari.role == KEMARI_ROLE_PRIMARY) {
-        kemari_postcopy_source_start(uri, hybrid, errp);
-    } else {
-        kemari_postcopy_target_start(uri, errp);
-    }
-    if (*errp) {
-        kemari_postcopy_disable();
-    }
+}
+
+void kemari_postcopy_disable(void)
+{
+    g_clear_pointer(&images, g_ptr_array_unref);
+    set_enabled(false);
 }

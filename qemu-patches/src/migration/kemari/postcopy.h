@@ -34,52 +34,17 @@ void kemari_postcopy_report(MigrationStatus status);
 Object *kemari_postcopy_tls_creds(void);
 
 /**
+ * kemari_postcopy_enable:
+ *
+ * Make the next migration a post-copy under the control of these files.
+ */
+void kemari_postcopy_enable(void);
+
+/**
  * kemari_postcopy_disable:
  *
  * Return the migration code to its usual behavior.
  */
 void kemari_postcopy_disable(void);
-
-/**
- * kemari_postcopy_source_start:
- *
- * Connect to @uri.  See x-kemari-postcopy for @hybrid.
- */
-void kemari_postcopy_source_start(const char *uri, bool hybrid, Error **errp);
-
-/**
- * kemari_postcopy_source_handover:
- *
- * Let the migration thread stop the guest and switch to post-copy.
- */
-void kemari_postcopy_source_handover(void);
-
-/**
- * kemari_postcopy_source_release:
- *
- * Abort the migration.  A stopped guest resumes when the thread has ended.
- */
-void kemari_postcopy_source_release(void);
-
-/**
- * kemari_postcopy_source_ended:
- *
- * Handle the end of the migration thread.  @error is NULL after a success.
- */
-void kemari_postcopy_source_ended(const char *error);
-
-/**
- * kemari_postcopy_target_start:
- *
- * Listen on @uri.  Fails without userfaultfd.
- */
-void kemari_postcopy_target_start(const char *uri, Error **errp);
-
-/**
- * kemari_postcopy_target_update:
- *
- * Bring kemari.postcopy up to date, if this QEMU is a target.
- */
-void kemari_postcopy_target_update(void);
 
 #endif

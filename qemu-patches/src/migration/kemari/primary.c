@@ -26,7 +26,7 @@
 #include "devices.h"
 #include "heartbeat.h"
 #include "output.h"
-#include "postcopy.h"
+#include "postcopy-source.h"
 #include "primary-state.h"
 #include "primary.h"
 #include "replica.h"

@@ -12,7 +12,7 @@
 #include "system/block-backend.h"
 #include "channel.h"
 #include "feed.h"
-#include "postcopy.h"
+#include "postcopy-target.h"
 #include "replica.h"
 #include "spare.h"
 #include "state.h"
