@@ -126,6 +126,13 @@ uint64_t kemari_overload_threshold(uint64_t usual, bool exact);
 bool kemari_overload_give_up(uint64_t left, Error **errp);
 
 /**
+ * kemari_overload_throttle:
+ *
+ * Returns the percentage of the last second in which the vCPUs were held.
+ */
+uint32_t kemari_overload_throttle(void);
+
+/**
  * kemari_page_is_zero:
  *
  * Like buffer_is_zero() for a page of guest RAM, but does not allocate a hole

@@ -26,6 +26,7 @@
 #include "qapi/error.h"
 #include "qemu/bswap.h"
 #include "qemu/iov.h"
+#include "qemu/stats64.h"
 #include "qemu/timer.h"
 #include "channel.h"
 #include "compress.h"
@@ -34,6 +35,9 @@
 
 /* Both are atomic.  See kemari_channel_timeout_ms() and _is_stalled(). */
 static bool before_join, stalled;
+
+/* The start of the current wait for input, or 0 */
+static Stat64 waiting_us;
 
 /* The maximum payload of a TLS record (RFC 8446, section 5.1) */
 #define TLS_RECORD_BYTES 16384
@@ -166,8 +170,7 @@ uint32_t kemari_channel_silent_ms(QIOChannel *ioc)
 {
     struct pollfd pfd = { .fd = get_socket(ioc)->fd, .events = POLLIN };
     int64_t now_us = g_get_monotonic_time();
-    /* wait_for() keeps the start of a wait for input, or 0, in waiting_us. */
-    int64_t since_us = poll(&pfd, 1, 0) ? 0 : stat64_get(&kemari.waiting_us);
+    int64_t since_us = poll(&pfd, 1, 0) ? 0 : stat64_get(&waiting_us);
 
     return since_us ? MAX(now_us - since_us, 0) / 1000 : 0;
 }
@@ -228,7 +231,7 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
     bool ready;
 
     if (event == POLLIN) {
-        stat64_set(&kemari.waiting_us, since_us);
+        stat64_set(&waiting_us, since_us);
     }
     ready = poll_until(ioc, event, since_us + kemari.timeout_ms * 1000LL);
     if (!ready && timeout_ms > kemari.timeout_ms) {
@@ -240,7 +243,7 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
         ready = wait_for_busy_peer(ioc,
                                    since_us + unread_timeout_ms() * 1000LL);
     }
-    stat64_set(&kemari.waiting_us, 0);
+    stat64_set(&waiting_us, 0);
     blocked_us += g_get_monotonic_time() - since_us;
     if (!ready) {
         error_setg(errp, event == POLLIN ?

@@ -27,6 +27,7 @@
 #include "feed.h"
 #include "heartbeat.h"
 #include "kept-memory.h"
+#include "overload.h"
 #include "postcopy-source.h"
 #include "postcopy-target.h"
 #include "postcopy.h"
@@ -220,7 +221,7 @@ void qmp_x_kemari_prepare(
     kemari.staging = staging;
     kemari.prepared = true;
     kemari.postcopy = KEMARI_POSTCOPY_NONE;
-    kemari.expedited = false;
+    kemari_overload_expedite(false);
     kemari.compressed = false;
     qatomic_set(&kemari.cause, KEMARI_CAUSE_OTHER);
     kemari_stats_reset();
@@ -233,7 +234,7 @@ void qmp_x_kemari_prepare(
 
 void qmp_x_kemari_expedite(Error **errp)
 {
-    qatomic_set(&kemari.expedited, true);
+    kemari_overload_expedite(true);
 }
 
 void qmp_x_kemari_compress(Error **errp)
@@ -313,7 +314,7 @@ void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
 {
     ERRP_GUARD();
 
-    if (kemari.state != KEMARI_STATE_PREPARING || kemari.is_spare ||
+    if (kemari.state != KEMARI_STATE_PREPARING || kemari_spare_is_active() ||
         kemari_postcopy_enabled() || migration_is_running()) {
         error_setg(errp, "post-copy needs x-kemari-prepare first");
         return;

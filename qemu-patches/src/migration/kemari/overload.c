@@ -63,7 +63,7 @@
 #define OVERLOAD_PERCENT 5      /* threshold for KEMARI_OVERLOAD */
 
 /* This many pre-copy rounds are not throttled. */
-#define UNTHROTTLED_ROUNDS (qatomic_read(&kemari.expedited) ? 0 : 3)
+#define UNTHROTTLED_ROUNDS (qatomic_read(&overload.expedited) ? 0 : 3)
 
 /*
  * The BQL protects all fields but @left, which the migration thread owns in
@@ -90,12 +90,15 @@ static struct {
     int64_t accounted_us;
     int64_t window_us;          /* start of the current window */
     int64_t held_us;            /* time held in the current window */
+    uint32_t throttle;          /* its percentage in the last window */
+    bool overloaded;
+    bool expedited;             /* see x-kemari-expedite; atomic */
 } overload;
 
 static KemariOverloadPolicy precopy_policy(void)
 {
-    return qatomic_read(&kemari.expedited) ? KEMARI_OVERLOAD_POLICY_THROTTLE :
-                                             kemari.overload;
+    return qatomic_read(&overload.expedited) ? KEMARI_OVERLOAD_POLICY_THROTTLE :
+                                               kemari.overload;
 }
 
 static uint64_t staging_pages(void)
@@ -143,10 +146,10 @@ static void set_overloaded(bool overloaded)
 {
     g_autofree char *instance = qemu_uuid_unparse_strdup(&kemari.instance);
 
-    if (kemari.overloaded != overloaded) {
-        kemari.overloaded = overloaded;
+    if (overload.overloaded != overloaded) {
+        overload.overloaded = overloaded;
         qapi_event_send_kemari_overload(overloaded, kemari.overload,
-                                        kemari.throttle, instance,
+                                        overload.throttle, instance,
                                         kemari.generation,
                                         stat64_get(&kemari.checkpoint));
     }
@@ -163,10 +166,10 @@ static void update_statistics(int64_t now)
     if (now - overload.window_us >= WINDOW_US) {
         int64_t held = overload.held_us * 100;
 
-        kemari.throttle = MIN(held / (now - overload.window_us), 100);
+        overload.throttle = MIN(held / (now - overload.window_us), 100);
         overload.window_us = now;
         overload.held_us = 0;
-        if (kemari.throttle >= OVERLOAD_PERCENT) {
+        if (overload.throttle >= OVERLOAD_PERCENT) {
             set_overloaded(true);
         } else if (held == 0) {
             set_overloaded(false);
@@ -354,7 +357,7 @@ static bool may_stop_polling(uint64_t dirty, KemariHeadroom room)
     int threshold = alarm_pages();
 
     if (overload.phase == KEMARI_PHASE_PRECOPY || overload.freezing ||
-        overload.held || overload.held_us || kemari.overloaded ||
+        overload.held || overload.held_us || overload.overloaded ||
         room.soft < 2 * threshold || dirty + threshold >= staging_pages() / 8 ||
         !alarm_is_reliable()) {
         dirty_memory_set_alarm(0, overload.alarm);
@@ -500,7 +503,7 @@ static void state_changed(Notifier *notifier, void *data)
         overload.off_us = g_get_monotonic_time();
         vcpus_set_dirty_budget(INT_MAX);
         release_vcpus(overload.off_us);
-        kemari.throttle = 0;
+        overload.throttle = 0;
         set_overloaded(false);
     }
     overload.on = on;
@@ -592,4 +595,19 @@ bool kemari_overload_give_up(uint64_t left, Error **errp)
     error_setg(errp,
                "overload: the guest dirties memory faster than it is copied");
     return true;
+}
+
+void kemari_overload_expedite(bool on)
+{
+    qatomic_set(&overload.expedited, on);
+}
+
+bool kemari_overload_is_active(void)
+{
+    return overload.overloaded;
+}
+
+uint32_t kemari_overload_throttle(void)
+{
+    return overload.throttle;
 }

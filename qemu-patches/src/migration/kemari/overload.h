@@ -54,4 +54,18 @@ void kemari_overload_hold(void);
  */
 void kemari_overload_renew_budget(void);
 
+/**
+ * kemari_overload_expedite:
+ *
+ * Set whether pre-copy is throttled from its first round, under any policy.
+ */
+void kemari_overload_expedite(bool on);
+
+/**
+ * kemari_overload_is_active:
+ *
+ * Returns what KEMARI_OVERLOAD has reported last.  Called with the BQL held.
+ */
+bool kemari_overload_is_active(void);
+
 #endif

@@ -7,11 +7,13 @@
  */
 
 #include "qemu/osdep.h"
+#include "migration/kemari.h"
 #include "net/filter-kemari.h"
 #include "qapi/qapi-commands-kemari.h"
 #include "system/block-backend.h"
 #include "channel.h"
 #include "feed.h"
+#include "overload.h"
 #include "postcopy-target.h"
 #include "replica.h"
 #include "spare.h"
@@ -39,10 +41,10 @@ KemariInfo *qmp_query_kemari(Error **errp)
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         info->held_requests += blk_output_commit_held(blk);
     }
-    info->throttle = kemari.throttle;
+    info->throttle = kemari_overload_throttle();
     info->overload = g_new0(KemariOverload, 1);
     info->overload->policy = kemari.overload;
-    info->overload->active = kemari.overloaded;
+    info->overload->active = kemari_overload_is_active();
     info->overload->staging = qatomic_read_u64(&kemari.staging);
     kemari_stats_query(info);
     if (kemari.state == KEMARI_STATE_PROTECTED) {

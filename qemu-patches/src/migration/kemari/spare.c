@@ -59,6 +59,7 @@ typedef struct KemariWrite {
 
 /* Protected by the BQL */
 static struct {
+    bool active;                /* x-kemari-spare has succeeded. */
     QIONetListener *listener;
     QCryptoTLSCreds *creds;
     GQueue clients;             /* those that are not closed, oldest first */
@@ -376,7 +377,7 @@ void qmp_x_kemari_spare(const char *uri, const char *tls_creds, Error **errp)
 {
     g_autoptr(SocketAddress) address = NULL;
 
-    if (kemari.role != KEMARI_ROLE_STANDBY || kemari.is_spare ||
+    if (kemari.role != KEMARI_ROLE_STANDBY || spare.active ||
         migration_incoming_get_current()->state != MIGRATION_STATUS_NONE) {
         error_setg(errp, "a QEMU can become a spare only once after each "
                    "x-kemari-prepare, and before migrate-incoming");
@@ -397,7 +398,12 @@ void qmp_x_kemari_spare(const char *uri, const char *tls_creds, Error **errp)
     qemu_co_queue_init(&spare.successors);
     qio_net_listener_set_client_func(spare.listener, accept_client, NULL, NULL);
     kemari_kept_memory_dedicate();
-    kemari.is_spare = true;
+    spare.active = true;
+}
+
+bool kemari_spare_is_active(void)
+{
+    return spare.active;
 }
 
 bool kemari_spare_close(Error **errp)
@@ -418,7 +424,7 @@ bool kemari_spare_close(Error **errp)
                                 "this spare has failed: ");
         return false;
     }
-    kemari.is_spare = false;
+    spare.active = false;
     return true;
 }
 
@@ -428,7 +434,7 @@ void kemari_spare_query(KemariSpareInfo *info)
         info->state = KEMARI_SPARE_STATE_FAILED;
         g_free(info->reason);
         info->reason = g_strdup(error_get_pretty(spare.disk_error));
-    } else if (kemari.is_spare) {
+    } else if (spare.active) {
         info->state = KEMARI_SPARE_STATE_LISTENING;
     }
 }

@@ -12,6 +12,13 @@
 #include "qapi/qapi-types-kemari-spare.h"
 
 /**
+ * kemari_spare_is_active:
+ *
+ * Returns true from x-kemari-spare until a successful kemari_spare_close().
+ */
+bool kemari_spare_is_active(void);
+
+/**
  * kemari_spare_close:
  *
  * Close the listener and the feed, and wait for the feed's writes.  Fails if a

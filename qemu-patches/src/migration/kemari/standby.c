@@ -47,6 +47,7 @@
 #include "replica.h"
 #include "shared-images.h"
 #include "spare-log.h"
+#include "spare.h"
 #include "standby-state.h"
 #include "state.h"
 #include "stats.h"
@@ -56,7 +57,7 @@
 
 bool kemari_standby_start(Error **errp)
 {
-    if (kemari.role != KEMARI_ROLE_STANDBY || kemari.is_spare ||
+    if (kemari.role != KEMARI_ROLE_STANDBY || kemari_spare_is_active() ||
         kemari.state != KEMARI_STATE_PREPARING) {
         error_setg(errp, "protection needs x-kemari-prepare first");
         return false;

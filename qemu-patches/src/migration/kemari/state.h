@@ -57,12 +57,10 @@ typedef struct KemariVM {
     KemariState state;
     bool prepared;              /* x-kemari-prepare has succeeded. */
     bool guest_ran;             /* The guest has run in this QEMU. */
-    bool is_spare;              /* x-kemari-spare has followed it. */
     uint64_t generation;        /* generation of the last accepted command */
     char *reason;               /* explanation of the last state change */
     KemariCause cause;          /* why the stream failed; atomic, no BQL */
     KemariPostcopy postcopy;
-    bool expedited;             /* see x-kemari-expedite; atomic */
     bool compressed;            /* requested, and then negotiated; atomic */
 
     /*
@@ -106,11 +104,8 @@ typedef struct KemariVM {
     Stat64 pages;
     Stat64 bytes;
     Stat64 committed_ms;        /* time of the last commit */
-    Stat64 waiting_us;          /* start of the current wait for input, or 0 */
     Stat64 largest;             /* bytes of RAM in the largest checkpoint */
     uint32_t peer_busy_ms;      /* how long the peer has been blocked; atomic */
-    bool overloaded;
-    uint32_t throttle; /* percentage of the last second with vCPUs held */
 
     /* Durations in microseconds */
     KemariSamples pauses;       /* vCPU pauses due to overload */
