@@ -222,7 +222,7 @@ static bool detect_memory_error(Error **errp)
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_MEMORY_LOST,
                          "guest memory has an uncorrected error; checkpoint "
                          "%" PRIu64 " was the last",
-                         stat64_get(&kemari.checkpoint));
+                         kemari_stats_last_checkpoint());
     }
     return true;
 }
@@ -588,7 +588,7 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
         c->large = live > 0;
         kemari_group_commit_begin(now_us - began_us);
         kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, now_us - began_us);
-        kemari_stats_add_sample(&kemari.freeze,
+        kemari_stats_add_sample(KEMARI_DURATION_FREEZE,
                                 fz.before_us + now_us - fz.since_us);
         trace_kemari_checkpoint(c->seq, live, fz.before_us,
                                 quiesced_us - fz.since_us,

@@ -31,6 +31,7 @@
 #include "channel.h"
 #include "compress.h"
 #include "state.h"
+#include "stats.h"
 #include "tls-buffer.h"
 
 /* Both are atomic.  See kemari_channel_timeout_ms() and _is_stalled(). */
@@ -303,7 +304,7 @@ static bool read_all(QIOChannel *ioc, const struct iovec *iov, unsigned niov,
                      Error **errp)
 {
     if (!is_primary) {
-        stat64_add(&kemari.bytes, iov_size(iov, niov));
+        kemari_stats_add_bytes(iov_size(iov, niov));
     }
     return transfer_all(ioc, iov, niov, qio_channel_readv, POLLIN, errp);
 }
@@ -363,7 +364,7 @@ static bool write_all(QIOChannel *ioc, const struct iovec *iov, unsigned niov,
                       Error **errp)
 {
     if (is_primary) {
-        stat64_add(&kemari.bytes, iov_size(iov, niov));
+        kemari_stats_add_bytes(iov_size(iov, niov));
     }
     return transfer_all(ioc, iov, niov, write_some, POLLOUT, errp) &&
            flush_tls(ioc, cork.on, errp);

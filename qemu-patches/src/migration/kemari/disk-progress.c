@@ -21,6 +21,7 @@
 #include "backup-filter.h"
 #include "shared-images.h"
 #include "state.h"
+#include "stats.h"
 
 /* What a query has seen of a protocol node */
 typedef struct KemariNodeSample {
@@ -121,6 +122,6 @@ KemariProgressInfo *qmp_query_kemari_progress(Error **errp)
             info->stalled_disk = g_strdup(kemari_blk_name(blk));
         }
     }
-    info->peer_busy_ms = kemari.ioc ? qatomic_read(&kemari.peer_busy_ms) : 0;
+    info->peer_busy_ms = kemari.ioc ? kemari_stats_peer_busy_ms() : 0;
     return info;
 }

@@ -14,6 +14,7 @@
 #include <poll.h>
 #include "qapi/error.h"
 #include "qemu/event_notifier.h"
+#include "qemu/stats64.h"
 #include "qemu/thread.h"
 #include "channel.h"
 #include "heartbeat.h"

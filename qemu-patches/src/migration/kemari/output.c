@@ -107,7 +107,7 @@ void kemari_output_note_released(uint64_t epoch)
            kemari_primary.waiting[n].epoch <= epoch) {
         int64_t us = now - kemari_primary.waiting[n].since_us;
 
-        kemari_stats_add_sample(&kemari.hold, us);
+        kemari_stats_add_sample(KEMARI_DURATION_HOLD, us);
         trace_kemari_released(kemari_primary.waiting[n].epoch, us);
         n++;
     }

@@ -132,7 +132,8 @@ static void note_hold_end(int64_t now)
         overload.held_us += now -
                             MAX(overload.accounted_us, overload.held_since_us);
         overload.accounted_us = now;
-        kemari_stats_add_sample(&kemari.pauses, now - overload.held_since_us);
+        kemari_stats_add_sample(KEMARI_DURATION_PAUSE,
+                                now - overload.held_since_us);
     }
 }
 
@@ -151,7 +152,7 @@ static void set_overloaded(bool overloaded)
         qapi_event_send_kemari_overload(overloaded, kemari.overload,
                                         overload.throttle, instance,
                                         kemari.generation,
-                                        stat64_get(&kemari.checkpoint));
+                                        kemari_stats_last_checkpoint());
     }
 }
 

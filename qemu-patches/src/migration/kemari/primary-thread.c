@@ -98,9 +98,8 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
         reason = KEMARI_REASON_HANDOVER;
     }
     kemari_stats_add_checkpoint(c->seq, c->n_pages);
-    kemari.reasons[reason]++;
-    kemari.large += c->large;
-    kemari_stats_add_sample(&kemari.ack, ack_us);
+    kemari_stats_add_capture(reason, c->large);
+    kemari_stats_add_sample(KEMARI_DURATION_ACK, ack_us);
     trace_kemari_acknowledged(c->seq, KemariReason_str(reason), ack_us);
     qatomic_set_u64(&kemari_primary.committed_epoch, epoch);
     kemari_primary.ack_us = ack_us;

@@ -187,7 +187,7 @@ static void trial_load_bh(void *opaque)
     bool loaded;
 
     if (!kemari_standby.takeover) { /* A takeover loads the state itself. */
-        if (stat64_get(&kemari.checkpoint) == 1) {
+        if (kemari_stats_last_checkpoint() == 1) {
             kemari_ram_log_start_standby();
         }
         ram_undo_begin();
@@ -196,7 +196,8 @@ static void trial_load_bh(void *opaque)
         if (loaded) {
             kemari_kept_memory_stamp();
         }
-        kemari_stats_add_sample(&kemari.trial, g_get_monotonic_time() - begin);
+        kemari_stats_add_sample(KEMARI_DURATION_TRIAL,
+                                g_get_monotonic_time() - begin);
     }
     qemu_sem_post(&kemari_standby.trial_done);
 }
@@ -325,7 +326,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     kemari_parts_apply(ioc);
     kemari_stream_apply_checkpoint(c, large ? ioc : NULL);
     us = g_get_monotonic_time() - begin;
-    kemari_stats_add_sample(&kemari.apply, us);
+    kemari_stats_add_sample(KEMARI_DURATION_APPLY, us);
     trace_kemari_applied(c->seq, c->n_pages, us);
     kemari_checkpoint_trim(c);
     keep_device_state(c);

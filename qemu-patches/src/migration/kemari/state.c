@@ -13,6 +13,7 @@
 #include "qemu/main-loop.h"
 #include "system/runstate.h"
 #include "state.h"
+#include "stats.h"
 
 KemariVM kemari;
 
@@ -44,7 +45,7 @@ void kemari_set_state(KemariRole role, KemariState state, const char *reason,
     notifier_list_notify(&notifiers, NULL);
     qapi_event_send_kemari_state(role, state, instance, kemari.generation,
                                  kemari.reason, qatomic_read(&kemari.cause),
-                                 stat64_get(&kemari.checkpoint),
+                                 kemari_stats_last_checkpoint(),
                                  kemari.postcopy);
 }
 

@@ -1,5 +1,5 @@
 /*
- * Kemari: the settings, state and statistics of this QEMU
+ * Kemari: the settings and the state of this QEMU
  *
  * Two QEMUs form a pair: the primary runs the guest, and sends checkpoints to
  * the standby over the migration's connection, the stream.  The cluster
@@ -14,10 +14,8 @@
 #include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
 #include "qemu/notify.h"
-#include "qemu/stats64.h"
 #include "qemu/units.h"
 #include "qemu/uuid.h"
-#include "stats.h"
 
 /* The longest time between two checkpoints, if no output triggers one */
 #define KEMARI_INTERVAL_DEFAULT_MS 100
@@ -95,25 +93,6 @@ typedef struct KemariVM {
      * down.
      */
     QIOChannel *ioc;
-
-    /* Statistics.  Fields of type Stat64 or KemariSamples need no BQL. */
-    uint64_t reasons[KEMARI_REASON__MAX]; /* checkpoints by their trigger */
-    uint64_t large;             /* checkpoints mostly copied as the guest ran */
-    Stat64 checkpoint;          /* number of the last committed checkpoint */
-    Stat64 checkpoints;
-    Stat64 pages;
-    Stat64 bytes;
-    Stat64 committed_ms;        /* time of the last commit */
-    Stat64 largest;             /* bytes of RAM in the largest checkpoint */
-    uint32_t peer_busy_ms;      /* how long the peer has been blocked; atomic */
-
-    /* Durations in microseconds */
-    KemariSamples pauses;       /* vCPU pauses due to overload */
-    KemariSamples freeze;       /* guest stopped for a checkpoint */
-    KemariSamples hold;         /* output held until its release */
-    KemariSamples ack;          /* wait for an acknowledgement */
-    KemariSamples apply;        /* standby applying a checkpoint */
-    KemariSamples trial;        /* standby test-loading a checkpoint */
 } KemariVM;
 
 extern KemariVM kemari;

@@ -1,8 +1,7 @@
 /*
  * Kemari: statistics for query-kemari
  *
- * The counters are in the global @kemari (state.h).  KemariInfo in the QAPI
- * schema documents what each one measures.
+ * KemariInfo in the QAPI schema documents what each counter measures.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -11,9 +10,42 @@
 #include "exec/target_page.h"
 #include "qapi/util.h"
 #include "qemu/host-utils.h"
+#include "qemu/stats64.h"
 #include "qemu/timer.h"
-#include "state.h"
 #include "stats.h"
+
+/* Percentiles cover this many recent samples, as KemariTimes documents. */
+#define KEMARI_SAMPLES 1024
+
+/* The last log2 bucket counts all samples from 2^30 us (18 minutes) up. */
+#define KEMARI_BUCKETS 32
+
+/*
+ * The distribution of a duration.  Only one thread adds samples, on the
+ * standby without the BQL.  A concurrent reader sees no torn field, but the
+ * fields may be one sample apart.
+ */
+typedef struct KemariSamples {
+    uint32_t us[KEMARI_SAMPLES];
+    uint32_t max_us;
+    Stat64 n;
+    Stat64 sum_us;
+    Stat64 log2[KEMARI_BUCKETS];
+} KemariSamples;
+
+/* The BQL protects @reasons and @large.  The other fields are atomic. */
+static struct {
+    uint64_t reasons[KEMARI_REASON__MAX]; /* checkpoints by their trigger */
+    uint64_t large;             /* checkpoints mostly copied as the guest ran */
+    Stat64 checkpoint;          /* number of the last committed checkpoint */
+    Stat64 checkpoints;
+    Stat64 pages;
+    Stat64 bytes;
+    Stat64 committed_ms;        /* time of the last commit */
+    Stat64 largest;             /* bytes of RAM in the largest checkpoint */
+    uint32_t peer_busy_ms;      /* how long the peer has been blocked; atomic */
+    KemariSamples durations[KEMARI_DURATION__MAX];
+} stats;
 
 /* The bottleneck is that of the present period and the previous one. */
 #define DELAY_PERIOD_US (5 * G_USEC_PER_SEC)
@@ -68,25 +100,21 @@ void kemari_stats_reset_delays(void)
 
 void kemari_stats_reset(void)
 {
-    memset(kemari.reasons, 0, sizeof(kemari.reasons));
-    kemari.large = 0;
-    stat64_init(&kemari.checkpoint, 0);
-    stat64_init(&kemari.checkpoints, 0);
-    stat64_init(&kemari.pages, 0);
-    stat64_init(&kemari.bytes, 0);
-    stat64_init(&kemari.committed_ms, 0);
-    stat64_init(&kemari.largest, 0);
-    qatomic_set(&kemari.peer_busy_ms, 0);
-    memset(&kemari.pauses, 0, sizeof(kemari.pauses));
-    memset(&kemari.freeze, 0, sizeof(kemari.freeze));
-    memset(&kemari.hold, 0, sizeof(kemari.hold));
-    memset(&kemari.ack, 0, sizeof(kemari.ack));
-    memset(&kemari.apply, 0, sizeof(kemari.apply));
-    memset(&kemari.trial, 0, sizeof(kemari.trial));
+    memset(stats.reasons, 0, sizeof(stats.reasons));
+    stats.large = 0;
+    stat64_init(&stats.checkpoint, 0);
+    stat64_init(&stats.checkpoints, 0);
+    stat64_init(&stats.pages, 0);
+    stat64_init(&stats.bytes, 0);
+    stat64_init(&stats.committed_ms, 0);
+    stat64_init(&stats.largest, 0);
+    qatomic_set(&stats.peer_busy_ms, 0);
+    memset(stats.durations, 0, sizeof(stats.durations));
 }
 
-void kemari_stats_add_sample(KemariSamples *samples, int64_t us)
+void kemari_stats_add_sample(KemariDuration kind, int64_t us)
 {
+    KemariSamples *samples = &stats.durations[kind];
     uint32_t v = MIN(MAX(us, 0), UINT32_MAX);
     /* Bucket n counts the values that have n significant bits. */
     unsigned bucket = MIN(32 - clz32(v), KEMARI_BUCKETS - 1);
@@ -102,16 +130,42 @@ void kemari_stats_add_sample(KemariSamples *samples, int64_t us)
 
 void kemari_stats_add_pages(uint32_t n_pages)
 {
-    stat64_add(&kemari.pages, n_pages);
-    stat64_max(&kemari.largest, n_pages * (uint64_t)qemu_target_page_size());
+    stat64_add(&stats.pages, n_pages);
+    stat64_max(&stats.largest, n_pages * (uint64_t)qemu_target_page_size());
 }
 
 void kemari_stats_add_checkpoint(uint64_t seq, uint32_t n_pages)
 {
-    stat64_set(&kemari.checkpoint, seq);
-    stat64_add(&kemari.checkpoints, 1);
+    stat64_set(&stats.checkpoint, seq);
+    stat64_add(&stats.checkpoints, 1);
     kemari_stats_add_pages(n_pages);
-    stat64_set(&kemari.committed_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
+    stat64_set(&stats.committed_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
+}
+
+uint64_t kemari_stats_last_checkpoint(void)
+{
+    return stat64_get(&stats.checkpoint);
+}
+
+void kemari_stats_add_capture(KemariReason reason, bool large)
+{
+    stats.reasons[reason]++;
+    stats.large += large;
+}
+
+void kemari_stats_add_bytes(size_t bytes)
+{
+    stat64_add(&stats.bytes, bytes);
+}
+
+void kemari_stats_set_peer_busy_ms(uint32_t ms)
+{
+    qatomic_set(&stats.peer_busy_ms, ms);
+}
+
+uint32_t kemari_stats_peer_busy_ms(void)
+{
+    return qatomic_read(&stats.peer_busy_ms);
 }
 
 static int compare_us(const void *a, const void *b)
@@ -121,8 +175,9 @@ static int compare_us(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-static KemariTimes *summarize_samples(const KemariSamples *samples)
+static KemariTimes *summarize_samples(KemariDuration kind)
 {
+    const KemariSamples *samples = &stats.durations[kind];
     KemariTimes *times = g_new0(KemariTimes, 1);
     g_autofree uint32_t *sorted = g_new(uint32_t, KEMARI_SAMPLES);
     size_t n;
@@ -153,29 +208,29 @@ static KemariTimes *summarize_samples(const KemariSamples *samples)
 
 void kemari_stats_query(KemariInfo *info)
 {
-    int64_t committed_ms = stat64_get(&kemari.committed_ms);
+    int64_t committed_ms = stat64_get(&stats.committed_ms);
 
-    info->checkpoint = stat64_get(&kemari.checkpoint);
-    info->checkpoints = stat64_get(&kemari.checkpoints);
+    info->checkpoint = stat64_get(&stats.checkpoint);
+    info->checkpoints = stat64_get(&stats.checkpoints);
     for (int i = KEMARI_REASON__MAX - 1; i >= 0; i--) {
         KemariReasonCount *count = g_new0(KemariReasonCount, 1);
 
         count->reason = i;
-        count->count = kemari.reasons[i];
+        count->count = stats.reasons[i];
         QAPI_LIST_PREPEND(info->reasons, count);
     }
-    info->large = kemari.large;
-    info->freeze_us = summarize_samples(&kemari.freeze);
-    info->hold_us = summarize_samples(&kemari.hold);
-    info->ack_us = summarize_samples(&kemari.ack);
-    info->apply_us = summarize_samples(&kemari.apply);
-    info->trial_us = summarize_samples(&kemari.trial);
-    info->pages = stat64_get(&kemari.pages);
-    info->bytes = stat64_get(&kemari.bytes);
-    info->overload->largest = stat64_get(&kemari.largest);
-    info->overload->pauses = stat64_get(&kemari.pauses.n);
-    info->overload->pause_us = summarize_samples(&kemari.pauses);
-    info->peer_busy_ms = qatomic_read(&kemari.peer_busy_ms);
+    info->large = stats.large;
+    info->freeze_us = summarize_samples(KEMARI_DURATION_FREEZE);
+    info->hold_us = summarize_samples(KEMARI_DURATION_HOLD);
+    info->ack_us = summarize_samples(KEMARI_DURATION_ACK);
+    info->apply_us = summarize_samples(KEMARI_DURATION_APPLY);
+    info->trial_us = summarize_samples(KEMARI_DURATION_TRIAL);
+    info->pages = stat64_get(&stats.pages);
+    info->bytes = stat64_get(&stats.bytes);
+    info->overload->largest = stat64_get(&stats.largest);
+    info->overload->pause_us = summarize_samples(KEMARI_DURATION_PAUSE);
+    info->overload->pauses = info->overload->pause_us->count;
+    info->peer_busy_ms = qatomic_read(&stats.peer_busy_ms);
     if (committed_ms) {
         info->lag_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) - committed_ms;
     }

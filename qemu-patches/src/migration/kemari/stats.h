@@ -1,6 +1,8 @@
 /*
  * Kemari: statistics for query-kemari
  *
+ * The functions need no lock, unless noted otherwise.
+ *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
@@ -8,26 +10,16 @@
 #define MIGRATION_KEMARI_STATS_H
 
 #include "qapi/qapi-types-kemari-common.h"
-#include "qemu/stats64.h"
 
-/* Percentiles cover this many recent samples, as KemariTimes documents. */
-#define KEMARI_SAMPLES 1024
-
-/* The last log2 bucket counts all samples from 2^30 us (18 minutes) up. */
-#define KEMARI_BUCKETS 32
-
-/*
- * The distribution of a duration.  Only one thread adds samples, on the
- * standby without the BQL.  A concurrent reader sees no torn field, but the
- * fields may be one sample apart.
- */
-typedef struct KemariSamples {
-    uint32_t us[KEMARI_SAMPLES];
-    uint32_t max_us;
-    Stat64 n;
-    Stat64 sum_us;
-    Stat64 log2[KEMARI_BUCKETS];
-} KemariSamples;
+typedef enum KemariDuration {
+    KEMARI_DURATION_PAUSE,      /* vCPU pauses due to overload */
+    KEMARI_DURATION_FREEZE,     /* guest stopped for a checkpoint */
+    KEMARI_DURATION_HOLD,       /* output held until its release */
+    KEMARI_DURATION_ACK,        /* wait for an acknowledgement */
+    KEMARI_DURATION_APPLY,      /* standby applying a checkpoint */
+    KEMARI_DURATION_TRIAL,      /* standby test-loading a checkpoint */
+    KEMARI_DURATION__MAX,
+} KemariDuration;
 
 /**
  * kemari_stats_reset:
@@ -39,9 +31,9 @@ void kemari_stats_reset(void);
 /**
  * kemari_stats_add_sample:
  *
- * Add a duration of @us microseconds, clamped to 32 bits, to @samples.
+ * Add a duration of @us microseconds, clamped to 32 bits, to its @kind.
  */
-void kemari_stats_add_sample(KemariSamples *samples, int64_t us);
+void kemari_stats_add_sample(KemariDuration kind, int64_t us);
 
 /**
  * kemari_stats_add_pages:
@@ -56,6 +48,42 @@ void kemari_stats_add_pages(uint32_t n_pages);
  * Count checkpoint @seq as committed.  Called in the stream thread.
  */
 void kemari_stats_add_checkpoint(uint64_t seq, uint32_t n_pages);
+
+/**
+ * kemari_stats_last_checkpoint:
+ *
+ * Returns the number of the last committed checkpoint, or 0.
+ */
+uint64_t kemari_stats_last_checkpoint(void);
+
+/**
+ * kemari_stats_add_capture:
+ *
+ * Count the @reason for a committed checkpoint of the primary.  A @large one
+ * was mostly copied while the guest ran.  Called with the BQL held.
+ */
+void kemari_stats_add_capture(KemariReason reason, bool large);
+
+/**
+ * kemari_stats_add_bytes:
+ *
+ * Count @bytes that the primary has sent, or the standby has received.
+ */
+void kemari_stats_add_bytes(size_t bytes);
+
+/**
+ * kemari_stats_set_peer_busy_ms:
+ *
+ * Note how long the peer has been blocked, according to its last message.
+ */
+void kemari_stats_set_peer_busy_ms(uint32_t ms);
+
+/**
+ * kemari_stats_peer_busy_ms:
+ *
+ * Returns that time.
+ */
+uint32_t kemari_stats_peer_busy_ms(void);
 
 /**
  * kemari_stats_reset_delays:

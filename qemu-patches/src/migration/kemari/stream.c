@@ -26,6 +26,7 @@
 #include "compat.h"
 #include "delta.h"
 #include "state.h"
+#include "stats.h"
 #include "stream.h"
 #include "wire.h"
 
@@ -310,7 +311,7 @@ bool kemari_stream_send_heartbeat(QIOChannel *ioc, KemariRole sender,
 /* Handles a heartbeat.  Fails if the peer has been blocked for too long. */
 static bool handle_heartbeat(uint64_t ms, Error **errp)
 {
-    qatomic_set(&kemari.peer_busy_ms, MIN(ms, UINT32_MAX));
+    kemari_stats_set_peer_busy_ms(MIN(ms, UINT32_MAX));
     if (ms >= MAX(kemari.timeout_ms, kemari.busy_timeout_ms)) {
         error_setg(errp, "the peer's main loop has been busy for %" PRIu64
                    " ms", ms);
@@ -364,7 +365,7 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
             return false;
         }
     }
-    qatomic_set(&kemari.peer_busy_ms, 0);
+    kemari_stats_set_peer_busy_ms(0);
     if (be32_to_cpu(head.magic) != MAGIC_CKPT ||
         be64_to_cpu(head.seq) != c->seq + 1) {
         error_setg(errp, "unexpected message instead of checkpoint %" PRIu64,
@@ -426,7 +427,7 @@ bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
             return false;
         }
     }
-    qatomic_set(&kemari.peer_busy_ms, 0);
+    kemari_stats_set_peer_busy_ms(0);
     if (be32_to_cpu(ack.magic) == MAGIC_REFUSED) {
         KemariWireRefusal refusal;
 

@@ -35,6 +35,7 @@
 #include "kept-memory.h"
 #include "standby-state.h"
 #include "state.h"
+#include "stats.h"
 #include "takeover.h"
 
 /*
@@ -129,7 +130,7 @@ void kemari_takeover_start(void)
     kemari_standby.takeover = true;
     kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_TAKING_OVER,
                      "takeover from checkpoint %" PRIu64,
-                     stat64_get(&kemari.checkpoint));
+                     kemari_stats_last_checkpoint());
 
     /*
      * Close first: the stream thread may be blocked in a send with the lock
@@ -256,7 +257,7 @@ static void complete_takeover(unsigned tries, const char *why)
     kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_RUNNING,
                      "took over from checkpoint %" PRIu64 " in %" PRId64
                      " us, images active after %u tries",
-                     stat64_get(&kemari.checkpoint),
+                     kemari_stats_last_checkpoint(),
                      g_get_monotonic_time() - kemari_standby.takeover_us,
                      tries);
     kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE, "took over");
