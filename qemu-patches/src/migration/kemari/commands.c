@@ -57,115 +57,107 @@ static bool check_state(KemariState a, KemariState b, const char *what,
  * settings.  A QEMU that was started with -incoming becomes the standby.  A
  * @data_id selects replicated disks; without one, the disks are shared.
  */
-void qmp_x_kemari_prepare(
-    const char *instance, const char *peer, uint64_t generation,
-    bool has_timeout_ms, uint32_t timeout_ms, bool has_busy_timeout_ms,
-    uint32_t busy_timeout_ms, bool has_confirm, bool confirm, bool has_overload,
-    KemariOverloadPolicy overload, bool has_staging, uint64_t staging,
-    bool has_interval_ms, uint32_t interval_ms, bool has_trial_ms,
-    uint32_t trial_ms, bool has_heartbeat_ms, uint32_t heartbeat_ms,
-    const char *data_id, bool has_clean_ms, uint32_t clean_ms,
-    bool has_min_interval_ms, uint32_t min_interval_ms, bool has_max_in_flight,
-    uint32_t max_in_flight, bool has_sync_channels, uint8_t sync_channels,
-    Error **errp)
+void qmp_x_kemari_prepare(KemariPrepareOptions *o, Error **errp)
 {
     bool standby = runstate_check(RUN_STATE_INMIGRATE);
     QemuUUID own_uuid, peer_uuid, data_uuid = {};
 
-    if (qemu_uuid_parse(instance, &own_uuid) < 0) {
-        error_setg(errp, "instance '%s' is not a UUID", instance);
+    if (qemu_uuid_parse(o->instance, &own_uuid) < 0) {
+        error_setg(errp, "instance '%s' is not a UUID", o->instance);
         return;
     }
-    if (qemu_uuid_parse(peer, &peer_uuid) < 0) {
-        error_setg(errp, "peer '%s' is not a UUID", peer);
+    if (qemu_uuid_parse(o->peer, &peer_uuid) < 0) {
+        error_setg(errp, "peer '%s' is not a UUID", o->peer);
         return;
     }
     if (qemu_uuid_is_equal(&own_uuid, &peer_uuid)) {
         error_setg(errp, "a QEMU can't be its own peer");
         return;
     }
-    if (!has_timeout_ms) {
-        timeout_ms = KEMARI_TIMEOUT_DEFAULT_MS;
+    if (!o->has_timeout_ms) {
+        o->timeout_ms = KEMARI_TIMEOUT_DEFAULT_MS;
     }
-    if (timeout_ms < KEMARI_TIMEOUT_MIN_MS ||
-        timeout_ms > KEMARI_TIMEOUT_MAX_MS) {
+    if (o->timeout_ms < KEMARI_TIMEOUT_MIN_MS ||
+        o->timeout_ms > KEMARI_TIMEOUT_MAX_MS) {
         error_setg(errp, "timeout-ms must be %d to %d", KEMARI_TIMEOUT_MIN_MS,
                    KEMARI_TIMEOUT_MAX_MS);
         return;
     }
-    if (!has_busy_timeout_ms) {
-        busy_timeout_ms = KEMARI_BUSY_DEFAULT_MS;
+    if (!o->has_busy_timeout_ms) {
+        o->busy_timeout_ms = KEMARI_BUSY_DEFAULT_MS;
     }
-    if (busy_timeout_ms > KEMARI_BUSY_MAX_MS) {
+    if (o->busy_timeout_ms > KEMARI_BUSY_MAX_MS) {
         error_setg(errp, "busy-timeout-ms must be 0 to %d", KEMARI_BUSY_MAX_MS);
         return;
     }
-    if (!has_staging) {
-        staging = KEMARI_STAGING_DEFAULT;
+    if (!o->has_staging) {
+        o->staging = KEMARI_STAGING_DEFAULT;
     }
-    if (staging < KEMARI_STAGING_MIN || staging > KEMARI_STAGING_MAX) {
+    if (o->staging < KEMARI_STAGING_MIN || o->staging > KEMARI_STAGING_MAX) {
         error_setg(errp, "staging must be %" PRIu64 " to %" PRIu64 " bytes",
                    (uint64_t)KEMARI_STAGING_MIN, (uint64_t)KEMARI_STAGING_MAX);
         return;
     }
-    if (!has_interval_ms) {
-        interval_ms = KEMARI_INTERVAL_DEFAULT_MS;
+    if (!o->has_interval_ms) {
+        o->interval_ms = KEMARI_INTERVAL_DEFAULT_MS;
     }
-    if (interval_ms == 0 || interval_ms > KEMARI_INTERVAL_MAX_MS) {
+    if (o->interval_ms == 0 || o->interval_ms > KEMARI_INTERVAL_MAX_MS) {
         error_setg(errp, "interval-ms must be 1 to %d", KEMARI_INTERVAL_MAX_MS);
         return;
     }
-    if (!has_min_interval_ms) {
-        min_interval_ms = 0;
+    if (!o->has_min_interval_ms) {
+        o->min_interval_ms = 0;
     }
-    if (min_interval_ms > interval_ms) {
-        error_setg(errp, "min-interval-ms must be 0 to %" PRIu32, interval_ms);
+    if (o->min_interval_ms > o->interval_ms) {
+        error_setg(errp, "min-interval-ms must be 0 to %" PRIu32,
+                   o->interval_ms);
         return;
     }
-    if (!has_max_in_flight) {
-        max_in_flight = 1;
+    if (!o->has_max_in_flight) {
+        o->max_in_flight = 1;
     }
-    if (max_in_flight == 0 || max_in_flight > KEMARI_MAX_IN_FLIGHT) {
+    if (o->max_in_flight == 0 || o->max_in_flight > KEMARI_MAX_IN_FLIGHT) {
         error_setg(errp, "max-in-flight must be 1 to %d", KEMARI_MAX_IN_FLIGHT);
         return;
     }
-    if (!has_sync_channels) {
-        sync_channels = 1;
+    if (!o->has_sync_channels) {
+        o->sync_channels = 1;
     }
-    if (sync_channels == 0 || sync_channels > KEMARI_SYNC_CHANNELS_MAX) {
+    if (o->sync_channels == 0 || o->sync_channels > KEMARI_SYNC_CHANNELS_MAX) {
         error_setg(errp, "sync-channels must be 1 to %d",
                    KEMARI_SYNC_CHANNELS_MAX);
         return;
     }
-    if (!has_trial_ms) {
-        trial_ms = KEMARI_TRIAL_DEFAULT_MS;
+    if (!o->has_trial_ms) {
+        o->trial_ms = KEMARI_TRIAL_DEFAULT_MS;
     }
-    if (trial_ms < KEMARI_TRIAL_MIN_MS) {
+    if (o->trial_ms < KEMARI_TRIAL_MIN_MS) {
         error_setg(errp, "trial-ms must be at least %d", KEMARI_TRIAL_MIN_MS);
         return;
     }
-    if (has_heartbeat_ms && heartbeat_ms < KEMARI_HEARTBEAT_MIN_MS) {
+    if (o->has_heartbeat_ms && o->heartbeat_ms < KEMARI_HEARTBEAT_MIN_MS) {
         error_setg(errp, "heartbeat-ms must be at least %d",
                    KEMARI_HEARTBEAT_MIN_MS);
         return;
     }
-    if (has_clean_ms && clean_ms == 0) {
+    if (o->has_clean_ms && o->clean_ms == 0) {
         error_setg(errp, "clean-ms must be at least 1");
         return;
     }
-    if (data_id && qemu_uuid_parse(data_id, &data_uuid) < 0) {
-        error_setg(errp, "data-id '%s' is not a UUID", data_id);
+    if (o->data_id && qemu_uuid_parse(o->data_id, &data_uuid) < 0) {
+        error_setg(errp, "data-id '%s' is not a UUID", o->data_id);
         return;
     }
-    if (!data_id && kemari.replicated_disks) {
+    if (!o->data_id && kemari.replicated_disks) {
         error_setg(errp,
                    "this QEMU has replicated disks, so data-id is required");
         return;
     }
-    if (kemari.prepared && !kemari_check_command(instance, generation, errp)) {
+    if (kemari.prepared &&
+        !kemari_check_command(o->instance, o->generation, errp)) {
         return;
     }
-    if (generation == 0) {
+    if (o->generation == 0) {
         error_setg(errp, "generation must be at least 1");
         return;
     }
@@ -184,11 +176,11 @@ void qmp_x_kemari_prepare(
         return;
     }
     /* Here and below, @data_id also serves as the flag "replicated disks". */
-    if (!kemari_devices_check(data_id, errp) || !kemari_spare_close(errp)) {
+    if (!kemari_devices_check(o->data_id, errp) || !kemari_spare_close(errp)) {
         return;
     }
     /* The argument "true" means "standby", which also activates the images. */
-    if (data_id && standby && !kemari_replica_attach(true, errp)) {
+    if (o->data_id && standby && !kemari_replica_attach(true, errp)) {
         return;
     }
 
@@ -199,26 +191,27 @@ void qmp_x_kemari_prepare(
     kemari_feed_cancel("the primary has got another standby");
     kemari_kept_memory_check_disks();
     kemari_ram_compare_register();
-    kemari.replicated_disks = data_id;
+    kemari.replicated_disks = o->data_id;
     kemari.data_id = data_uuid;
     kemari.instance = own_uuid;
     kemari.peer = peer_uuid;
-    kemari.generation = generation;
-    kemari.timeout_ms = timeout_ms;
-    kemari.busy_timeout_ms = busy_timeout_ms;
-    kemari.interval_ms = interval_ms;
-    kemari.min_interval_ms = min_interval_ms;
-    kemari.max_in_flight = max_in_flight;
-    kemari.sync_channels = sync_channels;
-    kemari.trial_ms = trial_ms;
+    kemari.generation = o->generation;
+    kemari.timeout_ms = o->timeout_ms;
+    kemari.busy_timeout_ms = o->busy_timeout_ms;
+    kemari.interval_ms = o->interval_ms;
+    kemari.min_interval_ms = o->min_interval_ms;
+    kemari.max_in_flight = o->max_in_flight;
+    kemari.sync_channels = o->sync_channels;
+    kemari.trial_ms = o->trial_ms;
     /* The heartbeat period is at most a quarter of the timeout. */
-    kemari.heartbeat_ms = MIN(has_heartbeat_ms ? heartbeat_ms : UINT32_MAX,
+    kemari.heartbeat_ms = MIN(o->has_heartbeat_ms ? o->heartbeat_ms :
+                                                    UINT32_MAX,
                               kemari_heartbeat_period_ms());
-    kemari.clean_ms = has_clean_ms ? clean_ms : KEMARI_CLEAN_DEFAULT_MS;
-    kemari.confirm = has_confirm && confirm;
-    kemari.overload = has_overload ? overload :
+    kemari.clean_ms = o->has_clean_ms ? o->clean_ms : KEMARI_CLEAN_DEFAULT_MS;
+    kemari.confirm = o->has_confirm && o->confirm;
+    kemari.overload = o->has_overload ? o->overload :
                                      KEMARI_OVERLOAD_POLICY_THROTTLE;
-    kemari.staging = staging;
+    kemari.staging = o->staging;
     kemari.prepared = true;
     kemari.postcopy = KEMARI_POSTCOPY_NONE;
     kemari_overload_expedite(false);
@@ -229,7 +222,7 @@ void qmp_x_kemari_prepare(
         kemari_blockers_add();
     }
     kemari_set_state(standby ? KEMARI_ROLE_STANDBY : KEMARI_ROLE_PRIMARY,
-                     KEMARI_STATE_PREPARING, "prepared, peer %s", peer);
+                     KEMARI_STATE_PREPARING, "prepared, peer %s", o->peer);
 }
 
 void qmp_x_kemari_expedite(Error **errp)
