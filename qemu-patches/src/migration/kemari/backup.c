@@ -29,6 +29,7 @@
 #include "system/runstate.h"
 #include "backup.h"
 #include "primary-state.h"
+#include "settings.h"
 #include "state.h"
 #include "trigger.h"
 
@@ -77,7 +78,8 @@ bool migration_backup_check(Error **errp)
 
 uint64_t migration_backup_request_commit(void)
 {
-    if (!qatomic_read(&kemari_primary.buffering) || kemari.replicated_disks) {
+    if (!qatomic_read(&kemari_primary.buffering) ||
+        kemari_settings->replicated_disks) {
         return 0;
     }
     kemari_trigger_request(KEMARI_REASON_DEVICE);

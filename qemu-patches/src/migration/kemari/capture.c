@@ -50,6 +50,7 @@
 #include "primary.h"
 #include "ram-log.h"
 #include "resync.h"
+#include "settings.h"
 #include "spare-log.h"
 #include "state.h"
 #include "stats.h"
@@ -435,7 +436,7 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
         error_setg(errp,
                    "overload: the guest's dirty pages overflowed the staging "
                    "buffer of %" PRIu64 " MiB",
-                   kemari.staging / MiB);
+                   kemari_settings->staging / MiB);
         return false;
     }
     if (!ok) {

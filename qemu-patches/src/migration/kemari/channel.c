@@ -30,7 +30,7 @@
 #include "qemu/timer.h"
 #include "channel.h"
 #include "compress.h"
-#include "state.h"
+#include "settings.h"
 #include "stats.h"
 #include "tls-buffer.h"
 
@@ -80,8 +80,9 @@ bool kemari_channel_check(QIOChannel *ioc, Error **errp)
 
 uint32_t kemari_channel_timeout_ms(void)
 {
-    return qatomic_read(&before_join) ?
-           MAX(kemari.timeout_ms, kemari.busy_timeout_ms) : kemari.timeout_ms;
+    return qatomic_read(&before_join) ? MAX(kemari_settings->timeout_ms,
+                                            kemari_settings->busy_timeout_ms) :
+                                        kemari_settings->timeout_ms;
 }
 
 /*
@@ -91,7 +92,8 @@ uint32_t kemari_channel_timeout_ms(void)
 static uint32_t unread_timeout_ms(void)
 {
     return MAX(kemari_channel_timeout_ms(),
-               kemari.max_in_flight > 1 ? kemari.busy_timeout_ms : 0);
+               kemari_settings->max_in_flight > 1 ?
+               kemari_settings->busy_timeout_ms : 0);
 }
 
 /* Also times out data that the peer's kernel does not acknowledge. */
@@ -217,7 +219,8 @@ static bool wait_for_busy_peer(QIOChannel *ioc, int64_t end_us)
            (input = unread_input(ioc)) > seen) {
         seen = input;
         if (poll_until(ioc, POLLOUT,
-                       g_get_monotonic_time() + kemari.timeout_ms * 1000LL)) {
+                       g_get_monotonic_time() +
+                           kemari_settings->timeout_ms * 1000LL)) {
             return true;
         }
     }
@@ -234,8 +237,9 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
     if (event == POLLIN) {
         stat64_set(&waiting_us, since_us);
     }
-    ready = poll_until(ioc, event, since_us + kemari.timeout_ms * 1000LL);
-    if (!ready && timeout_ms > kemari.timeout_ms) {
+    ready = poll_until(ioc, event,
+                       since_us + kemari_settings->timeout_ms * 1000LL);
+    if (!ready && timeout_ms > kemari_settings->timeout_ms) {
         qatomic_set(&stalled, true);
         ready = poll_until(ioc, event, since_us + timeout_ms * 1000LL);
         qatomic_set(&stalled, false);

@@ -20,7 +20,7 @@
 #include "compat.h"
 #include "delta.h"
 #include "lazy-alloc.h"
-#include "state.h"
+#include "settings.h"
 
 /*
  * Returns the present or the @maximum number of pages in all migrated RAM
@@ -49,7 +49,7 @@ void kemari_checkpoint_init(KemariCheckpoint *c)
 {
     memset(c, 0, sizeof(*c));
     c->max_pages = MIN(total_pages(true),
-                       kemari.staging / qemu_target_page_size());
+                       kemari_settings->staging / qemu_target_page_size());
     c->table = kemari_alloc_lazy(c->max_pages * sizeof(uint64_t));
     c->pages = kemari_alloc_lazy(c->max_pages * qemu_target_page_size());
     c->held = g_byte_array_new();

@@ -65,8 +65,8 @@ typedef struct KemariCheckpoint {
 /**
  * kemari_checkpoint_init:
  *
- * Allocate the buffers of @c, for at most kemari.staging bytes of pages.  The
- * handshake must have negotiated that size.
+ * Allocate the buffers of @c, for as many pages as the staging buffer holds.
+ * The handshake must have negotiated its size.
  */
 void kemari_checkpoint_init(KemariCheckpoint *c);
 

@@ -25,7 +25,6 @@
 #include "blockers.h"
 #include "devices.h"
 #include "feed.h"
-#include "heartbeat.h"
 #include "kept-memory.h"
 #include "overload.h"
 #include "postcopy-source.h"
@@ -34,6 +33,7 @@
 #include "primary.h"
 #include "ram-compare.h"
 #include "replica.h"
+#include "settings.h"
 #include "spare.h"
 #include "state.h"
 #include "stats.h"
@@ -55,109 +55,21 @@ static bool check_state(KemariState a, KemariState b, const char *what,
 /*
  * Validates all arguments, the state and the machine, and only then stores the
  * settings.  A QEMU that was started with -incoming becomes the standby.  A
- * @data_id selects replicated disks; without one, the disks are shared.
+ * data-id selects replicated disks; without one, the disks are shared.
  */
-void qmp_x_kemari_prepare(KemariPrepareOptions *o, Error **errp)
+void qmp_x_kemari_prepare(KemariPrepareOptions *options, Error **errp)
 {
     bool standby = runstate_check(RUN_STATE_INMIGRATE);
-    QemuUUID own_uuid, peer_uuid, data_uuid = {};
+    KemariSettings settings;
 
-    if (qemu_uuid_parse(o->instance, &own_uuid) < 0) {
-        error_setg(errp, "instance '%s' is not a UUID", o->instance);
+    if (!kemari_settings_parse(options, &settings, errp)) {
         return;
     }
-    if (qemu_uuid_parse(o->peer, &peer_uuid) < 0) {
-        error_setg(errp, "peer '%s' is not a UUID", o->peer);
+    if (kemari_settings->prepared &&
+        !kemari_check_command(options->instance, options->generation, errp)) {
         return;
     }
-    if (qemu_uuid_is_equal(&own_uuid, &peer_uuid)) {
-        error_setg(errp, "a QEMU can't be its own peer");
-        return;
-    }
-    if (!o->has_timeout_ms) {
-        o->timeout_ms = KEMARI_TIMEOUT_DEFAULT_MS;
-    }
-    if (o->timeout_ms < KEMARI_TIMEOUT_MIN_MS ||
-        o->timeout_ms > KEMARI_TIMEOUT_MAX_MS) {
-        error_setg(errp, "timeout-ms must be %d to %d", KEMARI_TIMEOUT_MIN_MS,
-                   KEMARI_TIMEOUT_MAX_MS);
-        return;
-    }
-    if (!o->has_busy_timeout_ms) {
-        o->busy_timeout_ms = KEMARI_BUSY_DEFAULT_MS;
-    }
-    if (o->busy_timeout_ms > KEMARI_BUSY_MAX_MS) {
-        error_setg(errp, "busy-timeout-ms must be 0 to %d", KEMARI_BUSY_MAX_MS);
-        return;
-    }
-    if (!o->has_staging) {
-        o->staging = KEMARI_STAGING_DEFAULT;
-    }
-    if (o->staging < KEMARI_STAGING_MIN || o->staging > KEMARI_STAGING_MAX) {
-        error_setg(errp, "staging must be %" PRIu64 " to %" PRIu64 " bytes",
-                   (uint64_t)KEMARI_STAGING_MIN, (uint64_t)KEMARI_STAGING_MAX);
-        return;
-    }
-    if (!o->has_interval_ms) {
-        o->interval_ms = KEMARI_INTERVAL_DEFAULT_MS;
-    }
-    if (o->interval_ms == 0 || o->interval_ms > KEMARI_INTERVAL_MAX_MS) {
-        error_setg(errp, "interval-ms must be 1 to %d", KEMARI_INTERVAL_MAX_MS);
-        return;
-    }
-    if (!o->has_min_interval_ms) {
-        o->min_interval_ms = 0;
-    }
-    if (o->min_interval_ms > o->interval_ms) {
-        error_setg(errp, "min-interval-ms must be 0 to %" PRIu32,
-                   o->interval_ms);
-        return;
-    }
-    if (!o->has_max_in_flight) {
-        o->max_in_flight = 1;
-    }
-    if (o->max_in_flight == 0 || o->max_in_flight > KEMARI_MAX_IN_FLIGHT) {
-        error_setg(errp, "max-in-flight must be 1 to %d", KEMARI_MAX_IN_FLIGHT);
-        return;
-    }
-    if (!o->has_sync_channels) {
-        o->sync_channels = 1;
-    }
-    if (o->sync_channels == 0 || o->sync_channels > KEMARI_SYNC_CHANNELS_MAX) {
-        error_setg(errp, "sync-channels must be 1 to %d",
-                   KEMARI_SYNC_CHANNELS_MAX);
-        return;
-    }
-    if (!o->has_trial_ms) {
-        o->trial_ms = KEMARI_TRIAL_DEFAULT_MS;
-    }
-    if (o->trial_ms < KEMARI_TRIAL_MIN_MS) {
-        error_setg(errp, "trial-ms must be at least %d", KEMARI_TRIAL_MIN_MS);
-        return;
-    }
-    if (o->has_heartbeat_ms && o->heartbeat_ms < KEMARI_HEARTBEAT_MIN_MS) {
-        error_setg(errp, "heartbeat-ms must be at least %d",
-                   KEMARI_HEARTBEAT_MIN_MS);
-        return;
-    }
-    if (o->has_clean_ms && o->clean_ms == 0) {
-        error_setg(errp, "clean-ms must be at least 1");
-        return;
-    }
-    if (o->data_id && qemu_uuid_parse(o->data_id, &data_uuid) < 0) {
-        error_setg(errp, "data-id '%s' is not a UUID", o->data_id);
-        return;
-    }
-    if (!o->data_id && kemari.replicated_disks) {
-        error_setg(errp,
-                   "this QEMU has replicated disks, so data-id is required");
-        return;
-    }
-    if (kemari.prepared &&
-        !kemari_check_command(o->instance, o->generation, errp)) {
-        return;
-    }
-    if (o->generation == 0) {
+    if (options->generation == 0) {
         error_setg(errp, "generation must be at least 1");
         return;
     }
@@ -175,54 +87,35 @@ void qmp_x_kemari_prepare(KemariPrepareOptions *o, Error **errp)
         }
         return;
     }
-    /* Here and below, @data_id also serves as the flag "replicated disks". */
-    if (!kemari_devices_check(o->data_id, errp) || !kemari_spare_close(errp)) {
+    if (!kemari_devices_check(settings.replicated_disks, errp) ||
+        !kemari_spare_close(errp)) {
         return;
     }
     /* The argument "true" means "standby", which also activates the images. */
-    if (o->data_id && standby && !kemari_replica_attach(true, errp)) {
+    if (settings.replicated_disks && standby &&
+        !kemari_replica_attach(true, errp)) {
         return;
     }
 
-    if (!kemari.prepared) {
+    if (!kemari_settings->prepared) {
         kemari_backup_init();
     }
     /* The devices may have changed, which the next hello will show. */
     kemari_feed_cancel("the primary has got another standby");
     kemari_kept_memory_check_disks();
     kemari_ram_compare_register();
-    kemari.replicated_disks = o->data_id;
-    kemari.data_id = data_uuid;
-    kemari.instance = own_uuid;
-    kemari.peer = peer_uuid;
-    kemari.generation = o->generation;
-    kemari.timeout_ms = o->timeout_ms;
-    kemari.busy_timeout_ms = o->busy_timeout_ms;
-    kemari.interval_ms = o->interval_ms;
-    kemari.min_interval_ms = o->min_interval_ms;
-    kemari.max_in_flight = o->max_in_flight;
-    kemari.sync_channels = o->sync_channels;
-    kemari.trial_ms = o->trial_ms;
-    /* The heartbeat period is at most a quarter of the timeout. */
-    kemari.heartbeat_ms = MIN(o->has_heartbeat_ms ? o->heartbeat_ms :
-                                                    UINT32_MAX,
-                              kemari_heartbeat_period_ms());
-    kemari.clean_ms = o->has_clean_ms ? o->clean_ms : KEMARI_CLEAN_DEFAULT_MS;
-    kemari.confirm = o->has_confirm && o->confirm;
-    kemari.overload = o->has_overload ? o->overload :
-                                     KEMARI_OVERLOAD_POLICY_THROTTLE;
-    kemari.staging = o->staging;
-    kemari.prepared = true;
+    kemari_settings_store(&settings);
+    kemari.generation = options->generation;
     kemari.postcopy = KEMARI_POSTCOPY_NONE;
     kemari_overload_expedite(false);
-    kemari.compressed = false;
     qatomic_set(&kemari.cause, KEMARI_CAUSE_OTHER);
     kemari_stats_reset();
     if (standby) {
         kemari_blockers_add();
     }
     kemari_set_state(standby ? KEMARI_ROLE_STANDBY : KEMARI_ROLE_PRIMARY,
-                     KEMARI_STATE_PREPARING, "prepared, peer %s", o->peer);
+                     KEMARI_STATE_PREPARING, "prepared, peer %s",
+                     options->peer);
 }
 
 void qmp_x_kemari_expedite(Error **errp)
@@ -234,7 +127,7 @@ void qmp_x_kemari_compress(Error **errp)
 {
     if (check_state(KEMARI_STATE_PREPARING, KEMARI_STATE_PREPARING,
                     "enabling compression", errp)) {
-        qatomic_set(&kemari.compressed, true);
+        kemari_settings_set_compressed(true);
     }
 }
 
@@ -312,7 +205,7 @@ void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
         error_setg(errp, "post-copy needs x-kemari-prepare first");
         return;
     }
-    if (kemari.replicated_disks) {
+    if (kemari_settings->replicated_disks) {
         error_setg(errp, "post-copy is not possible with replicated disks");
         return;
     }

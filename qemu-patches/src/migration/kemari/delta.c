@@ -28,7 +28,7 @@
 #include "channel.h"
 #include "delta.h"
 #include "lazy-alloc.h"
-#include "state.h"
+#include "settings.h"
 #include "wire.h"
 
 /* These values are part of the stream format. */
@@ -69,7 +69,8 @@ KemariDelta *kemari_delta_new(uint64_t ram_pages)
     d->page_size = qemu_target_page_size();
     g_assert(d->page_size <= UINT16_MAX);
     n_slots = MIN(ram_pages / KEMARI_DELTA_RAM_SHARE,
-                  kemari.staging / d->page_size * KEMARI_DELTA_MAX_STAGINGS);
+                  kemari_settings->staging / d->page_size *
+                      KEMARI_DELTA_MAX_STAGINGS);
     d->n_sets = MAX(n_slots, KEMARI_DELTA_MIN_SLOTS) / WAYS;
     d->tags = kemari_alloc_lazy(d->n_sets * WAYS * sizeof(*d->tags));
     d->slots = kemari_alloc_lazy(d->n_sets * WAYS * d->page_size);

@@ -30,6 +30,7 @@
 #include "journal-queue.h"
 #include "mismatch.h"
 #include "records.h"
+#include "settings.h"
 #include "state.h"
 #include "trigger.h"
 
@@ -339,7 +340,8 @@ void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
     bool paired = kemari.state == KEMARI_STATE_PROTECTED;
     uint64_t number;
 
-    if (!kemari.replicated_disks || kemari.role == KEMARI_ROLE_STANDBY) {
+    if (!kemari_settings->replicated_disks ||
+        kemari.role == KEMARI_ROLE_STANDBY) {
         error_setg(errp,
                    "this is not the primary of a VM with replicated disks");
         return;

@@ -19,6 +19,7 @@
 #include "bitmap-file.h"
 #include "channel.h"
 #include "extents.h"
+#include "settings.h"
 #include "state.h"
 
 /*
@@ -92,8 +93,8 @@ static bool grow_older(KemariBitmapDisk *d, size_t extent)
 
 static void schedule_pass(void)
 {
-    timer_mod(pass_timer,
-              qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + kemari.clean_ms);
+    timer_mod(pass_timer, qemu_clock_get_ms(QEMU_CLOCK_REALTIME) +
+                              kemari_settings->clean_ms);
 }
 
 static void run_pass(void *opaque)
@@ -349,7 +350,8 @@ void kemari_extents_joined(void)
     }
     /* A QEMU is a standby only once, so its UUID identifies the join. */
     kemari_bitmap_file_bind(kemari.role == KEMARI_ROLE_STANDBY ?
-                            &kemari.instance : &kemari.peer);
+                                &kemari_settings->instance :
+                                &kemari_settings->peer);
     memset(positions, 0, sizeof(positions));
     schedule_pass();
 }

@@ -20,6 +20,7 @@
 #include "feed.h"
 #include "feed-rounds.h"
 #include "machine.h"
+#include "settings.h"
 #include "shared-images.h"
 #include "spare-log.h"
 #include "state.h"
@@ -147,7 +148,7 @@ static KemariFeed *connect_to(const QemuUUID *spare, SocketAddress *address,
     feed->hello = (KemariFeedHello) {
         .magic = cpu_to_be32(KEMARI_FEED_MAGIC),
         .qemu = cpu_to_be32(KEMARI_QEMU_VERSION),
-        .source = kemari.instance,
+        .source = kemari_settings->instance,
         .spare = *spare,
         .standby_data_id = kemari_disks.peer_data_id,
         .areas = kemari_feed_wire_digest(feed->areas),
@@ -156,7 +157,8 @@ static KemariFeed *connect_to(const QemuUUID *spare, SocketAddress *address,
     feed->images = kemari_shared_images_list();
     feed->output = g_byte_array_new();
     feed->spans = g_array_new(false, false, sizeof(KemariSpan));
-    feed->timeout_ms = MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
+    feed->timeout_ms = MAX(kemari_settings->timeout_ms,
+                           kemari_settings->busy_timeout_ms);
     feed->watchdog = timer_new_ms(QEMU_CLOCK_REALTIME, timed_out, feed);
     timer_mod(feed->watchdog,
               qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + KEMARI_CONNECT_MS);
@@ -175,7 +177,7 @@ void qmp_x_kemari_feed(const char *spare, const char *uri,
     QemuUUID id;
 
     if (qemu_uuid_parse(spare, &id) < 0 ||
-        qemu_uuid_is_equal(&id, &kemari.peer)) {
+        qemu_uuid_is_equal(&id, &kemari_settings->peer)) {
         error_setg(errp, "spare '%s' is not the UUID of a third QEMU", spare);
         return;
     }

@@ -19,13 +19,15 @@
 #include "system/runstate.h"
 #include "system/system.h"
 #include "devices.h"
+#include "settings.h"
 #include "state.h"
 
 /* Checks that the command is current, and that this QEMU owns the guest. */
 static bool check_guest(const char *instance, uint64_t generation, Error **errp)
 {
     /* An unprepared QEMU has no instance UUID, and has never had a peer. */
-    if (kemari.prepared && !kemari_check_command(instance, generation, errp)) {
+    if (kemari_settings->prepared &&
+        !kemari_check_command(instance, generation, errp)) {
         return false;
     }
     if (kemari.role == KEMARI_ROLE_STANDBY ||

@@ -4,9 +4,6 @@
  * The two sides check each other's identity, version and RAM layout, and the
  * primary sends its machine description.  wire.h defines the messages.
  *
- * kemari.instance is the UUID of this QEMU, and kemari.peer is the one expected
- * at the other end.  kemari.staging is the size of the checkpoint buffer.
- *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
@@ -22,7 +19,7 @@
 #include "channel.h"
 #include "compat.h"
 #include "handshake.h"
-#include "state.h"
+#include "settings.h"
 #include "stream.h"
 #include "wire.h"
 
@@ -43,12 +40,12 @@ static KemariWireHello make_hello(uint32_t magic, uint32_t qemu)
         .header.version = cpu_to_be32(KEMARI_VERSION),
         .qemu = cpu_to_be32(qemu),
         .page_size = cpu_to_be32(qemu_target_page_size()),
-        .staging = cpu_to_be64(kemari.staging),
+        .staging = cpu_to_be64(kemari_settings->staging),
         .oldest_version = cpu_to_be32(KEMARI_OLDEST_VERSION),
     };
 
-    memcpy(hello.instance, kemari.instance.data, 16);
-    memcpy(hello.peer, kemari.peer.data, 16);
+    memcpy(hello.instance, kemari_settings->instance.data, 16);
+    memcpy(hello.peer, kemari_settings->peer.data, 16);
     return hello;
 }
 
@@ -59,7 +56,8 @@ bool kemari_handshake_send_hello(QIOChannel *ioc, Error **errp)
     uint32_t n = 0;
     RAMBlock *rb;
 
-    hello.flags = cpu_to_be32(kemari.compressed ? KEMARI_HELLO_ZSTD : 0);
+    hello.flags =
+        cpu_to_be32(kemari_settings->compressed ? KEMARI_HELLO_ZSTD : 0);
     g_byte_array_append(msg, (uint8_t *)&hello, sizeof(hello));
     WITH_RCU_READ_LOCK_GUARD() {
         RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
@@ -135,7 +133,7 @@ static bool check_hello(KemariWireHello *hello, uint32_t oldest_qemu,
                    QEMU_VERSION_MINOR);
         return false;
     }
-    if (memcmp(hello->instance, kemari.peer.data, 16)) {
+    if (memcmp(hello->instance, kemari_settings->peer.data, 16)) {
         QemuUUID uuid;
         g_autofree char *name = NULL;
 
@@ -144,7 +142,7 @@ static bool check_hello(KemariWireHello *hello, uint32_t oldest_qemu,
         error_setg(errp, "instance %s is not the expected peer", name);
         return false;
     }
-    if (memcmp(hello->peer, kemari.instance.data, 16)) {
+    if (memcmp(hello->peer, kemari_settings->instance.data, 16)) {
         error_setg(errp, "the peer expects another instance of QEMU");
         return false;
     }
@@ -165,9 +163,8 @@ static bool check_hello(KemariWireHello *hello, uint32_t oldest_qemu,
 
 static void negotiate(const KemariWireHello *theirs, bool compressed)
 {
-    qatomic_set(&kemari.compressed, compressed);
-    qatomic_set_u64(&kemari.staging,
-                    MIN(kemari.staging, be64_to_cpu(theirs->staging)));
+    kemari_settings_set_compressed(compressed);
+    kemari_settings_limit_staging(be64_to_cpu(theirs->staging));
 }
 
 /*
@@ -269,7 +266,7 @@ bool kemari_handshake_recv_ready(QIOChannel *ioc, Error **errp)
                          "blocks");
         return false;
     }
-    negotiate(&ready, kemari.compressed);
+    negotiate(&ready, kemari_settings->compressed);
     return true;
 }
 

@@ -18,7 +18,7 @@
 #include "qemu/thread.h"
 #include "channel.h"
 #include "heartbeat.h"
-#include "state.h"
+#include "settings.h"
 #include "stream.h"
 #include "trigger.h"
 
@@ -41,7 +41,7 @@ static void __attribute__((constructor)) kemari_heartbeat_init(void)
 
 unsigned kemari_heartbeat_period_ms(void)
 {
-    return kemari.timeout_ms / 4;
+    return kemari_settings->timeout_ms / KEMARI_HEARTBEATS_PER_TIMEOUT;
 }
 
 /*
@@ -55,7 +55,7 @@ static bool kemari_heartbeat_wait(void)
         { .fd = event_notifier_get_fd(&heartbeat.stop), .events = POLLIN },
     };
 
-    if (poll(fds, ARRAY_SIZE(fds), kemari.heartbeat_ms) <= 0) {
+    if (poll(fds, ARRAY_SIZE(fds), kemari_settings->heartbeat_ms) <= 0) {
         return true;
     }
     if (fds[0].revents) {
@@ -80,7 +80,8 @@ static void *kemari_heartbeat_thread(void *opaque)
         }
         now_us = g_get_monotonic_time();
         ms = (now_us - heartbeat.last_used_us) / 1000;
-        if (ms >= kemari.heartbeat_ms && !qatomic_read(&heartbeat.suppressed)) {
+        if (ms >= kemari_settings->heartbeat_ms &&
+            !qatomic_read(&heartbeat.suppressed)) {
             /*
              * Report how long the stream has been idle with a checkpoint due.
              * A delay of less than one period is reported as 0, not blocked.

@@ -41,7 +41,7 @@
 #include "journal.h"
 #include "records.h"
 #include "resync-map.h"
-#include "state.h"
+#include "settings.h"
 #include "trigger.h"
 #include "write-intent.h"
 
@@ -412,7 +412,7 @@ void kemari_journal_throttle(void)
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     if (kemari_journal.session && kemari_journal.overflow == OVERFLOW_SKIP) {
         kemari_journal.overflow = OVERFLOW_THROTTLE;
-        arm_stall_timer(kemari.timeout_ms);
+        arm_stall_timer(kemari_settings->timeout_ms);
     }
 }
 
@@ -472,6 +472,6 @@ void kemari_journal_acknowledged(const KemariRecords *records,
     if (kemari_journal.overflow == OVERFLOW_THROTTLE ||
         kemari_journal.overflow == OVERFLOW_STALLED) {
         kemari_journal.overflow = OVERFLOW_THROTTLE;
-        arm_stall_timer(kemari.timeout_ms);
+        arm_stall_timer(kemari_settings->timeout_ms);
     }
 }

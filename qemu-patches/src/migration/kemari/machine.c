@@ -22,7 +22,7 @@
 #include "backup-filter.h"
 #include "devices.h"
 #include "machine.h"
-#include "state.h"
+#include "settings.h"
 
 /* KVM treats TSC frequencies as equal if NTP can correct their difference. */
 #define TSC_TOLERANCE_PPM 250
@@ -204,7 +204,7 @@ GHashTable *kemari_machine_describe(void)
     if (first_cpu) {
         add_cpu_properties(machine, OBJECT(first_cpu));
     }
-    if (kemari.replicated_disks) {
+    if (kemari_settings->replicated_disks) {
         add_disks(machine);
     }
     return machine;

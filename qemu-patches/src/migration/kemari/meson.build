@@ -64,6 +64,7 @@ system_ss.add(files(
   'resync-map.c',
   'resync-plan.c',
   'resync-read.c',
+  'settings.c',
   'shared-images.c',
   'spare.c',
   'spare-log.c',

@@ -35,7 +35,7 @@
 #include "mismatch.h"
 #include "records.h"
 #include "resync-map.h"
-#include "state.h"
+#include "settings.h"
 
 /* Further blocks are only counted, in one entry for each other replica. */
 #define MAX_LISTED 256
@@ -77,7 +77,8 @@ static MismatchList in_transit;
 /* Unless management has named the replica, the ID of its contents is used. */
 static const QemuUUID *local_replica(void)
 {
-    return qemu_uuid_is_null(&named_replica) ? &kemari.data_id : &named_replica;
+    return qemu_uuid_is_null(&named_replica) ? &kemari_settings->data_id :
+                                               &named_replica;
 }
 
 bool kemari_mismatch_handshake(QIOChannel *ioc, Error **errp)

@@ -33,6 +33,7 @@
 #include "journal.h"
 #include "output.h"
 #include "primary-state.h"
+#include "settings.h"
 #include "state.h"
 #include "stats.h"
 #include "trigger.h"
@@ -281,7 +282,7 @@ bool kemari_output_start_buffering(Error **errp)
 
 void kemari_output_start_journal(void)
 {
-    if (kemari.replicated_disks && !kemari_primary.journaling) {
+    if (kemari_settings->replicated_disks && !kemari_primary.journaling) {
         kemari_output_begin_epoch();
         /*
          * On a replicated disk, this holds no write by itself.  It lets the

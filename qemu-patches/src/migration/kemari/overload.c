@@ -47,6 +47,7 @@
 #include "checkpoint.h"
 #include "group-commit.h"
 #include "overload.h"
+#include "settings.h"
 #include "state.h"
 #include "stats.h"
 #include "trigger.h"
@@ -98,12 +99,13 @@ static struct {
 static KemariOverloadPolicy precopy_policy(void)
 {
     return qatomic_read(&overload.expedited) ? KEMARI_OVERLOAD_POLICY_THROTTLE :
-                                               kemari.overload;
+                                               kemari_settings->overload;
 }
 
 static uint64_t staging_pages(void)
 {
-    return qatomic_read_u64(&kemari.staging) / qemu_target_page_size();
+    return qatomic_read_u64(&kemari_settings->staging) /
+           qemu_target_page_size();
 }
 
 static void note_hold_start(int64_t since)
@@ -145,11 +147,12 @@ static void release_vcpus(int64_t now)
 
 static void set_overloaded(bool overloaded)
 {
-    g_autofree char *instance = qemu_uuid_unparse_strdup(&kemari.instance);
+    g_autofree char *instance =
+        qemu_uuid_unparse_strdup(&kemari_settings->instance);
 
     if (overload.overloaded != overloaded) {
         overload.overloaded = overloaded;
-        qapi_event_send_kemari_overload(overloaded, kemari.overload,
+        qapi_event_send_kemari_overload(overloaded, kemari_settings->overload,
                                         overload.throttle, instance,
                                         kemari.generation,
                                         kemari_stats_last_checkpoint());
@@ -235,7 +238,8 @@ static int64_t pages_delivered(void)
  */
 static KemariHeadroom checkpoint_headroom(int64_t dirty)
 {
-    bool throttle = kemari.overload == KEMARI_OVERLOAD_POLICY_THROTTLE;
+    bool throttle = kemari_settings->overload ==
+                    KEMARI_OVERLOAD_POLICY_THROTTLE;
     int64_t staging = staging_pages(), quarter = staging / 4;
     int64_t used = dirty + ram_checkpoint_pending();
     KemariHeadroom room;
@@ -574,9 +578,10 @@ uint64_t kemari_overload_threshold(uint64_t usual, bool exact)
      * matters, and the migration's downtime limit is ignored.
      */
     if (stat64_get(&mig_stats.dirty_sync_count) <= UNTHROTTLED_ROUNDS) {
-        return MIN(usual, kemari.staging / 8);
+        return MIN(usual, kemari_settings->staging / 8);
     }
-    return exact ? kemari.staging / 16 * 3 : kemari.staging / 32;
+    return exact ? kemari_settings->staging / 16 * 3 :
+                   kemari_settings->staging / 32;
 }
 
 bool kemari_overload_give_up(uint64_t left, Error **errp)

@@ -19,6 +19,7 @@
 #include "handshake.h"
 #include "machine.h"
 #include "postcopy.h"
+#include "settings.h"
 #include "shared-images.h"
 #include "state.h"
 #include "wire.h"
@@ -60,8 +61,8 @@ static int hello_pre_save(void *opaque)
     kemari_shared_images_lock(images, machine);
     bql_lock();
     text = kemari_handshake_pack_machine(machine);
-    hello.source = kemari.instance;
-    hello.target = kemari.peer;
+    hello.source = kemari_settings->instance;
+    hello.target = kemari_settings->peer;
     hello.size = text->len;
     g_free(hello.machine);
     hello.machine = g_byte_array_free(text, false);
@@ -78,8 +79,8 @@ static int hello_post_load(void *opaque, int version_id)
     g_autoptr(GHashTable) machine = NULL;
     Error *err = NULL;
 
-    if (!qemu_uuid_is_equal(&hello.source, &kemari.peer) ||
-        !qemu_uuid_is_equal(&hello.target, &kemari.instance)) {
+    if (!qemu_uuid_is_equal(&hello.source, &kemari_settings->peer) ||
+        !qemu_uuid_is_equal(&hello.target, &kemari_settings->instance)) {
         error_report("the source is not the expected peer");
         return -EINVAL;
     }

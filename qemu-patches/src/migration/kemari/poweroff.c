@@ -31,6 +31,7 @@
 #include "journal-queue.h"
 #include "poweroff.h"
 #include "primary-state.h"
+#include "settings.h"
 #include "state.h"
 
 #define POLL_MS 2
@@ -142,7 +143,8 @@ static void poll_commit(void *opaque)
 /* Returns true if a standby has a complete replica. */
 static bool has_replica(void)
 {
-    return kemari.replicated_disks && kemari.state == KEMARI_STATE_PROTECTED;
+    return kemari_settings->replicated_disks &&
+           kemari.state == KEMARI_STATE_PROTECTED;
 }
 
 bool migration_defer_shutdown(void)
@@ -162,7 +164,8 @@ bool migration_defer_shutdown(void)
     poweroff.flushed = false;
     poweroff.epoch = kemari_primary_request_commit();
     poweroff.deadline_ms = qemu_clock_get_ms(QEMU_CLOCK_REALTIME) +
-                           MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
+                           MAX(kemari_settings->timeout_ms,
+                               kemari_settings->busy_timeout_ms);
     if (!poweroff.timer) {
         poweroff.timer = timer_new_ms(QEMU_CLOCK_REALTIME, poll_commit, NULL);
     }

@@ -20,7 +20,7 @@
 #include "checkpoint.h"
 #include "records.h"
 #include "resync.h"
-#include "state.h"
+#include "settings.h"
 
 /*
  * Hold times are measured for this many epochs.  Later ones count as the last.

@@ -48,6 +48,7 @@
 #include "records.h"
 #include "replica.h"
 #include "resync.h"
+#include "settings.h"
 #include "shared-images.h"
 #include "spare-log.h"
 #include "state.h"
@@ -127,15 +128,15 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
     }
     /*
      * The standby may take over from the first checkpoint with held output.
-     * With kemari.confirm, the pair first waits in IN_SYNC for x-kemari-confirm
+     * With "confirm", the pair first waits in IN_SYNC for x-kemari-confirm
      * from the cluster manager.
      */
     if (kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) {
         kemari_replica_joined();
         kemari_stats_reset_delays();
         kemari_set_state(KEMARI_ROLE_PRIMARY,
-                         kemari.confirm ? KEMARI_STATE_IN_SYNC :
-                                          KEMARI_STATE_PROTECTED,
+                         kemari_settings->confirm ? KEMARI_STATE_IN_SYNC :
+                                                    KEMARI_STATE_PROTECTED,
                          "checkpoint %" PRIu64 " acknowledged", c->seq);
     }
     kemari_spare_log_acknowledged(c->seq);
@@ -157,7 +158,7 @@ static void handle_stream_end(MigrationState *s, Error *err)
 {
     switch (kemari.state) {
     case KEMARI_STATE_SYNCING:
-        if (kemari_primary.buffering && !kemari.confirm) {
+        if (kemari_primary.buffering && !kemari_settings->confirm) {
             /*
              * The standby may take over if only its acknowledgement was lost.
              */
@@ -211,7 +212,7 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
         !kemari_handshake_recv_ready(ioc, errp)) {
         return false;
     }
-    kemari_channel_set_compressed(kemari.compressed);
+    kemari_channel_set_compressed(kemari_settings->compressed);
     bql_lock();
     kemari_sync_channels_end_send();
     machine = kemari_machine_describe();
@@ -226,7 +227,7 @@ static bool handshake(MigrationState *s, QIOChannel *ioc, Error **errp)
      */
     return kemari_handshake_send_machine(ioc, machine, errp) &&
            kemari_stream_recv_ack(ioc, 0, errp) &&
-           (!kemari.replicated_disks ||
+           (!kemari_settings->replicated_disks ||
             (kemari_replica_handshake(ioc, errp) &&
              kemari_disk_discard_recv_limits(ioc, NULL, errp) &&
              kemari_disk_verify_begin_stream(errp)));
@@ -269,7 +270,7 @@ static bool send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 
     update_timeout(ioc);
     kemari_spare_log_pack(c);
-    if (kemari.replicated_disks) {
+    if (kemari_settings->replicated_disks) {
         kemari_journal_pack(c, &kemari_primary.records);
         c->flags |= kemari_primary.records.headers->len ? KEMARI_CKPT_RECORDS :
                                                           0;
@@ -321,8 +322,8 @@ static bool should_pipeline(QIOChannel *ioc, KemariReason *reason)
         &kemari_primary.in_flight[kemari_primary.n_in_flight - 1];
     int64_t trip_us = MIN(kemari_primary.ack_us, KEMARI_PIPELINE_US);
     int64_t due_us = kemari_primary.in_flight[0].sent_us + trip_us;
-    int64_t step_us = MAX(trip_us / kemari.max_in_flight + 1,
-                          kemari.min_interval_ms * 1000);
+    int64_t step_us = MAX(trip_us / kemari_settings->max_in_flight + 1,
+                          kemari_settings->min_interval_ms * 1000);
     uint64_t bytes = 0;
 
     for (unsigned i = 0; i < kemari_primary.n_in_flight; i++) {
@@ -333,7 +334,7 @@ static bool should_pipeline(QIOChannel *ioc, KemariReason *reason)
      * Nor after one with journal records or a scan request: there is only one
      * buffer for each, which is in use until the reply arrives.
      */
-    if (kemari_primary.n_in_flight == kemari.max_in_flight ||
+    if (kemari_primary.n_in_flight == kemari_settings->max_in_flight ||
         bytes > KEMARI_PIPELINE_BYTES ||
         last->c.flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_BACKLOG |
                          KEMARI_CKPT_SCAN)) {
@@ -397,7 +398,7 @@ static bool send_part(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
     bool ok = true;
 
     update_timeout(ioc);
-    if (kemari.replicated_disks) {
+    if (kemari_settings->replicated_disks) {
         /* This packs no record, but notes the buffers that @c overwrites. */
         kemari_journal_pack(c, &kemari_primary.records);
     }
@@ -444,7 +445,8 @@ static bool capture(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
 /* Runs the resync until the next checkpoint is due, and stores its cause. */
 static bool run_resync(KemariReason *reason, Error **errp)
 {
-    uint32_t interval_ms = MIN(kemari.interval_ms, KEMARI_INTERVAL_DEFAULT_MS);
+    uint32_t interval_ms = MIN(kemari_settings->interval_ms,
+                               KEMARI_INTERVAL_DEFAULT_MS);
     int64_t end_us = g_get_monotonic_time() + interval_ms * 1000;
     /* Guest writes get only half of the time, or the resync would starve. */
     int64_t share_us = g_get_monotonic_time() + kemari_primary.ack_us;
@@ -498,7 +500,8 @@ static bool run_resync(KemariReason *reason, Error **errp)
  */
 static KemariReason wait_for_trigger(int64_t began_us)
 {
-    uint32_t ms = MIN(kemari.interval_ms - 1, kemari_backlog_poll_ms());
+    uint32_t ms = MIN(kemari_settings->interval_ms - 1,
+                      kemari_backlog_poll_ms());
     int64_t idle_us = g_get_monotonic_time();
     KemariReason reason;
 
@@ -506,11 +509,10 @@ static KemariReason wait_for_trigger(int64_t began_us)
     kemari_heartbeat_set_due(INT64_MAX);
     qatomic_set(&kemari_primary.busy, false);
     /* The last millisecond of the interval is left for the checkpoint. */
-    reason = kemari_trigger_wait_from(began_us + kemari.min_interval_ms * 1000,
-                                      kemari_primary.may_verify ?
-                                          MIN(ms,
-                                              kemari_disk_verify_delay_ms()) :
-                                          ms);
+    reason = kemari_trigger_wait_from(
+        began_us + kemari_settings->min_interval_ms * 1000,
+        kemari_primary.may_verify ? MIN(ms, kemari_disk_verify_delay_ms()) :
+                                    ms);
     qatomic_set(&kemari_primary.busy, true);
     kemari_heartbeat_set_due(g_get_monotonic_time());
     if (kemari_backlog_is_congested()) {
@@ -549,7 +551,7 @@ void kemari_primary_run(MigrationState *s)
     kemari_primary.n_in_flight = 0;
     kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
     bql_unlock();
-    if (kemari.replicated_disks) {
+    if (kemari_settings->replicated_disks) {
         kemari_records_init(&kemari_primary.records);
         kemari_primary.resync = kemari_resync_new(ioc, &c.seq);
     }
@@ -562,7 +564,7 @@ void kemari_primary_run(MigrationState *s)
     while (ok) {
         began_us = g_get_monotonic_time();
         bql_lock();
-        kemari_primary.may_verify = kemari.replicated_disks &&
+        kemari_primary.may_verify = kemari_settings->replicated_disks &&
                                     !kemari_poweroff_has_started() &&
                                     kemari.state == KEMARI_STATE_PROTECTED;
         scan = kemari_primary.may_verify && kemari_disk_verify_step();
@@ -592,7 +594,7 @@ void kemari_primary_run(MigrationState *s)
     if (c.held) {
         kemari_heartbeat_stop();
     }
-    if (kemari.replicated_disks) {
+    if (kemari_settings->replicated_disks) {
         kemari_records_destroy(&kemari_primary.records);
         g_clear_pointer(&kemari_primary.resync, kemari_resync_free);
     }

@@ -30,6 +30,7 @@
 #include "primary-state.h"
 #include "primary.h"
 #include "replica.h"
+#include "settings.h"
 #include "state.h"
 #include "stream.h"
 #include "sync-channels.h"
@@ -139,8 +140,9 @@ bool kemari_primary_start(Error **errp)
      * Check the devices again, as they may have changed since
      * x-kemari-prepare.  Attach the replicated disks as the primary (false).
      */
-    if (!kemari_devices_check(kemari.replicated_disks, errp) ||
-        (kemari.replicated_disks && !kemari_replica_attach(false, errp))) {
+    if (!kemari_devices_check(kemari_settings->replicated_disks, errp) ||
+        (kemari_settings->replicated_disks &&
+         !kemari_replica_attach(false, errp))) {
         return false;
     }
     if (!kemari_trigger.initialized) {
@@ -152,7 +154,7 @@ bool kemari_primary_start(Error **errp)
         qemu_register_reset(guest_changed, NULL);
         kemari_trigger.initialized = true;
     }
-    if (!kemari.replicated_disks) {
+    if (!kemari_settings->replicated_disks) {
         kemari_devices_set_write_through(true);
         start_initial_flush();
     }

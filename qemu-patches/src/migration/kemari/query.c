@@ -16,6 +16,7 @@
 #include "overload.h"
 #include "postcopy-target.h"
 #include "replica.h"
+#include "settings.h"
 #include "spare.h"
 #include "state.h"
 #include "stats.h"
@@ -30,11 +31,11 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->role = kemari.role;
     info->state = kemari.state;
     info->generation = kemari.generation;
-    info->sync_channels = MAX(kemari.sync_channels, 1);
+    info->sync_channels = MAX(kemari_settings->sync_channels, 1);
     /* x-kemari-prepare assigns the UUIDs of this QEMU and of its peer. */
-    if (kemari.prepared) {
-        info->instance = qemu_uuid_unparse_strdup(&kemari.instance);
-        info->peer = qemu_uuid_unparse_strdup(&kemari.peer);
+    if (kemari_settings->prepared) {
+        info->instance = qemu_uuid_unparse_strdup(&kemari_settings->instance);
+        info->peer = qemu_uuid_unparse_strdup(&kemari_settings->peer);
     }
     info->reason = g_strdup(kemari.reason ?: "");
     info->cause = qatomic_read(&kemari.cause);
@@ -43,9 +44,9 @@ KemariInfo *qmp_query_kemari(Error **errp)
     }
     info->throttle = kemari_overload_throttle();
     info->overload = g_new0(KemariOverload, 1);
-    info->overload->policy = kemari.overload;
+    info->overload->policy = kemari_settings->overload;
     info->overload->active = kemari_overload_is_active();
-    info->overload->staging = qatomic_read_u64(&kemari.staging);
+    info->overload->staging = qatomic_read_u64(&kemari_settings->staging);
     kemari_stats_query(info);
     if (kemari.state == KEMARI_STATE_PROTECTED) {
         kemari_stats_find_bottleneck(info);
@@ -54,8 +55,8 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->dropped_packets = filter_kemari_dropped();
     info->silent_ms = kemari.ioc ? kemari_channel_silent_ms(kemari.ioc) : 0;
     info->has_silent_ms = info->silent_ms;
-    info->compressed = qatomic_read(&kemari.compressed);
-    info->has_disks = kemari.replicated_disks;
+    info->compressed = qatomic_read(&kemari_settings->compressed);
+    info->has_disks = kemari_settings->replicated_disks;
     info->disks = kemari_replica_query();
     info->spare = kemari_feed_query();
     kemari_spare_query(info->spare);

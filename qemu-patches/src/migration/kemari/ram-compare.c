@@ -51,6 +51,7 @@
 #include "ram-compare.h"
 #include "ram-digest.h"
 #include "ram-log.h"
+#include "settings.h"
 #include "state.h"
 
 #define SECTION_VERSION 2
@@ -109,7 +110,8 @@ static bool send_request(KemariComparison *c, Error **errp)
 static bool recv_reply(KemariComparison *c, void *buf, size_t size,
                        Error **errp)
 {
-    uint32_t ms = MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
+    uint32_t ms = MAX(kemari_settings->timeout_ms,
+                      kemari_settings->busy_timeout_ms);
     QIOChannel *ioc = qemu_file_get_ioc(c->f);
 
     while (size) {
@@ -411,7 +413,7 @@ static bool compare_is_active(void *opaque)
 {
     return runstate_check(RUN_STATE_INMIGRATE) ||
            (kemari.state == KEMARI_STATE_SYNCING &&
-            qemu_uuid_is_equal(&kemari.peer, &comparing_peer));
+            qemu_uuid_is_equal(&kemari_settings->peer, &comparing_peer));
 }
 
 /* A migration begins with all pages dirty, which would fill the log. */

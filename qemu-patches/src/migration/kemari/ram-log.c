@@ -27,6 +27,7 @@
 #include "qemu/timer.h"
 #include "compat.h"
 #include "ram-log.h"
+#include "settings.h"
 #include "state.h"
 
 /* Clearing a bitmap after each checkpoint would slow a large guest down. */
@@ -109,7 +110,7 @@ static bool start(const QemuUUID *pair)
 
 void kemari_ram_log_start_standby(void)
 {
-    if (ram_log.rb && start(&kemari.instance)) {
+    if (ram_log.rb && start(&kemari_settings->instance)) {
         clear_dirty_log();
     }
 }
@@ -134,7 +135,7 @@ void kemari_ram_log_acknowledged(uint64_t seq, unsigned in_flight)
      * checkpoint whose number is not known yet.
      */
     if (seq == 1) {
-        start(&kemari.peer);
+        start(&kemari_settings->peer);
     } else if (seq > ram_log.older_seq && !ram_checkpoint_pending() &&
                now_ms >= ram_log.rotated_ms + ROTATE_MS) {
         unsigned long *applied = ram_log.older;

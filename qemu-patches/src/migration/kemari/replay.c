@@ -408,8 +408,7 @@ bool kemari_replay_begin_compare(KemariReplay *r)
 {
     GArray *all = r->received.headers;
     KemariRecord *last = all->len ?
-                             &g_array_index(all, KemariRecord, all->len - 1) :
-                             NULL;
+                         &g_array_index(all, KemariRecord, all->len - 1) : NULL;
 
     memset(r->compare.digests, 0, sizeof(r->compare.digests));
     if (!last || last->kind != KEMARI_RECORD_COMPARE) {

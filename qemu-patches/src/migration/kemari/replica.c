@@ -34,6 +34,7 @@
 #include "mismatch.h"
 #include "replica.h"
 #include "resync-map.h"
+#include "settings.h"
 #include "shared-images.h"
 #include "state.h"
 
@@ -223,7 +224,8 @@ bool kemari_replica_attach(bool standby, Error **errp)
 bool kemari_replica_handshake(QIOChannel *ioc, Error **errp)
 {
     stat64_set(&kemari_disks.begun_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
-    return kemari_channel_send(ioc, &kemari.data_id, sizeof(QemuUUID), errp) &&
+    return kemari_channel_send(ioc, &kemari_settings->data_id, sizeof(QemuUUID),
+                               errp) &&
            kemari_channel_recv(ioc, &kemari_disks.peer_data_id,
                                sizeof(QemuUUID), errp) &&
            kemari_mismatch_handshake(ioc, errp) &&
@@ -298,7 +300,7 @@ void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
         error_setg(errp, "data-id '%s' is not a UUID", data_id);
         return;
     }
-    if (kemari.guest_ran || kemari.prepared ||
+    if (kemari.guest_ran || kemari_settings->prepared ||
         !runstate_check(RUN_STATE_PRELAUNCH)) {
         error_setg(errp, "a replica can be assumed to be in sync only before "
                    "the guest first runs, and before x-kemari-prepare");
@@ -308,7 +310,7 @@ void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
     if (!kemari_replica_attach(false, errp)) {
         return;
     }
-    kemari.replicated_disks = true;
+    kemari_settings_use_replicated_disks();
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     kemari_disks.bitmap_data_id = uuid;
 }
@@ -330,7 +332,7 @@ void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
         close(fd);
         return;
     }
-    if (kemari.guest_ran || kemari.prepared ||
+    if (kemari.guest_ran || kemari_settings->prepared ||
         kemari_bitmap.open) {
         error_setg(errp, "the bitmap file can be opened only once, before the "
                    "guest first runs, and before x-kemari-prepare");
@@ -341,7 +343,7 @@ void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
     /* A standby attaches its disks in x-kemari-prepare. */
     if (!runstate_check(RUN_STATE_INMIGRATE) &&
         kemari_replica_attach(false, errp)) {
-        kemari.replicated_disks = true;
+        kemari_settings_use_replicated_disks();
     }
 }
 
@@ -368,9 +370,10 @@ void qmp_x_kemari_load_mismatches(const char *replica,
         return;
     }
     /* Attach the disks as a primary, so that their names can be looked up. */
-    if (!kemari.replicated_disks && !kemari_replica_attach(false, errp)) {
+    if (!kemari_settings->replicated_disks &&
+        !kemari_replica_attach(false, errp)) {
         return;
     }
-    kemari.replicated_disks = true;
+    kemari_settings_use_replicated_disks();
     kemari_mismatch_load(mismatches, errp);
 }

@@ -23,7 +23,7 @@
 #include "resync-map.h"
 #include "resync-plan.h"
 #include "resync-read.h"
-#include "state.h"
+#include "settings.h"
 
 /* This many random regions of each disk are compared even if they are clean. */
 #define SAMPLES 4
@@ -88,7 +88,8 @@ static KemariChangeLog *choose_log(const KemariResync *resync)
         return NULL;
     }
     if (!resync->use_bitmap) {
-        return kemari_change_log_is_for(&kemari_spare_log, &kemari.peer) ?
+        return kemari_change_log_is_for(&kemari_spare_log,
+                                        &kemari_settings->peer) ?
                &kemari_spare_log : NULL;
     }
     kemari_change_log_check_areas(&kemari_handover_log, areas);

@@ -41,7 +41,6 @@
 #include "resync-plan.h"
 #include "resync-read.h"
 #include "resync.h"
-#include "state.h"
 #include "stream.h"
 
 /*

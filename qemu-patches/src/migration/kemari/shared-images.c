@@ -35,8 +35,8 @@
 #include "system/system.h"
 #include "devices.h"
 #include "machine.h"
+#include "settings.h"
 #include "shared-images.h"
-#include "state.h"
 
 /*
  * This is beyond any file's data, and beyond the bytes that file-posix.c
@@ -163,7 +163,7 @@ static void strip_instance(char *name)
     QemuUUID writer;
 
     if (at && !qemu_uuid_parse(at + 1, &writer) &&
-        qemu_uuid_is_equal(&writer, &kemari.instance)) {
+        qemu_uuid_is_equal(&writer, &kemari_settings->instance)) {
         *at = '\0';
     }
 }
@@ -216,7 +216,7 @@ static void add_copies(GPtrArray *images, BlockBackend *blk)
 
     /* Firmware is sent as RAM, and a resync covers a replica's whole chain. */
     if (!dev || object_dynamic_cast(dev, TYPE_PFLASH_CFI01) ||
-        (writable && kemari.replicated_disks)) {
+        (writable && kemari_settings->replicated_disks)) {
         return;
     }
     for (BlockDriverState *bs = bdrv_skip_filters(blk_bs(blk)); bs;
@@ -241,8 +241,8 @@ GPtrArray *kemari_shared_images_list(void)
 
     g_assert(bql_locked());
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        if (!kemari.replicated_disks && kemari_blk_can_hold_writes(blk) &&
-            blk_bs(blk)) {
+        if (!kemari_settings->replicated_disks &&
+            kemari_blk_can_hold_writes(blk) && blk_bs(blk)) {
             g_ptr_array_add(images, kemari_image_new(blk, blk_bs(blk)));
         }
         add_copies(images, blk);

@@ -22,6 +22,7 @@
 #include "journal-queue.h"
 #include "mismatch.h"
 #include "ram-log.h"
+#include "settings.h"
 #include "spare-log.h"
 #include "state.h"
 #include "trigger.h"
@@ -86,7 +87,7 @@ static void begin_migration(void)
     announcement.seq = 0;
     if (kemari.state == KEMARI_STATE_SYNCING &&
         kemari.postcopy == KEMARI_POSTCOPY_NONE &&
-        kemari_change_log_is_for(&kemari_spare_log, &kemari.peer)) {
+        kemari_change_log_is_for(&kemari_spare_log, &kemari_settings->peer)) {
         kemari_change_log_merge(&kemari_spare_log);
         kemari_change_log_visit_ram(&kemari_spare_log, select_pages, NULL);
     }
@@ -195,7 +196,7 @@ void kemari_spare_log_synced(void)
 void kemari_spare_log_acknowledged(uint64_t seq)
 {
     if (kemari.state != KEMARI_STATE_SYNCING &&
-        kemari_change_log_is_for(&kemari_spare_log, &kemari.peer)) {
+        kemari_change_log_is_for(&kemari_spare_log, &kemari_settings->peer)) {
         kemari_spare_log_stop(NULL);
     } else if (seq == announcement.seq) {
         kemari_change_log_open(&kemari_spare_log, announcement.ticket);

@@ -31,6 +31,7 @@
 #include "kept-memory.h"
 #include "machine.h"
 #include "replay-compare.h"
+#include "settings.h"
 #include "shared-images.h"
 #include "spare.h"
 #include "spare-log.h"
@@ -240,8 +241,9 @@ static void check_machine(const KemariGreeting *g, Error **errp)
         error_setg(errp, "its QEMU release is older than the primary's");
     } else if (memcmp(&g->areas, &g->hello.areas, sizeof(g->areas))) {
         error_setg(errp, "its memory differs in size from the primary's");
-    } else if (kemari.replicated_disks &&
-               qemu_uuid_is_equal(&g->hello.standby_data_id, &kemari.data_id)) {
+    } else if (kemari_settings->replicated_disks &&
+               qemu_uuid_is_equal(&g->hello.standby_data_id,
+                                  &kemari_settings->data_id)) {
         error_setg(errp, "its replica has the data ID of the standby's");
     }
 }
@@ -270,9 +272,9 @@ static bool coroutine_fn accept_hello(KemariClient *client)
     }
     len = be32_to_cpu(g.hello.machine_len);
     if (be32_to_cpu(g.hello.magic) != KEMARI_FEED_MAGIC ||
-        !qemu_uuid_is_equal(&g.hello.source, &kemari.peer) ||
-        !qemu_uuid_is_equal(&g.hello.spare, &kemari.instance) || !len ||
-        len > KEMARI_MAX_MACHINE) {
+        !qemu_uuid_is_equal(&g.hello.source, &kemari_settings->peer) ||
+        !qemu_uuid_is_equal(&g.hello.spare, &kemari_settings->instance) ||
+        !len || len > KEMARI_MAX_MACHINE) {
         return false;
     }
     text = g_malloc(len);

@@ -45,6 +45,7 @@
 #include "ram-log.h"
 #include "replay.h"
 #include "replica.h"
+#include "settings.h"
 #include "shared-images.h"
 #include "spare-log.h"
 #include "spare.h"
@@ -216,7 +217,7 @@ static bool needs_trial_load(const KemariCheckpoint *c)
         return true;
     }
     return qemu_clock_get_ms(QEMU_CLOCK_REALTIME) -
-           kemari_standby.last_trial_ms >= kemari.trial_ms;
+           kemari_standby.last_trial_ms >= kemari_settings->trial_ms;
 }
 
 /*
@@ -263,8 +264,10 @@ static void thread_ended_bh(void *opaque)
 static bool wait_for_disks(QIOChannel *ioc, uint32_t limit, Error **errp)
 {
     /* Before the join, the guest does not wait for these disks. */
-    uint32_t timeout_ms = kemari_standby.joined ? kemari.timeout_ms :
-                        MAX(kemari.timeout_ms, kemari.busy_timeout_ms);
+    uint32_t timeout_ms = kemari_standby.joined ?
+                              kemari_settings->timeout_ms :
+                              MAX(kemari_settings->timeout_ms,
+                                  kemari_settings->busy_timeout_ms);
 
     return !kemari_standby.replay ||
            kemari_replay_wait(kemari_standby.replay, ioc, limit, timeout_ms,
@@ -447,8 +450,8 @@ static void receive_loop(QIOChannel *ioc, Error **errp)
     KemariCheckpoint c;
 
     kemari_checkpoint_init(&c);
-    kemari_standby.replay = kemari.replicated_disks ? kemari_replay_new() :
-                                                      NULL;
+    kemari_standby.replay = kemari_settings->replicated_disks ?
+                            kemari_replay_new() : NULL;
     while (receive_one(ioc, &c, errp)) {
         /* Continue until the stream ends. */
     }
@@ -487,7 +490,7 @@ static bool check_primary(QIOChannel *ioc, Error **errp)
         return false;
     }
     return kemari_stream_send_ack(ioc, 0, errp) &&
-           (!kemari.replicated_disks ||
+           (!kemari_settings->replicated_disks ||
             (kemari_replica_handshake(ioc, errp) &&
              kemari_disk_discard_send_limits(ioc, NULL, errp)));
 }
@@ -503,7 +506,7 @@ static void *kemari_standby_thread(void *opaque)
 
     hello_ok = kemari_handshake_recv_hello(f, &err);
     timer_del(kemari_standby.hello_timer);
-    kemari_channel_set_compressed(kemari.compressed);
+    kemari_channel_set_compressed(kemari_settings->compressed);
     if (!hello_ok) {
         kemari_stream_send_refusal(ioc, error_get_pretty(err));
     } else if (kemari_handshake_send_ready(ioc, &err) &&

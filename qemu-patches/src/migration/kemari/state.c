@@ -12,6 +12,7 @@
 #include "qapi/qapi-events-kemari.h"
 #include "qemu/main-loop.h"
 #include "system/runstate.h"
+#include "settings.h"
 #include "state.h"
 #include "stats.h"
 
@@ -27,7 +28,8 @@ void kemari_add_state_notifier(Notifier *notifier)
 void kemari_set_state(KemariRole role, KemariState state, const char *reason,
                       ...)
 {
-    g_autofree char *instance = qemu_uuid_unparse_strdup(&kemari.instance);
+    g_autofree char *instance =
+        qemu_uuid_unparse_strdup(&kemari_settings->instance);
     va_list ap;
 
     g_assert(bql_locked());
@@ -72,7 +74,7 @@ bool kemari_check_command(const char *instance, uint64_t generation,
     g_autofree char *own = NULL;
     QemuUUID uuid;
 
-    if (!kemari.prepared) {
+    if (!kemari_settings->prepared) {
         error_setg(errp, "this command needs x-kemari-prepare first");
         return false;
     }
@@ -80,8 +82,8 @@ bool kemari_check_command(const char *instance, uint64_t generation,
         error_setg(errp, "instance '%s' is not a UUID", instance);
         return false;
     }
-    if (!qemu_uuid_is_equal(&uuid, &kemari.instance)) {
-        own = qemu_uuid_unparse_strdup(&kemari.instance);
+    if (!qemu_uuid_is_equal(&uuid, &kemari_settings->instance)) {
+        own = qemu_uuid_unparse_strdup(&kemari_settings->instance);
         error_setg(errp, "this QEMU is instance %s, not %s", own, instance);
         return false;
     }

@@ -1,5 +1,5 @@
 /*
- * Kemari: the settings and the state of this QEMU
+ * Kemari: the role and state of this QEMU
  *
  * Two QEMUs form a pair: the primary runs the guest, and sends checkpoints to
  * the standby over the migration's connection, the stream.  The cluster
@@ -14,79 +14,16 @@
 #include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
 #include "qemu/notify.h"
-#include "qemu/units.h"
-#include "qemu/uuid.h"
-
-/* The longest time between two checkpoints, if no output triggers one */
-#define KEMARI_INTERVAL_DEFAULT_MS 100
-#define KEMARI_INTERVAL_MAX_MS 10000
-
-/* The limit for checkpoints that are sent but not yet acknowledged */
-#define KEMARI_MAX_IN_FLIGHT 8
-
-/* The timeout for a silent peer */
-#define KEMARI_TIMEOUT_DEFAULT_MS 5000
-#define KEMARI_TIMEOUT_MIN_MS 100
-#define KEMARI_TIMEOUT_MAX_MS 600000
-
-/*
- * The timeout for a peer that sends heartbeats while its main loop is blocked
- */
-#define KEMARI_BUSY_DEFAULT_MS 30000
-#define KEMARI_BUSY_MAX_MS 3600000
-
-/* The interval at which the standby tests that it can load a checkpoint */
-#define KEMARI_TRIAL_DEFAULT_MS 300000
-#define KEMARI_TRIAL_MIN_MS 100
-
-#define KEMARI_HEARTBEAT_MIN_MS 5
-
-/* The time between two passes that clear the write-intent bitmaps */
-#define KEMARI_CLEAN_DEFAULT_MS 10000
-
-/* The size of the staging buffer, which holds the pages of one checkpoint */
-#define KEMARI_STAGING_DEFAULT (128 * MiB)
-#define KEMARI_STAGING_MIN (64 * MiB)
-#define KEMARI_STAGING_MAX (64 * GiB)
 
 /* The BQL protects all fields, unless a comment says otherwise. */
 typedef struct KemariVM {
     KemariRole role;
     KemariState state;
-    bool prepared;              /* x-kemari-prepare has succeeded. */
     bool guest_ran;             /* The guest has run in this QEMU. */
     uint64_t generation;        /* generation of the last accepted command */
     char *reason;               /* explanation of the last state change */
     KemariCause cause;          /* why the stream failed; atomic, no BQL */
     KemariPostcopy postcopy;
-    bool compressed;            /* requested, and then negotiated; atomic */
-
-    /*
-     * The arguments of x-kemari-prepare; see qapi/kemari.json.  That command
-     * is refused while a stream exists, so the stream threads read them
-     * without a lock.
-     */
-    QemuUUID instance;
-    QemuUUID peer;
-    uint32_t timeout_ms;
-    uint32_t busy_timeout_ms;
-    uint32_t interval_ms;
-    uint32_t min_interval_ms;
-    uint32_t max_in_flight;
-    uint8_t sync_channels;
-    uint32_t trial_ms;
-    uint32_t heartbeat_ms;
-    uint32_t clean_ms;
-    bool replicated_disks;
-    QemuUUID data_id; /* identifies the contents of the local replica */
-    bool confirm;               /* Hold output until x-kemari-confirm. */
-    KemariOverloadPolicy overload;
-
-    /*
-     * The size of the staging buffer in bytes.  The stream thread lowers it to
-     * the peer's size, without the BQL.  Other threads use qatomic_read_u64().
-     */
-    aligned_uint64_t staging;
 
     /*
      * The open stream, or NULL.  Monitor commands use it to shut the stream

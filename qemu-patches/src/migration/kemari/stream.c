@@ -25,6 +25,7 @@
 #include "checkpoint.h"
 #include "compat.h"
 #include "delta.h"
+#include "settings.h"
 #include "state.h"
 #include "stats.h"
 #include "stream.h"
@@ -312,7 +313,8 @@ bool kemari_stream_send_heartbeat(QIOChannel *ioc, KemariRole sender,
 static bool handle_heartbeat(uint64_t ms, Error **errp)
 {
     kemari_stats_set_peer_busy_ms(MIN(ms, UINT32_MAX));
-    if (ms >= MAX(kemari.timeout_ms, kemari.busy_timeout_ms)) {
+    if (ms >= MAX(kemari_settings->timeout_ms,
+                  kemari_settings->busy_timeout_ms)) {
         error_setg(errp, "the peer's main loop has been busy for %" PRIu64
                    " ms", ms);
         return false;
@@ -330,7 +332,7 @@ static bool handle_heartbeat(uint64_t ms, Error **errp)
  */
 static bool check_flags(uint32_t flags)
 {
-    uint32_t disk_flags = kemari.replicated_disks ?
+    uint32_t disk_flags = kemari_settings->replicated_disks ?
                               KEMARI_CKPT_RECORDS | KEMARI_CKPT_UNSYNCED :
                               0;
 

@@ -20,7 +20,7 @@
 #include "migration/qemu-file.h"
 #include "qapi/error.h"
 #include "qemu/main-loop.h"
-#include "state.h"
+#include "settings.h"
 #include "sync-channels.h"
 
 /* One of the primary's connections, in a GRcBox */
@@ -47,10 +47,10 @@ void kemari_sync_channels_enable(void)
 {
     MigrationState *s = migrate_get_current();
 
-    if (kemari.sync_channels > 1 && !channels) {
+    if (kemari_settings->sync_channels > 1 && !channels) {
         channels = g_ptr_array_new_with_free_func(release_channel);
         cancelled = false;
-        s->parameters.multifd_channels = kemari.sync_channels;
+        s->parameters.multifd_channels = kemari_settings->sync_channels;
         s->capabilities[MIGRATION_CAPABILITY_MULTIFD] = true;
     }
 }

@@ -7,8 +7,6 @@
 #ifndef MIGRATION_KEMARI_SYNC_CHANNELS_H
 #define MIGRATION_KEMARI_SYNC_CHANNELS_H
 
-#define KEMARI_SYNC_CHANNELS_MAX 16
-
 /* Enables multifd for the next migration, if requested.  Needs the BQL. */
 void kemari_sync_channels_enable(void);
 

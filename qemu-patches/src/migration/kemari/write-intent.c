@@ -31,6 +31,7 @@
 #include "journal-queue.h"
 #include "mark-ahead.h"
 #include "records.h"
+#include "settings.h"
 #include "state.h"
 #include "write-intent.h"
 
@@ -205,7 +206,8 @@ static bool age_regions(KemariDisk *disk)
 void kemari_write_intent_schedule(void)
 {
     timer_mod(kemari_journal.clear_timer,
-              qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + kemari.clean_ms);
+              qemu_clock_get_ms(QEMU_CLOCK_REALTIME) +
+                  kemari_settings->clean_ms);
 }
 
 void kemari_write_intent_clear_idle(void *opaque)
