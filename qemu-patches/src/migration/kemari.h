@@ -21,7 +21,6 @@
 #define MIGRATION_KEMARI_H
 
 #include "io/task.h"
-#include "migration/kemari/state.h"
 #include "qapi/qapi-types-sockets.h"
 
 /* The timeout for connect(); the kernel's own is about two minutes. */
@@ -47,6 +46,13 @@ bool kemari_primary_wait_for_cleanup(void);
  * QEMU is not prepared as a primary, or if the machine cannot be protected.
  */
 bool kemari_primary_start(Error **errp);
+
+/**
+ * kemari_primary_connect_timed_out:
+ *
+ * Note that the migration is about to fail after KEMARI_CONNECT_MS.
+ */
+void kemari_primary_connect_timed_out(void);
 
 /**
  * kemari_primary_ended:

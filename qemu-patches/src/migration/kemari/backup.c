@@ -53,7 +53,7 @@ static KemariBitmapNames names;
 
 bool migration_backup_is_managed(void)
 {
-    return kemari.state != KEMARI_STATE_NONE ||
+    return kemari_state->state != KEMARI_STATE_NONE ||
            migrate_get_current()->kemari_pin_disks;
 }
 
@@ -64,13 +64,13 @@ bool migration_backup_check(Error **errp)
                    "standby: run the backup on the primary's node");
         return false;
     }
-    if (kemari.state == KEMARI_STATE_HOLDING ||
-        kemari.state == KEMARI_STATE_MEMORY_LOST ||
-        kemari.state == KEMARI_STATE_HANDING_OVER ||
-        kemari.state == KEMARI_STATE_HANDED_OVER) {
+    if (kemari_state->state == KEMARI_STATE_HOLDING ||
+        kemari_state->state == KEMARI_STATE_MEMORY_LOST ||
+        kemari_state->state == KEMARI_STATE_HANDING_OVER ||
+        kemari_state->state == KEMARI_STATE_HANDED_OVER) {
         error_setg(errp, "the standby may have taken over (x-kemari state "
                    "'%s'): repeat the backup on the primary's node",
-                   KemariState_str(kemari.state));
+                   KemariState_str(kemari_state->state));
         return false;
     }
     return true;

@@ -421,7 +421,7 @@ void kemari_bitmap_file_set_disks(void)
         kemari_bitmap.doubt = KEMARI_DOUBT_UNSUPPORTED;
     } else if (!f) {
         kemari_bitmap_file_invalidate(KEMARI_DOUBT_DISKS_CHANGED);
-    } else if (kemari.guest_ran) {
+    } else if (kemari_state->guest_ran) {
         /* An ordinary incoming migration has let the guest write unmarked. */
         kemari_bitmap.doubt = KEMARI_DOUBT_STALE;
     } else if (be32_to_cpu(f->n_disks) != kemari_bitmap.n ||

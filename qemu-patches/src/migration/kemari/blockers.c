@@ -82,7 +82,7 @@ void kemari_blockers_remove(void)
 
 static void state_changed(Notifier *notifier, void *data)
 {
-    if (kemari.state == KEMARI_STATE_NONE) {
+    if (kemari_state->state == KEMARI_STATE_NONE) {
         kemari_blockers_remove();
     }
 }

@@ -217,9 +217,9 @@ static bool detect_memory_error(Error **errp)
         return false;
     }
     error_setg(errp, "guest memory has an uncorrected error");
-    if (kemari.state == KEMARI_STATE_IN_SYNC ||
-        kemari.state == KEMARI_STATE_PROTECTED ||
-        kemari.state == KEMARI_STATE_HANDING_OVER) {
+    if (kemari_state->state == KEMARI_STATE_IN_SYNC ||
+        kemari_state->state == KEMARI_STATE_PROTECTED ||
+        kemari_state->state == KEMARI_STATE_HANDING_OVER) {
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_MEMORY_LOST,
                          "guest memory has an uncorrected error; checkpoint "
                          "%" PRIu64 " was the last",
@@ -239,9 +239,9 @@ static bool wait_while_internal_error(void)
 {
     bool stuck = false;
 
-    while (runstate_check(RUN_STATE_INTERNAL_ERROR) && kemari.ioc &&
-           (kemari.state == KEMARI_STATE_IN_SYNC ||
-            kemari.state == KEMARI_STATE_PROTECTED)) {
+    while (runstate_check(RUN_STATE_INTERNAL_ERROR) && kemari_state->ioc &&
+           (kemari_state->state == KEMARI_STATE_IN_SYNC ||
+            kemari_state->state == KEMARI_STATE_PROTECTED)) {
         stuck = true;
         kemari_heartbeat_suppress(true);
         bql_unlock();
@@ -363,7 +363,7 @@ static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
         while (!try_freeze(c, fz)) {
             /* Retry. */
         }
-        if (!kemari.ioc) {
+        if (!kemari_state->ioc) {
             return false; /* The stream was closed meanwhile. */
         }
         if (detect_memory_error(errp)) {
@@ -384,7 +384,7 @@ static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
         kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
         thaw_for_retry(fz);
         while (!kemari_iothreads_wait()) {
-            if (!kemari.ioc) {
+            if (!kemari_state->ioc) {
                 return false;
             }
         }
@@ -573,7 +573,7 @@ bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
         kemari_iothreads_unpark();
         thaw_for_retry(&fz);
         copy_pages_live(c);
-        if (!kemari.ioc) {
+        if (!kemari_state->ioc) {
             return false; /* The stream was closed meanwhile. */
         }
     }

@@ -44,11 +44,12 @@
 static bool check_state(KemariState a, KemariState b, const char *what,
                         Error **errp)
 {
-    if (kemari.state == a || kemari.state == b) {
+    if (kemari_state->state == a || kemari_state->state == b) {
         return true;
     }
     error_setg(errp, "%s is not possible for role '%s' in state '%s'", what,
-               KemariRole_str(kemari.role), KemariState_str(kemari.state));
+               KemariRole_str(kemari_state->role),
+               KemariState_str(kemari_state->state));
     return false;
 }
 
@@ -79,7 +80,7 @@ void qmp_x_kemari_prepare(KemariPrepareOptions *options, Error **errp)
      */
     if (!kemari_primary_wait_for_cleanup() || kemari_sync_channels_enabled() ||
         kemari_postcopy_enabled() || kemari_postcopy_source_is_frozen() ||
-        (kemari.state != KEMARI_STATE_NONE &&
+        (kemari_state->state != KEMARI_STATE_NONE &&
          !check_state(KEMARI_STATE_PREPARING, KEMARI_STATE_SYNCING, "preparing",
                       errp))) {
         if (!*errp) {
@@ -105,10 +106,10 @@ void qmp_x_kemari_prepare(KemariPrepareOptions *options, Error **errp)
     kemari_kept_memory_check_disks();
     kemari_ram_compare_register();
     kemari_settings_store(&settings);
-    kemari.generation = options->generation;
-    kemari.postcopy = KEMARI_POSTCOPY_NONE;
+    kemari_set_generation(options->generation);
+    kemari_set_postcopy(KEMARI_POSTCOPY_NONE);
     kemari_overload_expedite(false);
-    qatomic_set(&kemari.cause, KEMARI_CAUSE_OTHER);
+    kemari_set_cause(KEMARI_CAUSE_OTHER);
     kemari_stats_reset();
     if (standby) {
         kemari_blockers_add();
@@ -140,7 +141,7 @@ void qmp_x_kemari_confirm(const char *instance, uint64_t generation,
                      errp)) {
         return;
     }
-    kemari.generation = generation;
+    kemari_set_generation(generation);
     kemari_primary_confirm();
 }
 
@@ -151,22 +152,22 @@ void qmp_x_kemari_release(const char *instance, uint64_t generation,
     if (!kemari_check_command(instance, generation, errp)) {
         return;
     }
-    if (kemari.role == KEMARI_ROLE_PRIMARY &&
-        kemari.state == KEMARI_STATE_SYNCING) {
-        kemari.generation = generation;
+    if (kemari_state->role == KEMARI_ROLE_PRIMARY &&
+        kemari_state->state == KEMARI_STATE_SYNCING) {
+        kemari_set_generation(generation);
         migration_cancel();
         return;
     }
     /* Accept the six states that a primary can reach after "syncing". */
-    if (kemari.state != KEMARI_STATE_MEMORY_LOST &&
-        kemari.state != KEMARI_STATE_HANDED_OVER &&
-        kemari.state != KEMARI_STATE_HANDING_OVER &&
-        kemari.state != KEMARI_STATE_IN_SYNC &&
+    if (kemari_state->state != KEMARI_STATE_MEMORY_LOST &&
+        kemari_state->state != KEMARI_STATE_HANDED_OVER &&
+        kemari_state->state != KEMARI_STATE_HANDING_OVER &&
+        kemari_state->state != KEMARI_STATE_IN_SYNC &&
         !check_state(KEMARI_STATE_PROTECTED, KEMARI_STATE_HOLDING, "release",
                      errp)) {
         return;
     }
-    kemari.generation = generation;
+    kemari_set_generation(generation);
     kemari_primary_release();
 }
 
@@ -180,7 +181,7 @@ void qmp_x_kemari_takeover(const char *instance, uint64_t generation,
                       "takeover", errp))) {
         return;
     }
-    kemari.generation = generation;
+    kemari_set_generation(generation);
     kemari_takeover_start();
 }
 
@@ -192,7 +193,7 @@ void qmp_x_kemari_handover(const char *instance, uint64_t generation,
                      errp)) {
         return;
     }
-    kemari.generation = generation;
+    kemari_set_generation(generation);
     kemari_primary_handover();
 }
 
@@ -200,8 +201,9 @@ void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
 {
     ERRP_GUARD();
 
-    if (kemari.state != KEMARI_STATE_PREPARING || kemari_spare_is_active() ||
-        kemari_postcopy_enabled() || migration_is_running()) {
+    if (kemari_state->state != KEMARI_STATE_PREPARING ||
+        kemari_spare_is_active() || kemari_postcopy_enabled() ||
+        migration_is_running()) {
         error_setg(errp, "post-copy needs x-kemari-prepare first");
         return;
     }
@@ -219,7 +221,7 @@ void qmp_x_kemari_postcopy(const char *uri, bool hybrid, Error **errp)
         return;
     }
     kemari_postcopy_enable();
-    if (kemari.role == KEMARI_ROLE_PRIMARY) {
+    if (kemari_state->role == KEMARI_ROLE_PRIMARY) {
         kemari_postcopy_source_start(uri, hybrid, errp);
     } else {
         kemari_postcopy_target_start(uri, errp);

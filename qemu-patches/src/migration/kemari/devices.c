@@ -446,7 +446,7 @@ void kemari_devices_set_write_through(bool on)
 
 static void state_changed(Notifier *notifier, void *data)
 {
-    if (kemari.state == KEMARI_STATE_NONE) {
+    if (kemari_state->state == KEMARI_STATE_NONE) {
         kemari_devices_set_write_through(false);
     }
 }

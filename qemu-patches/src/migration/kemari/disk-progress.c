@@ -122,6 +122,6 @@ KemariProgressInfo *qmp_query_kemari_progress(Error **errp)
             info->stalled_disk = g_strdup(kemari_blk_name(blk));
         }
     }
-    info->peer_busy_ms = kemari.ioc ? kemari_stats_peer_busy_ms() : 0;
+    info->peer_busy_ms = kemari_state->ioc ? kemari_stats_peer_busy_ms() : 0;
     return info;
 }

@@ -337,11 +337,11 @@ void kemari_disk_verify_end_stream(bool powered_off)
 void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
                          uint64_t bandwidth, Error **errp)
 {
-    bool paired = kemari.state == KEMARI_STATE_PROTECTED;
+    bool paired = kemari_state->state == KEMARI_STATE_PROTECTED;
     uint64_t number;
 
     if (!kemari_settings->replicated_disks ||
-        kemari.role == KEMARI_ROLE_STANDBY) {
+        kemari_state->role == KEMARI_ROLE_STANDBY) {
         error_setg(errp,
                    "this is not the primary of a VM with replicated disks");
         return;
@@ -370,7 +370,7 @@ void qmp_x_kemari_verify(KemariVerifyAction action, bool has_bandwidth,
     run.bandwidth = has_bandwidth ? bandwidth : 0;
     set_state(KEMARI_VERIFY_STATE_RUNNING);
     /* If there is a stream, wake its thread by requesting a checkpoint. */
-    if (kemari.ioc) {
+    if (kemari_state->ioc) {
         kemari_trigger_request(KEMARI_REASON_INTERVAL);
     } else {
         end_without_pair();

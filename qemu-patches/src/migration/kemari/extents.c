@@ -103,9 +103,9 @@ static void run_pass(void *opaque)
 
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     changed = kemari_bitmap.pairing.position != positions[0];
-    if (kemari.state == KEMARI_STATE_IN_SYNC ||
-        kemari.state == KEMARI_STATE_PROTECTED ||
-        kemari.state == KEMARI_STATE_SYNCHRONIZED) {
+    if (kemari_state->state == KEMARI_STATE_IN_SYNC ||
+        kemari_state->state == KEMARI_STATE_PROTECTED ||
+        kemari_state->state == KEMARI_STATE_SYNCHRONIZED) {
         FOREACH_BITMAP_DISK(d) {
             for (size_t e = 0; e < KEMARI_MAX_EXTENTS; e++) {
                 if (grow_older(d, e)) {
@@ -262,7 +262,7 @@ bool kemari_extents_handshake(QIOChannel *ioc, Error **errp)
     WITH_QEMU_LOCK_GUARD(&kemari_disks.lock) {
         peer = theirs;
     }
-    if (kemari.role == KEMARI_ROLE_STANDBY) {
+    if (kemari_state->role == KEMARI_ROLE_STANDBY) {
         return kemari_pairing_is_null(&ours.pairing) || send_marks(ioc, errp);
     }
     return kemari_pairing_is_null(&theirs.pairing) || recv_marks(ioc, errp);
@@ -349,7 +349,7 @@ void kemari_extents_joined(void)
         }
     }
     /* A QEMU is a standby only once, so its UUID identifies the join. */
-    kemari_bitmap_file_bind(kemari.role == KEMARI_ROLE_STANDBY ?
+    kemari_bitmap_file_bind(kemari_state->role == KEMARI_ROLE_STANDBY ?
                                 &kemari_settings->instance :
                                 &kemari_settings->peer);
     memset(positions, 0, sizeof(positions));

@@ -181,8 +181,8 @@ void qmp_x_kemari_feed(const char *spare, const char *uri,
         error_setg(errp, "spare '%s' is not the UUID of a third QEMU", spare);
         return;
     }
-    if (kemari.state != KEMARI_STATE_PROTECTED ||
-        kemari.postcopy != KEMARI_POSTCOPY_NONE) {
+    if (kemari_state->state != KEMARI_STATE_PROTECTED ||
+        kemari_state->postcopy != KEMARI_POSTCOPY_NONE) {
         error_setg(errp, "only a protected primary can feed a spare");
         return;
     }

@@ -30,14 +30,15 @@ static bool check_guest(const char *instance, uint64_t generation, Error **errp)
         !kemari_check_command(instance, generation, errp)) {
         return false;
     }
-    if (kemari.role == KEMARI_ROLE_STANDBY ||
-        kemari.state == KEMARI_STATE_HANDING_OVER ||
-        kemari.state == KEMARI_STATE_HANDED_OVER ||
+    if (kemari_state->role == KEMARI_ROLE_STANDBY ||
+        kemari_state->state == KEMARI_STATE_HANDING_OVER ||
+        kemari_state->state == KEMARI_STATE_HANDED_OVER ||
         runstate_check(RUN_STATE_INMIGRATE) ||
         runstate_check(RUN_STATE_FINISH_MIGRATE)) {
         error_setg(errp,
                    "this QEMU does not own the guest (role '%s', state '%s')",
-                   KemariRole_str(kemari.role), KemariState_str(kemari.state));
+                   KemariRole_str(kemari_state->role),
+                   KemariState_str(kemari_state->state));
         return false;
     }
     if (qemu_system_dump_in_progress()) {
@@ -61,7 +62,7 @@ void qmp_x_kemari_retry(const char *instance, uint64_t generation, bool report,
     if (!check_guest(instance, generation, errp)) {
         return;
     }
-    kemari.generation = generation;
+    kemari_set_generation(generation);
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         if (kemari_blk_can_hold_writes(blk)) {
             blk_set_on_error(blk, on_error, on_error);
@@ -99,7 +100,7 @@ void qmp_x_kemari_restart(const char *instance, uint64_t generation,
     if (!check_guest(instance, generation, errp)) {
         return;
     }
-    kemari.generation = generation;
+    kemari_set_generation(generation);
     qemu_system_reset_request(SHUTDOWN_CAUSE_HOST_QMP_SYSTEM_RESET);
     if (!restart_timer) {
         restart_timer = timer_new_ms(QEMU_CLOCK_REALTIME, restart_cb, NULL);

@@ -151,8 +151,8 @@ void kemari_journal_flush(void)
 void kemari_journal_revoke(void)
 {
     if (!kemari_disks.n || !kemari_journal.joined ||
-        (kemari.state != KEMARI_STATE_IN_SYNC &&
-         kemari.state != KEMARI_STATE_PROTECTED)) {
+        (kemari_state->state != KEMARI_STATE_IN_SYNC &&
+         kemari_state->state != KEMARI_STATE_PROTECTED)) {
         return;
     }
     kemari_journal_queue_region(kemari_disks.disk[0], KEMARI_RECORD_REVOKE, 0,

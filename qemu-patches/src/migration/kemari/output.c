@@ -249,8 +249,9 @@ void kemari_output_release_committed(void *opaque)
      * buffering starts, only writes can be held: late in a resync, they wait
      * for space in the journal.
      */
-    if (kemari_primary.buffering ? kemari.state == KEMARI_STATE_PROTECTED :
-                                   kemari_primary.journaling) {
+    if (kemari_primary.buffering ?
+            kemari_state->state == KEMARI_STATE_PROTECTED :
+            kemari_primary.journaling) {
         kemari_output_release(kemari_primary.committed_epoch);
     }
 }

@@ -154,7 +154,7 @@ static void set_overloaded(bool overloaded)
         overload.overloaded = overloaded;
         qapi_event_send_kemari_overload(overloaded, kemari_settings->overload,
                                         overload.throttle, instance,
-                                        kemari.generation,
+                                        kemari_state->generation,
                                         kemari_stats_last_checkpoint());
     }
 }
@@ -226,7 +226,8 @@ static int64_t pages_delivered(void)
 {
     int64_t n = qatomic_read(&overload.c->n_sent);
     int64_t bytes = qatomic_read_u64(&overload.c->bytes);
-    int64_t queued = kemari.ioc ? kemari_channel_queued(kemari.ioc) : 0;
+    int64_t queued = kemari_state->ioc ?
+                     kemari_channel_queued(kemari_state->ioc) : 0;
 
     /* Subtract the share that is still in the socket's send queue. */
     return queued >= bytes ? 0 : n - n * queued / bytes;
@@ -483,12 +484,12 @@ static void alarm_bh(void *opaque)
 /* Starts or stops the throttling. */
 static void state_changed(Notifier *notifier, void *data)
 {
-    bool on = kemari.role == KEMARI_ROLE_PRIMARY &&
-              kemari.postcopy == KEMARI_POSTCOPY_NONE &&
-              (kemari.state == KEMARI_STATE_SYNCING ||
-               kemari.state == KEMARI_STATE_IN_SYNC ||
-               kemari.state == KEMARI_STATE_PROTECTED ||
-               kemari.state == KEMARI_STATE_HANDING_OVER);
+    bool on = kemari_state->role == KEMARI_ROLE_PRIMARY &&
+              kemari_state->postcopy == KEMARI_POSTCOPY_NONE &&
+              (kemari_state->state == KEMARI_STATE_SYNCING ||
+               kemari_state->state == KEMARI_STATE_IN_SYNC ||
+               kemari_state->state == KEMARI_STATE_PROTECTED ||
+               kemari_state->state == KEMARI_STATE_HANDING_OVER);
 
     if (on && !overload.on) {
         if (!overload.timer) {

@@ -134,7 +134,7 @@ void kemari_postcopy_source_start(const char *uri, bool hybrid, Error **errp)
         return;
     }
     kemari_blockers_add();
-    kemari.postcopy = KEMARI_POSTCOPY_ACTIVE;
+    kemari_set_postcopy(KEMARI_POSTCOPY_ACTIVE);
     kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_SYNCING,
                      "preparing post-copy");
     timer_mod(source.timer, 0);
@@ -171,15 +171,15 @@ bool kemari_postcopy_source_iterate(MigrationState *s)
     if (s->state != MIGRATION_STATUS_ACTIVE) {
         return false;
     }
-    if (kemari.state == KEMARI_STATE_SYNCING) {
+    if (kemari_state->state == KEMARI_STATE_SYNCING) {
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_IN_SYNC,
                          source.converged ? "pre-copy has converged" :
                                             "ready for post-copy");
     }
-    if (kemari.state != KEMARI_STATE_HANDING_OVER) {
+    if (kemari_state->state != KEMARI_STATE_HANDING_OVER) {
         qemu_cond_timedwait_bql(&source.handover, KEMARI_POSTCOPY_POLL_MS);
     }
-    return kemari.state == KEMARI_STATE_HANDING_OVER;
+    return kemari_state->state == KEMARI_STATE_HANDING_OVER;
 }
 
 void kemari_postcopy_source_handover(void)
@@ -201,7 +201,7 @@ void kemari_postcopy_source_switched(MigrationState *s)
 #endif
     /* If still only few pages are left, the guest need take no risk. */
     source.converged &= ram_bytes_remaining() <= 2 * source.threshold;
-    if (kemari.state == KEMARI_STATE_HANDING_OVER && !source.converged &&
+    if (kemari_state->state == KEMARI_STATE_HANDING_OVER && !source.converged &&
         migration_in_postcopy()) {
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HANDED_OVER,
                          "switched to post-copy");
@@ -211,7 +211,7 @@ void kemari_postcopy_source_switched(MigrationState *s)
 void kemari_postcopy_source_release(void)
 {
     source.released = true;
-    kemari.postcopy = KEMARI_POSTCOPY_NONE;
+    kemari_set_postcopy(KEMARI_POSTCOPY_NONE);
     kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE, "released");
     timer_mod(source.timer, 0);
 }
@@ -219,15 +219,15 @@ void kemari_postcopy_source_release(void)
 void kemari_postcopy_source_ended(const char *error)
 {
     kemari_postcopy_disable();
-    if (kemari.postcopy == KEMARI_POSTCOPY_NONE) {
+    if (kemari_state->postcopy == KEMARI_POSTCOPY_NONE) {
         return;
     }
     if (!error) {
-        kemari.postcopy = KEMARI_POSTCOPY_COMPLETED;
+        kemari_set_postcopy(KEMARI_POSTCOPY_COMPLETED);
         kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HANDED_OVER,
                          "the target has all pages");
-    } else if (kemari.state == KEMARI_STATE_SYNCING) {
-        kemari.postcopy = KEMARI_POSTCOPY_NONE;
+    } else if (kemari_state->state == KEMARI_STATE_SYNCING) {
+        kemari_set_postcopy(KEMARI_POSTCOPY_NONE);
         kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE,
                          "migration failed: %s", error);
     } else {

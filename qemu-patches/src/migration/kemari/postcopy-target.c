@@ -163,7 +163,7 @@ void kemari_postcopy_target_start(const char *uri, Error **errp)
 #endif
     }
     filter_kemari_listen(false);
-    kemari.postcopy = KEMARI_POSTCOPY_ACTIVE;
+    kemari_set_postcopy(KEMARI_POSTCOPY_ACTIVE);
 }
 
 void kemari_postcopy_target_loaded(MigrationIncomingState *mis)

@@ -19,7 +19,7 @@ void kemari_postcopy_target_start(const char *uri, Error **errp);
 /**
  * kemari_postcopy_target_update:
  *
- * Bring kemari.postcopy up to date, if this QEMU is a target.
+ * Bring kemari_state->postcopy up to date, if this QEMU is a target.
  */
 void kemari_postcopy_target_update(void);
 

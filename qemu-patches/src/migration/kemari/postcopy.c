@@ -174,10 +174,10 @@ void kemari_postcopy_report(MigrationStatus status)
                status == MIGRATION_STATUS_POSTCOPY_RECOVER) {
         now = KEMARI_POSTCOPY_PAUSED;
     }
-    if (now != kemari.postcopy) {
-        kemari.postcopy = now;
-        kemari_set_state(kemari.role, kemari.state, "post-copy is %s",
-                         KemariPostcopy_str(now));
+    if (now != kemari_state->postcopy) {
+        kemari_set_postcopy(now);
+        kemari_set_state(kemari_state->role, kemari_state->state,
+                         "post-copy is %s", KemariPostcopy_str(now));
     }
 }
 

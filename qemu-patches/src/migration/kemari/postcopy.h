@@ -22,7 +22,8 @@
 /**
  * kemari_postcopy_report:
  *
- * Derive kemari.postcopy from @status, and emit KEMARI_STATE if it changes.
+ * Derive kemari_state->postcopy from @status, and emit KEMARI_STATE if it
+ * changes.
  */
 void kemari_postcopy_report(MigrationStatus status);
 

@@ -144,7 +144,7 @@ static void poll_commit(void *opaque)
 static bool has_replica(void)
 {
     return kemari_settings->replicated_disks &&
-           kemari.state == KEMARI_STATE_PROTECTED;
+           kemari_state->state == KEMARI_STATE_PROTECTED;
 }
 
 bool migration_defer_shutdown(void)

@@ -85,7 +85,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
     if (s->state != MIGRATION_STATUS_KEMARI) {
         return false; /* x-kemari-release has cancelled the migration. */
     }
-    switch (kemari.state) {
+    switch (kemari_state->state) {
     case KEMARI_STATE_SYNCING:
     case KEMARI_STATE_IN_SYNC:
     case KEMARI_STATE_PROTECTED:
@@ -131,7 +131,8 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
      * With "confirm", the pair first waits in IN_SYNC for x-kemari-confirm
      * from the cluster manager.
      */
-    if (kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) {
+    if (kemari_state->state == KEMARI_STATE_SYNCING &&
+        kemari_primary.buffering) {
         kemari_replica_joined();
         kemari_stats_reset_delays();
         kemari_set_state(KEMARI_ROLE_PRIMARY,
@@ -140,7 +141,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
                          "checkpoint %" PRIu64 " acknowledged", c->seq);
     }
     kemari_spare_log_acknowledged(c->seq);
-    if (kemari.state == KEMARI_STATE_HANDING_OVER) {
+    if (kemari_state->state == KEMARI_STATE_HANDING_OVER) {
         /* The handover was requested while this checkpoint was in flight. */
         kemari_output_release(epoch);
     }
@@ -156,7 +157,7 @@ static bool commit_checkpoint(MigrationState *s, const KemariInFlight *sent)
 /* Changes the state after the stream has ended with @err. */
 static void handle_stream_end(MigrationState *s, Error *err)
 {
-    switch (kemari.state) {
+    switch (kemari_state->state) {
     case KEMARI_STATE_SYNCING:
         if (kemari_primary.buffering && !kemari_settings->confirm) {
             /*
@@ -187,7 +188,7 @@ static void handle_stream_end(MigrationState *s, Error *err)
 static void wait_for_release(void)
 {
     bql_lock();
-    while (kemari.state == KEMARI_STATE_MEMORY_LOST) {
+    while (kemari_state->state == KEMARI_STATE_MEMORY_LOST) {
         bql_unlock();
         kemari_trigger_wait(KEMARI_INTERVAL_DEFAULT_MS);
         bql_lock();
@@ -430,7 +431,8 @@ static bool capture(MigrationState *s, QIOChannel *ioc, KemariCheckpoint *c,
 
     c->split = false;
     kemari_spare_log_before_capture();
-    while (ok && kemari.ioc && kemari_capture_checkpoint(c, bioc, f, errp)) {
+    while (ok && kemari_state->ioc &&
+           kemari_capture_checkpoint(c, bioc, f, errp)) {
         if (!(c->flags & KEMARI_CKPT_PART)) {
             return true;
         }
@@ -564,14 +566,15 @@ void kemari_primary_run(MigrationState *s)
     while (ok) {
         began_us = g_get_monotonic_time();
         bql_lock();
-        kemari_primary.may_verify = kemari_settings->replicated_disks &&
-                                    !kemari_poweroff_has_started() &&
-                                    kemari.state == KEMARI_STATE_PROTECTED;
+        kemari_primary.may_verify =
+            kemari_settings->replicated_disks &&
+            !kemari_poweroff_has_started() &&
+            kemari_state->state == KEMARI_STATE_PROTECTED;
         scan = kemari_primary.may_verify && kemari_disk_verify_step();
         ok = capture(s, ioc, &c, bioc, f, &err);
         c.flags |= scan ? KEMARI_CKPT_SCAN : 0;
         epoch = kemari_primary.epoch - 1;
-        steady = kemari.state == KEMARI_STATE_PROTECTED;
+        steady = kemari_state->state == KEMARI_STATE_PROTECTED;
         bql_unlock();
         ok = ok && send_checkpoint(ioc, &c, epoch, reason, &err);
         while (ok && kemari_primary.n_in_flight &&
@@ -608,7 +611,7 @@ void kemari_primary_run(MigrationState *s)
     kemari_disk_verify_end_stream(kemari_poweroff_has_started());
     kemari_close_stream();
     migrate_set_state(&s->state, MIGRATION_STATUS_KEMARI,
-                      kemari.state == KEMARI_STATE_HANDED_OVER ?
+                      kemari_state->state == KEMARI_STATE_HANDED_OVER ?
                       MIGRATION_STATUS_COMPLETED : MIGRATION_STATUS_FAILED);
     bql_unlock();
     error_free(err);

@@ -47,9 +47,10 @@
  */
 static void guest_changed(void *opaque)
 {
-    if ((kemari.state == KEMARI_STATE_SYNCING && kemari_primary.buffering) ||
-        kemari.state == KEMARI_STATE_IN_SYNC ||
-        kemari.state == KEMARI_STATE_PROTECTED) {
+    if ((kemari_state->state == KEMARI_STATE_SYNCING &&
+         kemari_primary.buffering) ||
+        kemari_state->state == KEMARI_STATE_IN_SYNC ||
+        kemari_state->state == KEMARI_STATE_PROTECTED) {
         kemari_trigger_request(KEMARI_REASON_RUN_STATE);
     }
 }
@@ -108,7 +109,7 @@ bool kemari_primary_wait_for_flush(QIOChannel *ioc, Error **errp)
             ret = kemari_trigger.flush_ret;
         }
         bql_lock();
-        closed = !kemari.ioc;
+        closed = !kemari_state->ioc;
         bql_unlock();
         if (flushing && !closed) {
             bool sent;
@@ -131,8 +132,8 @@ bool kemari_primary_wait_for_flush(QIOChannel *ioc, Error **errp)
 
 bool kemari_primary_start(Error **errp)
 {
-    if (kemari.role != KEMARI_ROLE_PRIMARY ||
-        kemari.state != KEMARI_STATE_PREPARING) {
+    if (kemari_state->role != KEMARI_ROLE_PRIMARY ||
+        kemari_state->state != KEMARI_STATE_PREPARING) {
         error_setg(errp, "protection needs x-kemari-prepare first");
         return false;
     }
@@ -166,6 +167,11 @@ bool kemari_primary_start(Error **errp)
     return true;
 }
 
+void kemari_primary_connect_timed_out(void)
+{
+    kemari_set_cause(KEMARI_CAUSE_CONNECT_TIMEOUT);
+}
+
 void kemari_primary_ended(MigrationState *s)
 {
     g_autofree char *why = NULL;
@@ -178,7 +184,7 @@ void kemari_primary_ended(MigrationState *s)
     if (kemari_postcopy_enabled()) {
         kemari_postcopy_source_ended(
             s->state == MIGRATION_STATUS_COMPLETED ? NULL : why);
-    } else if (kemari.state == KEMARI_STATE_SYNCING) {
+    } else if (kemari_state->state == KEMARI_STATE_SYNCING) {
         kemari_set_state(KEMARI_ROLE_NONE, KEMARI_STATE_NONE,
                          "synchronization failed: %s", why);
     }
@@ -191,7 +197,7 @@ bool kemari_primary_wait_for_cleanup(void)
     bool ending = !migration_is_running() ||
                   s->state == MIGRATION_STATUS_CANCELLING ||
                   (s->state == MIGRATION_STATUS_KEMARI &&
-                   kemari.state == KEMARI_STATE_NONE);
+                   kemari_state->state == KEMARI_STATE_NONE);
 
     while (ending && s->migration_thread_running &&
            g_get_monotonic_time() < end_us) {
@@ -207,7 +213,7 @@ bool kemari_primary_wait_for_cleanup(void)
 void kemari_primary_confirm(void)
 {
     kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_PROTECTED, "confirmed");
-    if (kemari.postcopy == KEMARI_POSTCOPY_NONE) {
+    if (kemari_state->postcopy == KEMARI_POSTCOPY_NONE) {
         qemu_bh_schedule(kemari_primary.release_bh);
     }
 }
@@ -219,13 +225,13 @@ void kemari_primary_release(void)
      * whether the handover is complete, is in progress, or was interrupted by
      * the loss of the standby ("holding") or by a memory error.
      */
-    bool resume = kemari.state == KEMARI_STATE_HANDED_OVER ||
-                  kemari.state == KEMARI_STATE_HANDING_OVER ||
-                  ((kemari.state == KEMARI_STATE_HOLDING ||
-                    kemari.state == KEMARI_STATE_MEMORY_LOST) &&
+    bool resume = kemari_state->state == KEMARI_STATE_HANDED_OVER ||
+                  kemari_state->state == KEMARI_STATE_HANDING_OVER ||
+                  ((kemari_state->state == KEMARI_STATE_HOLDING ||
+                    kemari_state->state == KEMARI_STATE_MEMORY_LOST) &&
                    kemari_primary.handover);
 
-    if (kemari.postcopy != KEMARI_POSTCOPY_NONE) {
+    if (kemari_state->postcopy != KEMARI_POSTCOPY_NONE) {
         kemari_postcopy_source_release();
         return;
     }
@@ -250,7 +256,7 @@ void kemari_primary_handover(void)
 {
     kemari_set_state(KEMARI_ROLE_PRIMARY, KEMARI_STATE_HANDING_OVER,
                      "handover requested");
-    if (kemari.postcopy != KEMARI_POSTCOPY_NONE) {
+    if (kemari_state->postcopy != KEMARI_POSTCOPY_NONE) {
         kemari_postcopy_source_handover();
         return;
     }

@@ -27,18 +27,18 @@ KemariInfo *qmp_query_kemari(Error **errp)
     BlockBackend *blk;
 
     kemari_postcopy_target_update();
-    info->postcopy = kemari.postcopy;
-    info->role = kemari.role;
-    info->state = kemari.state;
-    info->generation = kemari.generation;
+    info->postcopy = kemari_state->postcopy;
+    info->role = kemari_state->role;
+    info->state = kemari_state->state;
+    info->generation = kemari_state->generation;
     info->sync_channels = MAX(kemari_settings->sync_channels, 1);
     /* x-kemari-prepare assigns the UUIDs of this QEMU and of its peer. */
     if (kemari_settings->prepared) {
         info->instance = qemu_uuid_unparse_strdup(&kemari_settings->instance);
         info->peer = qemu_uuid_unparse_strdup(&kemari_settings->peer);
     }
-    info->reason = g_strdup(kemari.reason ?: "");
-    info->cause = qatomic_read(&kemari.cause);
+    info->reason = g_strdup(kemari_state->reason ?: "");
+    info->cause = qatomic_read(&kemari_state->cause);
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         info->held_requests += blk_output_commit_held(blk);
     }
@@ -48,12 +48,13 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->overload->active = kemari_overload_is_active();
     info->overload->staging = qatomic_read_u64(&kemari_settings->staging);
     kemari_stats_query(info);
-    if (kemari.state == KEMARI_STATE_PROTECTED) {
+    if (kemari_state->state == KEMARI_STATE_PROTECTED) {
         kemari_stats_find_bottleneck(info);
     }
     info->held_packets = filter_kemari_held();
     info->dropped_packets = filter_kemari_dropped();
-    info->silent_ms = kemari.ioc ? kemari_channel_silent_ms(kemari.ioc) : 0;
+    info->silent_ms = kemari_state->ioc ?
+                      kemari_channel_silent_ms(kemari_state->ioc) : 0;
     info->has_silent_ms = info->silent_ms;
     info->compressed = qatomic_read(&kemari_settings->compressed);
     info->has_disks = kemari_settings->replicated_disks;

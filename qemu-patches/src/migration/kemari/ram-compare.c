@@ -412,7 +412,7 @@ static int coroutine_mixed_fn compare_load(QEMUFile *f, void *opaque,
 static bool compare_is_active(void *opaque)
 {
     return runstate_check(RUN_STATE_INMIGRATE) ||
-           (kemari.state == KEMARI_STATE_SYNCING &&
+           (kemari_state->state == KEMARI_STATE_SYNCING &&
             qemu_uuid_is_equal(&kemari_settings->peer, &comparing_peer));
 }
 

@@ -80,7 +80,7 @@ bool kemari_ram_log_pin(Error **errp)
         if (!memory_global_dirty_log_start(GLOBAL_DIRTY_KEMARI, errp)) {
             return false;
         }
-        if (kemari.role == KEMARI_ROLE_STANDBY) {
+        if (kemari_state->role == KEMARI_ROLE_STANDBY) {
             clear_dirty_log();
         }
     }
@@ -185,7 +185,7 @@ static void expire(void *opaque)
 /* The log expires while there is no pair. */
 static void state_changed(Notifier *notifier, void *data)
 {
-    if (kemari.state == KEMARI_STATE_NONE) {
+    if (kemari_state->state == KEMARI_STATE_NONE) {
         timer_mod(ram_log.expiry,
                   qemu_clock_get_ms(QEMU_CLOCK_REALTIME) + ram_log.keep_ms);
     } else {

@@ -304,7 +304,7 @@ bool kemari_replay_finish(KemariReplay *r, Error **errp)
     bql_unlock();
     ok = !r->err;
     if (!ok && !r->bad_crc) {
-        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+        kemari_set_cause(KEMARI_CAUSE_STANDBY_DISK);
     }
     error_propagate(errp, r->err);
     kemari_records_destroy(&r->received);
@@ -444,7 +444,7 @@ static bool check_disks(KemariReplay *r, uint32_t timeout_ms, Error **errp)
                    kemari_disks.disk[t->record.disk]->name, timeout_ms);
     }
     if (!r->bad_crc) {
-        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+        kemari_set_cause(KEMARI_CAUSE_STANDBY_DISK);
     }
     return false;
 }

@@ -248,7 +248,7 @@ static uint64_t dirty_bytes(KemariDisk *disk)
 
 static KemariDiskState disk_state(void)
 {
-    switch (kemari.state) {
+    switch (kemari_state->state) {
     case KEMARI_STATE_SYNCING:
         return KEMARI_DISK_STATE_COPYING;
     case KEMARI_STATE_NONE:
@@ -300,7 +300,7 @@ void qmp_x_kemari_assume_in_sync(const char *data_id, Error **errp)
         error_setg(errp, "data-id '%s' is not a UUID", data_id);
         return;
     }
-    if (kemari.guest_ran || kemari_settings->prepared ||
+    if (kemari_state->guest_ran || kemari_settings->prepared ||
         !runstate_check(RUN_STATE_PRELAUNCH)) {
         error_setg(errp, "a replica can be assumed to be in sync only before "
                    "the guest first runs, and before x-kemari-prepare");
@@ -332,7 +332,7 @@ void qmp_x_kemari_open_bitmap(const char *fdname, const char *data_id,
         close(fd);
         return;
     }
-    if (kemari.guest_ran || kemari_settings->prepared ||
+    if (kemari_state->guest_ran || kemari_settings->prepared ||
         kemari_bitmap.open) {
         error_setg(errp, "the bitmap file can be opened only once, before the "
                    "guest first runs, and before x-kemari-prepare");
@@ -364,7 +364,7 @@ void qmp_x_kemari_load_mismatches(const char *replica,
     if (runstate_check(RUN_STATE_INMIGRATE) || !mismatches) {
         return;
     }
-    if (kemari.state != KEMARI_STATE_NONE) {
+    if (kemari_state->state != KEMARI_STATE_NONE) {
         error_setg(errp, "the list of disk mismatches can't be loaded in a "
                          "pair: load it before x-kemari-prepare");
         return;

@@ -20,14 +20,14 @@
 static bool must_match_peer(void)
 {
     return kemari_postcopy_enabled() ||
-           (kemari.state != KEMARI_STATE_NONE &&
-            (kemari.role != KEMARI_ROLE_PRIMARY ||
-             kemari.state != KEMARI_STATE_PREPARING));
+           (kemari_state->state != KEMARI_STATE_NONE &&
+            (kemari_state->role != KEMARI_ROLE_PRIMARY ||
+             kemari_state->state != KEMARI_STATE_PREPARING));
 }
 
 bool migration_check_not_standby(const char *what, Error **errp)
 {
-    if (kemari.role == KEMARI_ROLE_STANDBY) {
+    if (kemari_state->role == KEMARI_ROLE_STANDBY) {
         error_setg(errp, "%s is not possible: this is the standby of a VM that "
                    "is protected (x-kemari)", what);
         return false;
@@ -50,6 +50,7 @@ bool migration_check_unprotected(Error **errp)
 
 bool migration_is_stopped_primary(void)
 {
-    return kemari.role == KEMARI_ROLE_PRIMARY &&
-           kemari.state == KEMARI_STATE_PROTECTED && !runstate_is_running();
+    return kemari_state->role == KEMARI_ROLE_PRIMARY &&
+           kemari_state->state == KEMARI_STATE_PROTECTED &&
+           !runstate_is_running();
 }

@@ -85,8 +85,8 @@ static void begin_migration(void)
     kemari_change_log_pause(&kemari_spare_log);
     announcement.unpacked = announcement.has_log = false;
     announcement.seq = 0;
-    if (kemari.state == KEMARI_STATE_SYNCING &&
-        kemari.postcopy == KEMARI_POSTCOPY_NONE &&
+    if (kemari_state->state == KEMARI_STATE_SYNCING &&
+        kemari_state->postcopy == KEMARI_POSTCOPY_NONE &&
         kemari_change_log_is_for(&kemari_spare_log, &kemari_settings->peer)) {
         kemari_change_log_merge(&kemari_spare_log);
         kemari_change_log_visit_ram(&kemari_spare_log, select_pages, NULL);
@@ -168,8 +168,8 @@ void kemari_spare_log_request_round(void)
  */
 void kemari_spare_log_before_capture(void)
 {
-    if ((kemari.state == KEMARI_STATE_PROTECTED ||
-         kemari.state == KEMARI_STATE_HANDING_OVER) &&
+    if ((kemari_state->state == KEMARI_STATE_PROTECTED ||
+         kemari_state->state == KEMARI_STATE_HANDING_OVER) &&
         qatomic_xchg(&round_requested, false)) {
         const char *obstacle = find_obstacle();
 
@@ -195,7 +195,7 @@ void kemari_spare_log_synced(void)
 
 void kemari_spare_log_acknowledged(uint64_t seq)
 {
-    if (kemari.state != KEMARI_STATE_SYNCING &&
+    if (kemari_state->state != KEMARI_STATE_SYNCING &&
         kemari_change_log_is_for(&kemari_spare_log, &kemari_settings->peer)) {
         kemari_spare_log_stop(NULL);
     } else if (seq == announcement.seq) {

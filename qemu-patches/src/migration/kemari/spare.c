@@ -379,7 +379,7 @@ void qmp_x_kemari_spare(const char *uri, const char *tls_creds, Error **errp)
 {
     g_autoptr(SocketAddress) address = NULL;
 
-    if (kemari.role != KEMARI_ROLE_STANDBY || spare.active ||
+    if (kemari_state->role != KEMARI_ROLE_STANDBY || spare.active ||
         migration_incoming_get_current()->state != MIGRATION_STATUS_NONE) {
         error_setg(errp, "a QEMU can become a spare only once after each "
                    "x-kemari-prepare, and before migrate-incoming");

@@ -58,8 +58,8 @@
 
 bool kemari_standby_start(Error **errp)
 {
-    if (kemari.role != KEMARI_ROLE_STANDBY || kemari_spare_is_active() ||
-        kemari.state != KEMARI_STATE_PREPARING) {
+    if (kemari_state->role != KEMARI_ROLE_STANDBY || kemari_spare_is_active() ||
+        kemari_state->state != KEMARI_STATE_PREPARING) {
         error_setg(errp, "protection needs x-kemari-prepare first");
         return false;
     }
@@ -72,10 +72,9 @@ bool kemari_standby_start(Error **errp)
 void kemari_standby_refused(const char *why)
 {
     trace_kemari_refused(why);
-    if (kemari.role == KEMARI_ROLE_STANDBY &&
-        kemari.state == KEMARI_STATE_PREPARING) {
-        g_free(kemari.reason);
-        kemari.reason = g_strdup_printf("prepared; refused a peer: %s", why);
+    if (kemari_state->role == KEMARI_ROLE_STANDBY &&
+        kemari_state->state == KEMARI_STATE_PREPARING) {
+        kemari_set_reason(g_strdup_printf("prepared; refused a peer: %s", why));
     }
 }
 
@@ -521,8 +520,9 @@ static void *kemari_standby_thread(void *opaque)
      * which no trial load and no disk write has failed.  If a takeover has
      * ended the stream, takeover.c sets the state.
      */
-    if (kemari.state == KEMARI_STATE_SYNCHRONIZED && !kemari_standby.takeover &&
-        kemari_standby.loadable && !kemari_standby.disk_error) {
+    if (kemari_state->state == KEMARI_STATE_SYNCHRONIZED &&
+        !kemari_standby.takeover && kemari_standby.loadable &&
+        !kemari_standby.disk_error) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_PRIMARY_LOST,
                          "%s", error_get_pretty(err));
     } else if (!kemari_standby.takeover) {
@@ -543,8 +543,9 @@ static void *kemari_standby_thread(void *opaque)
  */
 static void hello_timeout(void *opaque)
 {
-    if (kemari.ioc) {
-        qio_channel_shutdown(kemari.ioc, QIO_CHANNEL_SHUTDOWN_BOTH, NULL);
+    if (kemari_state->ioc) {
+        qio_channel_shutdown(kemari_state->ioc, QIO_CHANNEL_SHUTDOWN_BOTH,
+                             NULL);
     }
 }
 

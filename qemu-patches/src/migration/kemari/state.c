@@ -16,13 +16,35 @@
 #include "state.h"
 #include "stats.h"
 
-KemariVM kemari;
+static KemariVMState vm;
+const KemariVMState *const kemari_state = &vm;
 
 static NotifierList notifiers = NOTIFIER_LIST_INITIALIZER(notifiers);
 
 void kemari_add_state_notifier(Notifier *notifier)
 {
     notifier_list_add(&notifiers, notifier);
+}
+
+void kemari_set_generation(uint64_t generation)
+{
+    vm.generation = generation;
+}
+
+void kemari_set_reason(char *reason)
+{
+    g_free((char *)vm.reason);
+    vm.reason = reason;
+}
+
+void kemari_set_cause(KemariCause cause)
+{
+    qatomic_set(&vm.cause, cause);
+}
+
+void kemari_set_postcopy(KemariPostcopy postcopy)
+{
+    vm.postcopy = postcopy;
 }
 
 void kemari_set_state(KemariRole role, KemariState state, const char *reason,
@@ -34,37 +56,36 @@ void kemari_set_state(KemariRole role, KemariState state, const char *reason,
 
     g_assert(bql_locked());
 
-    g_free(kemari.reason);
     va_start(ap, reason);
-    kemari.reason = g_strdup_vprintf(reason, ap);
+    kemari_set_reason(g_strdup_vprintf(reason, ap));
     va_end(ap);
 
-    trace_kemari_state(KemariRole_str(kemari.role),
-                       KemariState_str(kemari.state), KemariRole_str(role),
-                       KemariState_str(state), kemari.reason);
-    kemari.role = role;
-    kemari.state = state;
+    trace_kemari_state(KemariRole_str(vm.role),
+                       KemariState_str(vm.state), KemariRole_str(role),
+                       KemariState_str(state), vm.reason);
+    vm.role = role;
+    vm.state = state;
     notifier_list_notify(&notifiers, NULL);
-    qapi_event_send_kemari_state(role, state, instance, kemari.generation,
-                                 kemari.reason, qatomic_read(&kemari.cause),
+    qapi_event_send_kemari_state(role, state, instance, vm.generation,
+                                 vm.reason, qatomic_read(&vm.cause),
                                  kemari_stats_last_checkpoint(),
-                                 kemari.postcopy);
+                                 vm.postcopy);
 }
 
 void kemari_open_stream(QIOChannel *ioc)
 {
-    g_assert(bql_locked() && !kemari.ioc);
-    kemari.ioc = ioc;
+    g_assert(bql_locked() && !vm.ioc);
+    vm.ioc = ioc;
     object_ref(OBJECT(ioc));
 }
 
 void kemari_close_stream(void)
 {
     g_assert(bql_locked());
-    if (kemari.ioc) {
-        qio_channel_shutdown(kemari.ioc, QIO_CHANNEL_SHUTDOWN_BOTH, NULL);
-        object_unref(OBJECT(kemari.ioc));
-        kemari.ioc = NULL;
+    if (vm.ioc) {
+        qio_channel_shutdown(vm.ioc, QIO_CHANNEL_SHUTDOWN_BOTH, NULL);
+        object_unref(OBJECT(vm.ioc));
+        vm.ioc = NULL;
     }
 }
 
@@ -87,11 +108,11 @@ bool kemari_check_command(const char *instance, uint64_t generation,
         error_setg(errp, "this QEMU is instance %s, not %s", own, instance);
         return false;
     }
-    if (generation <= kemari.generation) {
+    if (generation <= vm.generation) {
         error_setg(errp,
                    "this command's generation %" PRIu64 " is stale: the last "
                    "command had %" PRIu64,
-                   generation, kemari.generation);
+                   generation, vm.generation);
         return false;
     }
     return true;
@@ -99,7 +120,7 @@ bool kemari_check_command(const char *instance, uint64_t generation,
 
 static void run_state_changed(void *opaque, bool running, RunState state)
 {
-    kemari.guest_ran |= running;
+    vm.guest_ran |= running;
 }
 
 static void __attribute__((constructor)) kemari_state_init(void)

@@ -16,12 +16,12 @@
 #include "qemu/notify.h"
 
 /* The BQL protects all fields, unless a comment says otherwise. */
-typedef struct KemariVM {
+typedef struct KemariVMState {
     KemariRole role;
     KemariState state;
     bool guest_ran;             /* The guest has run in this QEMU. */
     uint64_t generation;        /* generation of the last accepted command */
-    char *reason;               /* explanation of the last state change */
+    const char *reason;         /* explanation of the last state change */
     KemariCause cause;          /* why the stream failed; atomic, no BQL */
     KemariPostcopy postcopy;
 
@@ -30,9 +30,10 @@ typedef struct KemariVM {
      * down.
      */
     QIOChannel *ioc;
-} KemariVM;
+} KemariVMState;
 
-extern KemariVM kemari;
+/* Only the functions below change the state. */
+extern const KemariVMState *const kemari_state;
 
 /**
  * kemari_add_state_notifier:
@@ -41,6 +42,36 @@ extern KemariVM kemari;
  * event.  Notifiers must not depend on each other, or change the state.
  */
 void kemari_add_state_notifier(Notifier *notifier);
+
+/**
+ * kemari_set_generation:
+ *
+ * Note that a command with @generation is accepted.  Called with the BQL held.
+ */
+void kemari_set_generation(uint64_t generation);
+
+/**
+ * kemari_set_reason:
+ *
+ * Replace the explanation without an event, and take ownership of @reason.
+ * Called with the BQL held.
+ */
+void kemari_set_reason(char *reason);
+
+/**
+ * kemari_set_cause:
+ *
+ * Note why the stream fails, for the next event.  Called in any thread.
+ */
+void kemari_set_cause(KemariCause cause);
+
+/**
+ * kemari_set_postcopy:
+ *
+ * Note the progress of post-copy, for the next event.  Called with the BQL
+ * held.
+ */
+void kemari_set_postcopy(KemariPostcopy postcopy);
 
 /**
  * kemari_set_state:
@@ -54,14 +85,14 @@ void kemari_set_state(KemariRole role, KemariState state, const char *reason,
 /**
  * kemari_open_stream:
  *
- * Store a new reference to @ioc in kemari.ioc.  Called with the BQL held.
+ * Store a new reference to @ioc in the state.  Called with the BQL held.
  */
 void kemari_open_stream(QIOChannel *ioc);
 
 /**
  * kemari_close_stream:
  *
- * Shut the stream down, if there is one, and clear kemari.ioc.  All waits for
+ * Shut the stream down, if there is one, and forget it.  All waits for
  * the peer then fail.  Called with the BQL held.
  */
 void kemari_close_stream(void);

@@ -47,7 +47,8 @@ void kemari_stream_send_refusal(QIOChannel *ioc, const char *why)
     KemariWireRefusal refusal = {
         .header.magic = cpu_to_be32(MAGIC_REFUSED),
         .header.version = cpu_to_be32(KEMARI_VERSION),
-        .disk_failed = qatomic_read(&kemari.cause) == KEMARI_CAUSE_STANDBY_DISK,
+        .disk_failed = qatomic_read(&kemari_state->cause) ==
+                       KEMARI_CAUSE_STANDBY_DISK,
     };
 
     pstrcpy(refusal.why, sizeof(refusal.why), why);
@@ -63,7 +64,7 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
         return;
     }
     if (refusal->disk_failed) {
-        qatomic_set(&kemari.cause, KEMARI_CAUSE_STANDBY_DISK);
+        kemari_set_cause(KEMARI_CAUSE_STANDBY_DISK);
     }
     refusal->why[sizeof(refusal->why) - 1] = 0;
     for (char *c = refusal->why; *c; c++) {

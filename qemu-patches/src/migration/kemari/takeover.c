@@ -47,7 +47,8 @@ bool migration_checkpoint_refused(const char *why, ...)
     g_autofree char *text = NULL;
     va_list ap;
 
-    if (kemari.role != KEMARI_ROLE_STANDBY || !migration_in_checkpoint()) {
+    if (kemari_state->role != KEMARI_ROLE_STANDBY ||
+        !migration_in_checkpoint()) {
         return false;
     }
     if (!kemari_standby.load_error) {
@@ -100,8 +101,8 @@ bool kemari_takeover_load_devices(Error **errp)
 
 bool kemari_takeover_is_pending(void)
 {
-    return kemari.state == KEMARI_STATE_TAKING_OVER ||
-           (kemari.state == KEMARI_STATE_FAILED &&
+    return kemari_state->state == KEMARI_STATE_TAKING_OVER ||
+           (kemari_state->state == KEMARI_STATE_FAILED &&
             kemari_standby.takeover_failed);
 }
 
@@ -109,11 +110,11 @@ static KemariActivateDoneFunc complete_takeover;
 
 void kemari_takeover_start(void)
 {
-    if (kemari.state == KEMARI_STATE_TAKING_OVER) {
+    if (kemari_state->state == KEMARI_STATE_TAKING_OVER) {
         return;
     }
     kemari_standby.takeover_us = g_get_monotonic_time();
-    if (kemari.postcopy != KEMARI_POSTCOPY_NONE) {
+    if (kemari_state->postcopy != KEMARI_POSTCOPY_NONE) {
         /* The device state is loaded, and the stream must stay open. */
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_TAKING_OVER,
                          "takeover by post-copy");

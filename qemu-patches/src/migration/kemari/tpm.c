@@ -318,7 +318,7 @@ static void executed(void *opaque, int ret)
 
     t->executed = true;
     if (ret < 0 || t->failure_mode) {
-        if (kemari.state == KEMARI_STATE_PROTECTED &&
+        if (kemari_state->state == KEMARI_STATE_PROTECTED &&
             !store->guest_saw_failure) {
             error_report("kemari: swtpm has failed; stopping the guest");
             drop_transaction();

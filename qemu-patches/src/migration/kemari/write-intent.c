@@ -215,7 +215,7 @@ void kemari_write_intent_clear_idle(void *opaque)
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         KemariDisk *disk = kemari_disks.disk[i];
 
-        if (kemari.state == KEMARI_STATE_PROTECTED && disk->blk &&
+        if (kemari_state->state == KEMARI_STATE_PROTECTED && disk->blk &&
             age_regions(disk)) {
             qemu_coroutine_enter(
                 qemu_coroutine_create(flush_before_clear, disk));
