@@ -16,7 +16,7 @@
 #include "migration/kemari/channel.h"
 #include "migration/kemari/delta.h"
 #include "migration/kemari/records.h"
-#include "migration/kemari/state.h"
+#include "migration/kemari/base/state.h"
 #include "migration/kemari/stream.h"
 #include "migration/kemari/wire.h"
 #include "qemu/bswap.h"

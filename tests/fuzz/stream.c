@@ -13,7 +13,7 @@
 
 #include "migration/kemari/handshake.h"
 #include "migration/kemari/records.h"
-#include "migration/kemari/state.h"
+#include "migration/kemari/base/state.h"
 #include "migration/kemari/stream.h"
 #include "migration/kemari/wire.h"
 #include "net/filter-kemari.h"

@@ -1,8 +1,8 @@
 /*
  * A disk image as the persistent storage of an emulated TPM
  *
- * This header connects the TPM backend with migration/kemari/tpm.c.  Unless
- * noted otherwise, the functions are called with the BQL held.
+ * This header connects the TPM backend with migration/kemari/base/tpm.c.
+ * Unless noted otherwise, the functions are called with the BQL held.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */

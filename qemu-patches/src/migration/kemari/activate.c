@@ -24,10 +24,10 @@
 #include "qemu/memalign.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "migration/kemari/base/devices.h"
+#include "migration/kemari/base/state.h"
 #include "activate.h"
-#include "devices.h"
 #include "shared-images.h"
-#include "state.h"
 
 /*
  * Retry every millisecond for ACTIVATE_SOON_MS, then every ACTIVATE_RETRY_MS.

@@ -27,11 +27,11 @@
 #include "qapi/error.h"
 #include "system/block-backend.h"
 #include "system/runstate.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/trigger.h"
 #include "backup.h"
 #include "primary-state.h"
-#include "settings.h"
-#include "state.h"
-#include "trigger.h"
 
 /* A takeover loses the bitmaps whose names exceed this total size. */
 #define NAMES_MAX (1 * MiB)

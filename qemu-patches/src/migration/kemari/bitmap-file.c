@@ -27,10 +27,10 @@
 #include "qemu/lockable.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "migration/kemari/base/state.h"
 #include "bitmap-file.h"
 #include "image-flag.h"
 #include "journal-queue.h"
-#include "state.h"
 
 /* A QEMU that knows only the old magic would ignore an image's flag. */
 #define FILE_MAGIC "KMRBMAP2"

@@ -23,10 +23,10 @@
 #include "qemu/main-loop.h"
 #include "system/block-backend.h"
 #include "system/system.h"
-#include "backup-filter.h"
+#include "migration/kemari/base/backup-filter.h"
+#include "migration/kemari/base/state.h"
 #include "blockers.h"
 #include "shared-images.h"
-#include "state.h"
 
 /* Protected by BQL.  The list holds a reference to each node. */
 static GSList *blocked;

@@ -28,10 +28,10 @@
 #include "qemu/iov.h"
 #include "qemu/stats64.h"
 #include "qemu/timer.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/stats.h"
 #include "channel.h"
 #include "compress.h"
-#include "settings.h"
-#include "stats.h"
 #include "tls-buffer.h"
 
 /* Both are atomic.  See kemari_channel_timeout_ms() and _is_stalled(). */

@@ -16,11 +16,11 @@
 #include "qemu/bswap.h"
 #include "qemu/rcu.h"
 #include "qemu/units.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/lazy-alloc.h"
+#include "migration/kemari/base/settings.h"
 #include "checkpoint.h"
-#include "compat.h"
 #include "delta.h"
-#include "lazy-alloc.h"
-#include "settings.h"
 
 /*
  * Returns the present or the @maximum number of pages in all migrated RAM

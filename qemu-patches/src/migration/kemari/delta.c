@@ -25,10 +25,10 @@
 #include "migration/xbzrle.h"
 #include "qapi/error.h"
 #include "qemu/bswap.h"
+#include "migration/kemari/base/lazy-alloc.h"
+#include "migration/kemari/base/settings.h"
 #include "channel.h"
 #include "delta.h"
-#include "lazy-alloc.h"
-#include "settings.h"
 #include "wire.h"
 
 /* These values are part of the stream format. */

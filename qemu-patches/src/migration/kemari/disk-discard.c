@@ -23,7 +23,7 @@
 #include "qemu/lockable.h"
 #include "qemu/units.h"
 #include "system/block-backend.h"
-#include "backup-filter.h"
+#include "migration/kemari/base/backup-filter.h"
 #include "channel.h"
 #include "disk-discard.h"
 #include "disk-io.h"

@@ -18,10 +18,10 @@
 #include "qapi/qapi-commands-kemari.h"
 #include "qemu/lockable.h"
 #include "system/block-backend.h"
-#include "backup-filter.h"
+#include "migration/kemari/base/backup-filter.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/stats.h"
 #include "shared-images.h"
-#include "state.h"
-#include "stats.h"
 
 /* What a query has seen of a protocol node */
 typedef struct KemariNodeSample {

@@ -24,15 +24,15 @@
 #include "qapi/qapi-commands-kemari.h"
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/trigger.h"
 #include "disk-scan.h"
 #include "disk-verify.h"
 #include "disks.h"
 #include "journal-queue.h"
 #include "mismatch.h"
 #include "records.h"
-#include "settings.h"
-#include "state.h"
-#include "trigger.h"
 
 /* A block is skipped if the guest writes to it during this many scans. */
 #define MAX_TRIES 4

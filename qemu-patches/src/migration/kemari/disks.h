@@ -27,7 +27,7 @@
 #include "qemu/thread.h"
 #include "qemu/uuid.h"
 #include "system/block-divert.h"
-#include "change-log.h"
+#include "migration/kemari/base/change-log.h"
 #include "mark-ahead.h"
 #include "records.h"
 #include "region.h"

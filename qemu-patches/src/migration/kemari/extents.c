@@ -16,11 +16,11 @@
 #include "qemu/host-utils.h"
 #include "qemu/lockable.h"
 #include "qemu/timer.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "bitmap-file.h"
 #include "channel.h"
 #include "extents.h"
-#include "settings.h"
-#include "state.h"
 
 /*
  * Each new mark costs a synchronous write, and each mark costs a resync the

@@ -13,7 +13,7 @@
 #include "qemu/ctype.h"
 #include "qemu/cutils.h"
 #include "system/kvm.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
 #include "feed-rounds.h"
 #include "handshake.h"
 #include "kept-memory.h"

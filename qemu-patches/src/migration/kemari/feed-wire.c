@@ -9,7 +9,7 @@
 #include "qapi/clone-visitor.h"
 #include "qapi/error.h"
 #include "qapi/qapi-visit-sockets.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
 #include "disks.h"
 #include "feed-wire.h"
 

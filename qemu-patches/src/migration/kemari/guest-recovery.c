@@ -18,9 +18,9 @@
 #include "system/block-backend.h"
 #include "system/runstate.h"
 #include "system/system.h"
-#include "devices.h"
-#include "settings.h"
-#include "state.h"
+#include "migration/kemari/base/devices.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 
 /* Checks that the command is current, and that this QEMU owns the guest. */
 static bool check_guest(const char *instance, uint64_t generation, Error **errp)

@@ -16,10 +16,10 @@
 #include "qemu/bswap.h"
 #include "qemu/cutils.h"
 #include "qemu/rcu.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/settings.h"
 #include "channel.h"
-#include "compat.h"
 #include "handshake.h"
-#include "settings.h"
 #include "stream.h"
 #include "wire.h"
 

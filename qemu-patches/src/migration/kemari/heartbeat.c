@@ -16,11 +16,11 @@
 #include "qemu/event_notifier.h"
 #include "qemu/stats64.h"
 #include "qemu/thread.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/trigger.h"
 #include "channel.h"
 #include "heartbeat.h"
-#include "settings.h"
 #include "stream.h"
-#include "trigger.h"
 
 static struct {
     /* @lock protects the channel and @last_used_us. */

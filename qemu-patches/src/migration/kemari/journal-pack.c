@@ -20,13 +20,13 @@
 #include "qemu/interval-tree.h"
 #include "qemu/lockable.h"
 #include "system/block-backend.h"
+#include "migration/kemari/base/trigger.h"
 #include "checkpoint.h"
 #include "disks.h"
 #include "journal-pack.h"
 #include "journal-queue.h"
 #include "records.h"
 #include "resync-map.h"
-#include "trigger.h"
 
 /* Notes which guest pages the buffer at @host consists of. */
 static void add_sources(KemariEntry *e, uintptr_t host, size_t bytes)

@@ -7,9 +7,9 @@
 #include "qemu/osdep.h"
 #include "qemu/memalign.h"
 #include "qemu/range.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/trigger.h"
 #include "journal-queue.h"
-#include "state.h"
-#include "trigger.h"
 
 /* The fixed cost of a request, as an equivalent number of bytes */
 #define RECORD_WEIGHT (32 * KiB)

@@ -31,6 +31,8 @@
 #include "qemu/lockable.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/trigger.h"
 #include "disk-discard.h"
 #include "disk-verify.h"
 #include "disks.h"
@@ -41,8 +43,6 @@
 #include "journal.h"
 #include "records.h"
 #include "resync-map.h"
-#include "settings.h"
-#include "trigger.h"
 #include "write-intent.h"
 
 /*

@@ -50,7 +50,7 @@
 #include "system/kvm.h"
 #include "system/runstate.h"
 #include "system/system.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
 #include "kept-memory.h"
 #include "ram-log.h"
 

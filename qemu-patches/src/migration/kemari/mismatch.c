@@ -28,14 +28,14 @@
 #include "qemu/cutils.h"
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
-#include "change-log.h"
+#include "migration/kemari/base/change-log.h"
+#include "migration/kemari/base/settings.h"
 #include "channel.h"
 #include "disks.h"
 #include "extents.h"
 #include "mismatch.h"
 #include "records.h"
 #include "resync-map.h"
-#include "settings.h"
 
 /* Further blocks are only counted, in one entry for each other replica. */
 #define MAX_LISTED 256

@@ -27,16 +27,16 @@
 #include "system/cpus.h"
 #include "system/runstate.h"
 #include "system/tpm_store.h"
+#include "migration/kemari/base/devices.h"
+#include "migration/kemari/base/group-commit.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/stats.h"
+#include "migration/kemari/base/trigger.h"
 #include "backlog.h"
-#include "devices.h"
-#include "group-commit.h"
 #include "journal.h"
 #include "output.h"
 #include "primary-state.h"
-#include "settings.h"
-#include "state.h"
-#include "stats.h"
-#include "trigger.h"
 
 /*
  * Unlike virtio drivers, ATA drivers fail a command after 10 to 60 s, and file

@@ -43,14 +43,14 @@
 #include "system/kvm.h"
 #include "system/runstate.h"
 #include "system/tcg.h"
+#include "migration/kemari/base/group-commit.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/stats.h"
+#include "migration/kemari/base/trigger.h"
 #include "channel.h"
 #include "checkpoint.h"
-#include "group-commit.h"
 #include "overload.h"
-#include "settings.h"
-#include "state.h"
-#include "stats.h"
-#include "trigger.h"
 
 #define POLL_US 2000            /* normal polling interval */
 #define POLL_QUICK_US 1000      /* polling interval close to the limit */

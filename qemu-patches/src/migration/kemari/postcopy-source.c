@@ -22,11 +22,11 @@
 #include "qemu/main-loop.h"
 #include "qemu/timer.h"
 #include "system/runstate.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/state.h"
 #include "blockers.h"
-#include "compat.h"
 #include "postcopy-source.h"
 #include "postcopy.h"
-#include "state.h"
 
 #define RECONNECT_MS 500
 

@@ -23,11 +23,11 @@
 #include "qapi/qapi-commands-migration.h"
 #include "qemu/timer.h"
 #include "system/cpus.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/state.h"
 #include "postcopy-target.h"
 #include "postcopy.h"
 #include "standby-state.h"
-#include "state.h"
 
 static struct {
     QEMUTimer *timer;           /* exists from the load until the completion */

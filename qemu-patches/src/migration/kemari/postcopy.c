@@ -16,12 +16,12 @@
 #include "qemu/main-loop.h"
 #include "qemu/sockets.h"
 #include "system/kvm.h"
+#include "migration/kemari/base/machine.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "handshake.h"
-#include "machine.h"
 #include "postcopy.h"
-#include "settings.h"
 #include "shared-images.h"
-#include "state.h"
 #include "wire.h"
 
 /*

@@ -26,13 +26,13 @@
 #include "qemu/timer.h"
 #include "system/block-backend.h"
 #include "system/runstate.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "disks.h"
 #include "flash.h"
 #include "journal-queue.h"
 #include "poweroff.h"
 #include "primary-state.h"
-#include "settings.h"
-#include "state.h"
 
 #define POLL_MS 2
 

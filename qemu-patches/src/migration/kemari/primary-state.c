@@ -5,8 +5,8 @@
  */
 
 #include "qemu/osdep.h"
+#include "migration/kemari/base/trigger.h"
 #include "primary-state.h"
-#include "trigger.h"
 
 KemariPrimary kemari_primary;
 

@@ -16,11 +16,11 @@
 
 #include "qapi/qapi-types-kemari-common.h"
 #include "qapi/qapi-types-run-state.h"
+#include "migration/kemari/base/settings.h"
 #include "backlog.h"
 #include "checkpoint.h"
 #include "records.h"
 #include "resync.h"
-#include "settings.h"
 
 /*
  * Hold times are measured for this many epochs.  Later ones count as the last.

@@ -22,19 +22,19 @@
 #include "system/block-backend.h"
 #include "system/reset.h"
 #include "system/runstate.h"
+#include "migration/kemari/base/devices.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/trigger.h"
 #include "blockers.h"
-#include "devices.h"
 #include "heartbeat.h"
 #include "output.h"
 #include "postcopy-source.h"
 #include "primary-state.h"
 #include "primary.h"
 #include "replica.h"
-#include "settings.h"
-#include "state.h"
 #include "stream.h"
 #include "sync-channels.h"
-#include "trigger.h"
 
 /* This bounds the wait for an ending stream, which blocks the main loop. */
 #define CLEANUP_TIMEOUT_US (2 * G_USEC_PER_SEC)

@@ -11,15 +11,15 @@
 #include "net/filter-kemari.h"
 #include "qapi/qapi-commands-kemari.h"
 #include "system/block-backend.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/stats.h"
 #include "channel.h"
 #include "feed.h"
 #include "overload.h"
 #include "postcopy-target.h"
 #include "replica.h"
-#include "settings.h"
 #include "spare.h"
-#include "state.h"
-#include "stats.h"
 
 KemariInfo *qmp_query_kemari(Error **errp)
 {

@@ -44,15 +44,15 @@
 #include "qemu/main-loop.h"
 #include "system/hostmem.h"
 #include "system/runstate.h"
-#include "change-log.h"
+#include "migration/kemari/base/change-log.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "channel.h"
-#include "compat.h"
 #include "kept-memory.h"
 #include "ram-compare.h"
 #include "ram-digest.h"
 #include "ram-log.h"
-#include "settings.h"
-#include "state.h"
 
 #define SECTION_VERSION 2
 

@@ -17,7 +17,7 @@
 #include "exec/target_page.h"
 #include "qemu/bswap.h"
 #include "qemu/thread.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
 #include "ram-digest.h"
 
 #define NONCE_BYTES 12

@@ -25,10 +25,10 @@
 #include "qapi/error.h"
 #include "qemu/bitmap.h"
 #include "qemu/timer.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "ram-log.h"
-#include "settings.h"
-#include "state.h"
 
 /* Clearing a bitmap after each checkpoint would slow a large guest down. */
 #define ROTATE_MS 1000

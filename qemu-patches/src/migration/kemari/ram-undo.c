@@ -21,7 +21,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/rcu.h"
 #include "system/hostmem.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
 
 bool ram_undo_active;
 

@@ -21,9 +21,9 @@
 #include "qemu/bswap.h"
 #include "qemu/memalign.h"
 #include "qemu/rcu.h"
+#include "migration/kemari/base/compat.h"
 #include "channel.h"
 #include "checkpoint.h"
-#include "compat.h"
 #include "delta.h"
 #include "records.h"
 

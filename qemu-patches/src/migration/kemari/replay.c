@@ -18,6 +18,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
 #include "qemu/range.h"
+#include "migration/kemari/base/state.h"
 #include "channel.h"
 #include "checkpoint.h"
 #include "disk-discard.h"
@@ -29,7 +30,6 @@
 #include "records.h"
 #include "replay-compare.h"
 #include "replay.h"
-#include "state.h"
 #include "stream.h"
 
 /* The maximum number of concurrent requests */

@@ -23,9 +23,11 @@
 #include "qemu/timer.h"
 #include "system/block-backend.h"
 #include "system/runstate.h"
+#include "migration/kemari/base/devices.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "bitmap-file.h"
 #include "channel.h"
-#include "devices.h"
 #include "disk-discard.h"
 #include "disks.h"
 #include "extents.h"
@@ -34,9 +36,7 @@
 #include "mismatch.h"
 #include "replica.h"
 #include "resync-map.h"
-#include "settings.h"
 #include "shared-images.h"
-#include "state.h"
 
 /*
  * Protected by BQL.  Unplugged disks stay, because requests may still refer to

@@ -12,7 +12,7 @@
 #include "migration/misc.h"
 #include "qapi/error.h"
 #include "system/runstate.h"
-#include "state.h"
+#include "migration/kemari/base/state.h"
 
 /*
  * Returns true if a change of this machine would make it differ from its peer.

@@ -14,6 +14,7 @@
 #include "qemu/bitmap.h"
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
+#include "migration/kemari/base/settings.h"
 #include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
@@ -23,7 +24,6 @@
 #include "resync-map.h"
 #include "resync-plan.h"
 #include "resync-read.h"
-#include "settings.h"
 
 /* This many random regions of each disk are compared even if they are clean. */
 #define SAMPLES 4

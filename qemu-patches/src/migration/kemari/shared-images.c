@@ -33,9 +33,9 @@
 #include "system/block-backend.h"
 #include "system/runstate.h"
 #include "system/system.h"
-#include "devices.h"
-#include "machine.h"
-#include "settings.h"
+#include "migration/kemari/base/devices.h"
+#include "migration/kemari/base/machine.h"
+#include "migration/kemari/base/settings.h"
 #include "shared-images.h"
 
 /*

@@ -16,16 +16,16 @@
 #include "qemu/bitmap.h"
 #include "qemu/main-loop.h"
 #include "system/hostmem.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/trigger.h"
 #include "channel.h"
-#include "compat.h"
 #include "disks.h"
 #include "journal-queue.h"
 #include "mismatch.h"
 #include "ram-log.h"
-#include "settings.h"
 #include "spare-log.h"
-#include "state.h"
-#include "trigger.h"
 
 /* This allows for a change in each MiB of 12 TiB. */
 #define MAX_ANNOUNCEMENT (256 * MiB)

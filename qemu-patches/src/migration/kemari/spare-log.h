@@ -24,7 +24,7 @@
 #define MIGRATION_KEMARI_SPARE_LOG_H
 
 #include "io/channel.h"
-#include "change-log.h"
+#include "migration/kemari/base/change-log.h"
 #include "checkpoint.h"
 
 /**

@@ -20,7 +20,7 @@
 #include "migration/qemu-file.h"
 #include "qapi/error.h"
 #include "qemu/main-loop.h"
-#include "settings.h"
+#include "migration/kemari/base/settings.h"
 #include "sync-channels.h"
 
 /* One of the primary's connections, in a GRcBox */

@@ -29,13 +29,13 @@
 #include "system/cpus.h"
 #include "system/runstate.h"
 #include "system/tpm_store.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/stats.h"
 #include "activate.h"
 #include "backup.h"
-#include "compat.h"
 #include "kept-memory.h"
 #include "standby-state.h"
-#include "state.h"
-#include "stats.h"
 #include "takeover.h"
 
 /*

@@ -8,7 +8,7 @@
 #include "io/channel-tls.h"
 #include "qemu/buffer.h"
 #include "qemu/units.h"
-#include "compat.h"
+#include "migration/kemari/base/compat.h"
 #include "tls-buffer.h"
 
 /* This fits into the CPU's cache, so the additional copy is cheap. */

@@ -25,14 +25,14 @@
 #include "qemu/lockable.h"
 #include "qemu/timer.h"
 #include "system/block-backend.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "journal-queue.h"
 #include "mark-ahead.h"
 #include "records.h"
-#include "settings.h"
-#include "state.h"
 #include "write-intent.h"
 
 /* This bounds what marks ahead of the writer add to a resync. */

@@ -11,7 +11,7 @@
  */
 
 #include "migration/kemari.h"
-#include "migration/kemari/compat.h"
+#include "migration/kemari/base/compat.h"
 #include "migration/vmstate.h"
 
 #define MSR_MISC_FEATURES_ENABLES         0x140

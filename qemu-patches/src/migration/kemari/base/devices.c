@@ -27,8 +27,8 @@
 #include "system/replay.h"
 #include "system/runstate.h"
 #include "system/tpm_store.h"
-#include "compat.h"
 #include "backup-filter.h"
+#include "compat.h"
 #include "devices.h"
 #include "state.h"
 
