@@ -26,8 +26,8 @@ MAIN_TESTS = {
 }
 
 ONE_LINE = """\
---- a/migration/kemari/stream.c
-+++ b/migration/kemari/stream.c
+--- a/migration/kemari/stream/stream.c
++++ b/migration/kemari/stream/stream.c
 @@ -0,0 +1 @@
 +const char kemari_test_marker[] = "{}";
 """
@@ -52,7 +52,7 @@ def test_one_changed_line_compiles_one_file(tmp_path):
     # The first build brings the tree up to date.
     build_with_new_line(tmp_path / "first.patch")
     objects = build_with_new_line(tmp_path / "second.patch")
-    assert objects == ["migration_kemari_stream.c.o"]
+    assert objects == ["migration_kemari_stream_stream.c.o"]
 
 
 def test_switches_patch_compiles():

@@ -13,12 +13,12 @@
 
 #include "stream.h"
 
-#include "migration/kemari/channel.h"
-#include "migration/kemari/delta.h"
-#include "migration/kemari/records.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/delta.h"
+#include "migration/kemari/stream/records.h"
 #include "migration/kemari/base/state.h"
-#include "migration/kemari/stream.h"
-#include "migration/kemari/wire.h"
+#include "migration/kemari/stream/stream.h"
+#include "migration/kemari/stream/wire.h"
 #include "qemu/bswap.h"
 #include "qemu/units.h"
 #include "migration/xbzrle.h"

@@ -7,7 +7,7 @@
 
 #include "stream.h"
 
-#include "migration/kemari/wire.h"
+#include "migration/kemari/stream/wire.h"
 #include "qemu/bswap.h"
 
 #define PAGE_ON_WIRE (8 + 64) /* bytes of a page ID and its page */

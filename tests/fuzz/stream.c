@@ -11,11 +11,11 @@
 
 #include "stream.h"
 
-#include "migration/kemari/handshake.h"
-#include "migration/kemari/records.h"
+#include "migration/kemari/stream/handshake.h"
+#include "migration/kemari/stream/records.h"
 #include "migration/kemari/base/state.h"
-#include "migration/kemari/stream.h"
-#include "migration/kemari/wire.h"
+#include "migration/kemari/stream/stream.h"
+#include "migration/kemari/stream/wire.h"
 #include "net/filter-kemari.h"
 #include "qemu/bswap.h"
 #include "qemu/units.h"

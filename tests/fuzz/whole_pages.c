@@ -6,8 +6,8 @@
  */
 #include "qemu/osdep.h"
 
-#include "migration/kemari/channel.h"
-#include "migration/kemari/delta.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/delta.h"
 
 struct KemariDelta {
     struct iovec batch; /* one page */

@@ -21,7 +21,7 @@
 #define MIGRATION_KEMARI_BACKLOG_H
 
 #include "qemu/units.h"
-#include "wire.h"
+#include "migration/kemari/stream/wire.h"
 
 #define KEMARI_WINDOW_MAX (32 * MiB)
 

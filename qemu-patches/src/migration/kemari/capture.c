@@ -41,10 +41,11 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/base/trigger.h"
+#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/heartbeat.h"
+#include "migration/kemari/stream/wire.h"
 #include "capture.h"
-#include "checkpoint.h"
 #include "disks.h"
-#include "heartbeat.h"
 #include "journal-pack.h"
 #include "mismatch.h"
 #include "output.h"
@@ -55,7 +56,6 @@
 #include "ram-log.h"
 #include "resync.h"
 #include "spare-log.h"
-#include "wire.h"
 #include "write-intent.h"
 
 /*

@@ -16,7 +16,7 @@
 #define MIGRATION_KEMARI_CAPTURE_H
 
 #include "io/channel-buffer.h"
-#include "checkpoint.h"
+#include "migration/kemari/stream/checkpoint.h"
 
 /**
  * kemari_capture_init:

@@ -25,6 +25,7 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
+#include "migration/kemari/stream/sync-channels.h"
 #include "backup.h"
 #include "blockers.h"
 #include "feed.h"
@@ -37,7 +38,6 @@
 #include "ram-compare.h"
 #include "replica.h"
 #include "spare.h"
-#include "sync-channels.h"
 #include "takeover.h"
 
 /* Fails unless the state is @a or @b.  @what names the command in the error. */

@@ -24,11 +24,11 @@
 #include "qemu/units.h"
 #include "system/block-backend.h"
 #include "migration/kemari/base/backup-filter.h"
-#include "channel.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/records.h"
 #include "disk-discard.h"
 #include "disk-io.h"
 #include "disks.h"
-#include "records.h"
 
 /* A block device behind the page cache does not show its sector size. */
 #define MIN_ALIGN (4 * KiB)

@@ -17,8 +17,8 @@
 
 #include "io/channel.h"
 #include "system/block-divert.h"
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
-#include "records.h"
 
 /**
  * kemari_disk_discard_attach:

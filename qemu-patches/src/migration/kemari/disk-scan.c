@@ -14,11 +14,11 @@
 #include "qemu/bswap.h"
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
-#include "channel.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/records.h"
 #include "disk-io.h"
 #include "disk-scan.h"
 #include "disks.h"
-#include "records.h"
 
 /* A guest write may have to queue behind one read of this size. */
 #define READ_BYTES (1 * MiB)

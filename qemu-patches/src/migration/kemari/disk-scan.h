@@ -12,8 +12,8 @@
 #define MIGRATION_KEMARI_DISK_SCAN_H
 
 #include "io/channel.h"
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
-#include "records.h"
 
 /* The maximum size of one scan */
 #define KEMARI_SCAN_BLOCKS 256

@@ -27,12 +27,12 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/trigger.h"
+#include "migration/kemari/stream/records.h"
 #include "disk-scan.h"
 #include "disk-verify.h"
 #include "disks.h"
 #include "journal-queue.h"
 #include "mismatch.h"
-#include "records.h"
 
 /* A block is skipped if the guest writes to it during this many scans. */
 #define MAX_TRIES 4

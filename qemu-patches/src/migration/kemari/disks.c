@@ -16,8 +16,8 @@
 #include "qemu/lockable.h"
 #include "qemu/main-loop.h"
 #include "system/block-backend.h"
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
-#include "records.h"
 #include "shared-images.h"
 
 KemariDisks kemari_disks;

@@ -28,8 +28,8 @@
 #include "qemu/uuid.h"
 #include "system/block-divert.h"
 #include "migration/kemari/base/change-log.h"
+#include "migration/kemari/stream/records.h"
 #include "mark-ahead.h"
-#include "records.h"
 #include "region.h"
 
 /* A resync also compares this many recently cleared regions. */

@@ -18,8 +18,8 @@
 #include "qemu/timer.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
+#include "migration/kemari/stream/channel.h"
 #include "bitmap-file.h"
-#include "channel.h"
 #include "extents.h"
 
 /*

@@ -19,7 +19,7 @@
 #include "crypto/tlscreds.h"
 #include "qapi/qapi-types-sockets.h"
 #include "qemu/uuid.h"
-#include "records.h"
+#include "migration/kemari/stream/records.h"
 
 /* Change this number with the format. */
 #define KEMARI_FEED_MAGIC 0x4b4d4601

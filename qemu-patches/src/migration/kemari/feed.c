@@ -19,12 +19,12 @@
 #include "migration/kemari/base/machine.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
+#include "migration/kemari/stream/wire.h"
 #include "disks.h"
 #include "feed-rounds.h"
 #include "feed.h"
 #include "shared-images.h"
 #include "spare-log.h"
-#include "wire.h"
 
 #define INTERVAL_DEFAULT_MS 1000
 

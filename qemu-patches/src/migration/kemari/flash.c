@@ -17,10 +17,10 @@
 #include "qemu/bswap.h"
 #include "qemu/error-report.h"
 #include "system/block-backend.h"
-#include "checkpoint.h"
+#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
 #include "flash.h"
-#include "records.h"
 
 typedef struct KemariFlash {
     BlockBackend *blk;

@@ -12,7 +12,7 @@
 #ifndef MIGRATION_KEMARI_FLASH_H
 #define MIGRATION_KEMARI_FLASH_H
 
-#include "checkpoint.h"
+#include "migration/kemari/stream/checkpoint.h"
 
 /**
  * kemari_flash_attach:

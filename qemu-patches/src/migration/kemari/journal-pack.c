@@ -21,11 +21,11 @@
 #include "qemu/lockable.h"
 #include "system/block-backend.h"
 #include "migration/kemari/base/trigger.h"
-#include "checkpoint.h"
+#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
 #include "journal-pack.h"
 #include "journal-queue.h"
-#include "records.h"
 #include "resync-map.h"
 
 /* Notes which guest pages the buffer at @host consists of. */

@@ -10,9 +10,9 @@
 #define MIGRATION_KEMARI_JOURNAL_PACK_H
 
 #include "system/block-divert.h"
-#include "checkpoint.h"
+#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/records.h"
 #include "journal-queue.h"
-#include "records.h"
 
 /**
  * kemari_journal_copy_data:

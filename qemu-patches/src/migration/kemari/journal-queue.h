@@ -13,9 +13,9 @@
 #define MIGRATION_KEMARI_JOURNAL_QUEUE_H
 
 #include "system/block-divert.h"
+#include "migration/kemari/stream/records.h"
 #include "backlog.h"
 #include "disks.h"
-#include "records.h"
 
 /* A flush that takes this long is worth the freeze of an extra checkpoint. */
 #define SLOW_FLUSH_US 5000

@@ -34,9 +34,9 @@
 #define MIGRATION_KEMARI_JOURNAL_H
 
 #include "system/block-divert.h"
+#include "migration/kemari/stream/records.h"
 #include "backlog.h"
 #include "disks.h"
-#include "records.h"
 
 /**
  * kemari_journal_request:

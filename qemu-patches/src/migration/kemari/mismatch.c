@@ -30,11 +30,11 @@
 #include "qemu/main-loop.h"
 #include "migration/kemari/base/change-log.h"
 #include "migration/kemari/base/settings.h"
-#include "channel.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
 #include "extents.h"
 #include "mismatch.h"
-#include "records.h"
 #include "resync-map.h"
 
 /* Further blocks are only counted, in one entry for each other replica. */

@@ -48,8 +48,8 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/base/trigger.h"
-#include "channel.h"
-#include "checkpoint.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/checkpoint.h"
 #include "overload.h"
 
 #define POLL_US 2000            /* normal polling interval */

@@ -12,7 +12,7 @@
 #ifndef MIGRATION_KEMARI_OVERLOAD_H
 #define MIGRATION_KEMARI_OVERLOAD_H
 
-#include "checkpoint.h"
+#include "migration/kemari/stream/checkpoint.h"
 
 /*
  * capture.c copies most of a large checkpoint while the guest runs.  The vCPUs

@@ -19,10 +19,10 @@
 #include "migration/kemari/base/machine.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
-#include "handshake.h"
+#include "migration/kemari/stream/handshake.h"
+#include "migration/kemari/stream/wire.h"
 #include "postcopy.h"
 #include "shared-images.h"
-#include "wire.h"
 
 /*
  * A connection counts as broken after this long without an acknowledgement.

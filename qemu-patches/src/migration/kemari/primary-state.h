@@ -17,9 +17,9 @@
 #include "qapi/qapi-types-kemari-common.h"
 #include "qapi/qapi-types-run-state.h"
 #include "migration/kemari/base/settings.h"
+#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/records.h"
 #include "backlog.h"
-#include "checkpoint.h"
-#include "records.h"
 #include "resync.h"
 
 /*

@@ -26,15 +26,15 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/trigger.h"
+#include "migration/kemari/stream/heartbeat.h"
+#include "migration/kemari/stream/stream.h"
+#include "migration/kemari/stream/sync-channels.h"
 #include "blockers.h"
-#include "heartbeat.h"
 #include "output.h"
 #include "postcopy-source.h"
 #include "primary-state.h"
 #include "primary.h"
 #include "replica.h"
-#include "stream.h"
-#include "sync-channels.h"
 
 /* This bounds the wait for an ending stream, which blocks the main loop. */
 #define CLEANUP_TIMEOUT_US (2 * G_USEC_PER_SEC)

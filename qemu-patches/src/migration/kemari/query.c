@@ -14,7 +14,7 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
-#include "channel.h"
+#include "migration/kemari/stream/channel.h"
 #include "feed.h"
 #include "overload.h"
 #include "postcopy-target.h"

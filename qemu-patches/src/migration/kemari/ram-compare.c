@@ -48,7 +48,7 @@
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
-#include "channel.h"
+#include "migration/kemari/stream/channel.h"
 #include "kept-memory.h"
 #include "ram-compare.h"
 #include "ram-digest.h"

@@ -19,18 +19,18 @@
 #include "qemu/memalign.h"
 #include "qemu/range.h"
 #include "migration/kemari/base/state.h"
-#include "channel.h"
-#include "checkpoint.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/heartbeat.h"
+#include "migration/kemari/stream/records.h"
+#include "migration/kemari/stream/stream.h"
 #include "disk-discard.h"
 #include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "flash.h"
-#include "heartbeat.h"
-#include "records.h"
 #include "replay-compare.h"
 #include "replay.h"
-#include "stream.h"
 
 /* The maximum number of concurrent requests */
 #define REPLAY_DEPTH 32

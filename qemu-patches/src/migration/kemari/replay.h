@@ -15,9 +15,9 @@
 #define MIGRATION_KEMARI_REPLAY_H
 
 #include "io/channel.h"
+#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/stream/records.h"
 #include "backlog.h"
-#include "checkpoint.h"
-#include "records.h"
 
 typedef struct KemariReplay KemariReplay;
 

@@ -31,8 +31,8 @@
 #define MIGRATION_KEMARI_RESYNC_PLAN_H
 
 #include "io/channel.h"
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
-#include "records.h"
 
 /*
  * The flush of one local disk in step 1.  It is reference-counted

@@ -10,8 +10,8 @@
 #ifndef MIGRATION_KEMARI_RESYNC_READ_H
 #define MIGRATION_KEMARI_RESYNC_READ_H
 
+#include "migration/kemari/stream/records.h"
 #include "disks.h"
-#include "records.h"
 
 /* Each side reads this many regions beyond the one that is being compared. */
 #define KEMARI_READ_AHEAD 3

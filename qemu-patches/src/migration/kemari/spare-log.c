@@ -20,7 +20,7 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/trigger.h"
-#include "channel.h"
+#include "migration/kemari/stream/channel.h"
 #include "disks.h"
 #include "journal-queue.h"
 #include "mismatch.h"

@@ -25,7 +25,7 @@
 
 #include "io/channel.h"
 #include "migration/kemari/base/change-log.h"
-#include "checkpoint.h"
+#include "migration/kemari/stream/checkpoint.h"
 
 /**
  * kemari_spare_log_list_areas:

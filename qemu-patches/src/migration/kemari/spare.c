@@ -26,17 +26,17 @@
 #include "migration/kemari/base/machine.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
+#include "migration/kemari/stream/handshake.h"
+#include "migration/kemari/stream/wire.h"
 #include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "feed-wire.h"
-#include "handshake.h"
 #include "kept-memory.h"
 #include "replay-compare.h"
 #include "shared-images.h"
 #include "spare-log.h"
 #include "spare.h"
-#include "wire.h"
 
 /* Beyond this number, a new client displaces the oldest one without a hello. */
 #define MAX_CLIENTS 8

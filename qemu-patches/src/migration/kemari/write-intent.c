@@ -27,12 +27,12 @@
 #include "system/block-backend.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
+#include "migration/kemari/stream/records.h"
 #include "disk-io.h"
 #include "disks.h"
 #include "extents.h"
 #include "journal-queue.h"
 #include "mark-ahead.h"
-#include "records.h"
 #include "write-intent.h"
 
 /* This bounds what marks ahead of the writer add to a resync. */
