@@ -26,8 +26,9 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/sync-channels.h"
+#include "migration/kemari/disk/blockers.h"
+#include "migration/kemari/disk/replica.h"
 #include "backup.h"
-#include "blockers.h"
 #include "feed.h"
 #include "kept-memory.h"
 #include "overload.h"
@@ -36,7 +37,6 @@
 #include "postcopy.h"
 #include "primary.h"
 #include "ram-compare.h"
-#include "replica.h"
 #include "spare.h"
 #include "takeover.h"
 

@@ -15,11 +15,11 @@
 #include "system/kvm.h"
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/stream/handshake.h"
+#include "migration/kemari/disk/resync-read.h"
+#include "migration/kemari/disk/shared-images.h"
 #include "feed-rounds.h"
 #include "kept-memory.h"
 #include "primary-state.h"
-#include "resync-read.h"
-#include "shared-images.h"
 #include "spare-log.h"
 
 /* The feed is paced in chunks, and awaits a reply for each batch of pages. */

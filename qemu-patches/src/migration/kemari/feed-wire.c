@@ -10,7 +10,7 @@
 #include "qapi/error.h"
 #include "qapi/qapi-visit-sockets.h"
 #include "migration/kemari/base/compat.h"
-#include "disks.h"
+#include "migration/kemari/disk/disks.h"
 #include "feed-wire.h"
 
 KemariDigest kemari_feed_wire_digest(const GArray *areas)

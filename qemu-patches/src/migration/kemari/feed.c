@@ -20,10 +20,10 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/stream/wire.h"
-#include "disks.h"
+#include "migration/kemari/disk/disks.h"
+#include "migration/kemari/disk/shared-images.h"
 #include "feed-rounds.h"
 #include "feed.h"
-#include "shared-images.h"
 #include "spare-log.h"
 
 #define INTERVAL_DEFAULT_MS 1000

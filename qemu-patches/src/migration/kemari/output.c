@@ -33,8 +33,8 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/base/trigger.h"
-#include "backlog.h"
-#include "journal.h"
+#include "migration/kemari/disk/backlog.h"
+#include "migration/kemari/disk/journal.h"
 #include "output.h"
 #include "primary-state.h"
 

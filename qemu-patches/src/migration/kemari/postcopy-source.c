@@ -24,7 +24,7 @@
 #include "system/runstate.h"
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/state.h"
-#include "blockers.h"
+#include "migration/kemari/disk/blockers.h"
 #include "postcopy-source.h"
 #include "postcopy.h"
 

@@ -21,8 +21,8 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/wire.h"
+#include "migration/kemari/disk/shared-images.h"
 #include "postcopy.h"
-#include "shared-images.h"
 
 /*
  * A connection counts as broken after this long without an acknowledgement.

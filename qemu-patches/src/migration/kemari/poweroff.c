@@ -28,9 +28,9 @@
 #include "system/runstate.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
-#include "disks.h"
-#include "flash.h"
-#include "journal-queue.h"
+#include "migration/kemari/disk/disks.h"
+#include "migration/kemari/disk/flash.h"
+#include "migration/kemari/disk/journal-queue.h"
 #include "poweroff.h"
 #include "primary-state.h"
 

@@ -19,8 +19,8 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/stream/checkpoint.h"
 #include "migration/kemari/stream/records.h"
-#include "backlog.h"
-#include "resync.h"
+#include "migration/kemari/disk/backlog.h"
+#include "migration/kemari/disk/resync.h"
 
 /*
  * Hold times are measured for this many epochs.  Later ones count as the last.

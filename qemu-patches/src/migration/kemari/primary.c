@@ -29,12 +29,12 @@
 #include "migration/kemari/stream/heartbeat.h"
 #include "migration/kemari/stream/stream.h"
 #include "migration/kemari/stream/sync-channels.h"
-#include "blockers.h"
+#include "migration/kemari/disk/blockers.h"
+#include "migration/kemari/disk/replica.h"
 #include "output.h"
 #include "postcopy-source.h"
 #include "primary-state.h"
 #include "primary.h"
-#include "replica.h"
 
 /* This bounds the wait for an ending stream, which blocks the main loop. */
 #define CLEANUP_TIMEOUT_US (2 * G_USEC_PER_SEC)

@@ -15,10 +15,10 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/channel.h"
+#include "migration/kemari/disk/replica.h"
 #include "feed.h"
 #include "overload.h"
 #include "postcopy-target.h"
-#include "replica.h"
 #include "spare.h"
 
 KemariInfo *qmp_query_kemari(Error **errp)

@@ -21,9 +21,9 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/trigger.h"
 #include "migration/kemari/stream/channel.h"
-#include "disks.h"
-#include "journal-queue.h"
-#include "mismatch.h"
+#include "migration/kemari/disk/disks.h"
+#include "migration/kemari/disk/journal-queue.h"
+#include "migration/kemari/disk/mismatch.h"
 #include "ram-log.h"
 #include "spare-log.h"
 

@@ -14,7 +14,7 @@
 
 #include "qemu/thread.h"
 #include "system/runstate.h"
-#include "replay.h"
+#include "migration/kemari/disk/replay.h"
 
 typedef struct KemariStandby {
     MigrationIncomingState *mis;

@@ -32,7 +32,7 @@
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
-#include "activate.h"
+#include "migration/kemari/disk/activate.h"
 #include "backup.h"
 #include "kept-memory.h"
 #include "standby-state.h"
