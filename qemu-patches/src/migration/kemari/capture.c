@@ -49,14 +49,14 @@
 #include "migration/kemari/disk/mismatch.h"
 #include "migration/kemari/disk/resync.h"
 #include "migration/kemari/disk/write-intent.h"
+#include "migration/kemari/ram/overload.h"
+#include "migration/kemari/ram/ram-log.h"
+#include "migration/kemari/ram/spare-log.h"
 #include "capture.h"
 #include "output.h"
-#include "overload.h"
 #include "poweroff.h"
 #include "primary-state.h"
 #include "primary.h"
-#include "ram-log.h"
-#include "spare-log.h"
 
 /*
  * The polling interval while the main loop handles a reset or a similar

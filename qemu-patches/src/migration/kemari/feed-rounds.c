@@ -17,10 +17,10 @@
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/disk/resync-read.h"
 #include "migration/kemari/disk/shared-images.h"
+#include "migration/kemari/ram/kept-memory.h"
+#include "migration/kemari/ram/spare-log.h"
 #include "feed-rounds.h"
-#include "kept-memory.h"
 #include "primary-state.h"
-#include "spare-log.h"
 
 /* The feed is paced in chunks, and awaits a reply for each batch of pages. */
 #define CHUNK_BYTES (256 * KiB)

@@ -22,9 +22,9 @@
 #include "migration/kemari/stream/wire.h"
 #include "migration/kemari/disk/disks.h"
 #include "migration/kemari/disk/shared-images.h"
+#include "migration/kemari/ram/spare-log.h"
 #include "feed-rounds.h"
 #include "feed.h"
-#include "spare-log.h"
 
 #define INTERVAL_DEFAULT_MS 1000
 

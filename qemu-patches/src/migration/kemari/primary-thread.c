@@ -50,14 +50,14 @@
 #include "migration/kemari/disk/replica.h"
 #include "migration/kemari/disk/resync.h"
 #include "migration/kemari/disk/shared-images.h"
+#include "migration/kemari/ram/overload.h"
+#include "migration/kemari/ram/ram-log.h"
+#include "migration/kemari/ram/spare-log.h"
 #include "capture.h"
 #include "output.h"
-#include "overload.h"
 #include "poweroff.h"
 #include "primary-state.h"
 #include "primary.h"
-#include "ram-log.h"
-#include "spare-log.h"
 
 /*
  * A checkpoint is pipelined only if at most this much is in flight.  No

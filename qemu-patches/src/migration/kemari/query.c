@@ -16,8 +16,8 @@
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/disk/replica.h"
+#include "migration/kemari/ram/overload.h"
 #include "feed.h"
-#include "overload.h"
 #include "postcopy-target.h"
 #include "spare.h"
 

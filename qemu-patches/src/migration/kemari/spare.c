@@ -33,9 +33,9 @@
 #include "migration/kemari/disk/extents.h"
 #include "migration/kemari/disk/replay-compare.h"
 #include "migration/kemari/disk/shared-images.h"
+#include "migration/kemari/ram/kept-memory.h"
+#include "migration/kemari/ram/spare-log.h"
 #include "feed-wire.h"
-#include "kept-memory.h"
-#include "spare-log.h"
 #include "spare.h"
 
 /* Beyond this number, a new client displaces the oldest one without a hello. */

@@ -33,8 +33,8 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/disk/activate.h"
+#include "migration/kemari/ram/kept-memory.h"
 #include "backup.h"
-#include "kept-memory.h"
 #include "standby-state.h"
 #include "takeover.h"
 
