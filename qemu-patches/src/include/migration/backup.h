@@ -1,8 +1,8 @@
 /*
  * Kemari's rules for backup jobs and their NBD exports
  *
- * The block layer calls these functions.  migration/kemari/backup.c explains
- * the rules.
+ * The block layer calls these functions.  migration/kemari/role/backup.c
+ * explains the rules.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
