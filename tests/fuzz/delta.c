@@ -13,10 +13,10 @@
 
 #include "stream.h"
 
+#include "migration/kemari/base/settings.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/delta.h"
 #include "migration/kemari/stream/records.h"
-#include "migration/kemari/base/state.h"
 #include "migration/kemari/stream/stream.h"
 #include "migration/kemari/stream/wire.h"
 #include "qemu/bswap.h"
@@ -30,7 +30,6 @@
 #define BLOCK_SLOTS 1021 /* slot offset between RAM blocks */
 #define DEVICE (5 * PAGE)
 
-KemariVM kemari;
 static QIOChannel channel;
 static KemariCheckpoint sender, receiver;
 static KemariRecords records_sent, records_received;
@@ -265,8 +264,8 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
         3 * SAME_SLOT * PAGE;
     fuzz_blocks[0].host = g_malloc0(fuzz_blocks[0].used_length);
     fuzz_sent = g_byte_array_new();
-    kemari.timeout_ms = 1000;
-    kemari.staging = PAGES * PAGE;
+    fuzz_settings.timeout_ms = 1000;
+    fuzz_settings.staging = PAGES * PAGE;
     kemari_checkpoint_init(&sender);
     kemari_checkpoint_init(&receiver);
     kemari_records_init(&records_sent);

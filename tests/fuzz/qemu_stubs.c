@@ -10,6 +10,10 @@
 
 #include "stream.h"
 
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
+#include "migration/kemari/base/stats.h"
+
 struct Error {
     char *text;
 };
@@ -150,6 +154,37 @@ ssize_t qio_channel_writev(QIOChannel *ioc, const struct iovec *iov, size_t n,
         }
     }
     return (ssize_t)done;
+}
+
+KemariSettings fuzz_settings;
+const KemariSettings *const kemari_settings = &fuzz_settings;
+static KemariVMState vm;
+const KemariVMState *const kemari_state = &vm;
+
+void kemari_settings_set_compressed(bool on)
+{
+    fuzz_settings.compressed = on;
+}
+
+void kemari_settings_limit_staging(uint64_t bytes)
+{
+    fuzz_settings.staging = MIN(fuzz_settings.staging, bytes);
+}
+
+void kemari_set_cause(KemariCause cause)
+{
+    vm.cause = cause;
+}
+
+/* No target reads the statistics. */
+void kemari_stats_add_bytes(size_t bytes)
+{
+    (void)bytes;
+}
+
+void kemari_stats_set_peer_busy_ms(uint32_t ms)
+{
+    (void)ms;
 }
 
 /* The channel has no TLS. */

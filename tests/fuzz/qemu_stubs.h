@@ -160,19 +160,22 @@ typedef enum KemariCause {
 typedef int KemariState;
 typedef int KemariPostcopy;
 typedef int KemariReason;
-#define KEMARI_REASON__MAX 1
+typedef struct KemariPrepareOptions KemariPrepareOptions;
+typedef struct Notifier Notifier;
 typedef struct Stat64 {
     uint64_t value;
 } Stat64;
 #define stat64_get(stat) ((stat)->value)
 #define stat64_set(stat, to) ((stat)->value = (to))
-#define stat64_add(stat, more) ((stat)->value += (more))
 typedef int KemariOverloadPolicy;
 typedef uint64_t aligned_uint64_t;
 
 #define qatomic_read(at) (*(at))
 #define qatomic_set(at, value) (*(at) = (value))
 #define qatomic_set_u64 qatomic_set
+
+/* The targets change the settings of the engine through this name. */
+extern struct KemariSettings fuzz_settings;
 
 /* ---- network ---- */
 

@@ -11,9 +11,9 @@
 
 #include "stream.h"
 
+#include "migration/kemari/base/settings.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/records.h"
-#include "migration/kemari/base/state.h"
 #include "migration/kemari/stream/stream.h"
 #include "migration/kemari/stream/wire.h"
 #include "net/filter-kemari.h"
@@ -28,7 +28,6 @@
 
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 
-KemariVM kemari;
 static QIOChannel channel;
 static KemariCheckpoint c;
 static uint8_t *shadow[2]; /* the expected contents of guest RAM */
@@ -49,10 +48,10 @@ static void check(bool valid, const char *what)
 
 static void swap_sides(void)
 {
-    QemuUUID uuid = kemari.instance;
+    QemuUUID uuid = fuzz_settings.instance;
 
-    kemari.instance = kemari.peer;
-    kemari.peer = uuid;
+    fuzz_settings.instance = fuzz_settings.peer;
+    fuzz_settings.peer = uuid;
 }
 
 /* Checks that the input read since offset `from` equals the bytes sent. */
@@ -305,10 +304,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                     .chunking = data[1] & 0x7f,
                                     .faults = data[2] & 0x80 ? data[2] : 0 };
     fuzz_in.zeros = data[0] & FUZZ_ENDLESS ? ZEROS : 0;
-    kemari.instance = own;
-    kemari.peer = other;
+    fuzz_settings.instance = own;
+    fuzz_settings.peer = other;
     /* The peer's smaller size then applies. */
-    kemari.staging = KEMARI_STAGING_MAX;
+    fuzz_settings.staging = KEMARI_STAGING_MAX;
     g_byte_array_set_size(fuzz_sent, 0);
     memset(fuzz_blocks[0].host, 0, BLOCK0 * PAGE);
     memset(fuzz_blocks[2].host, 0, BLOCK1 * PAGE);
@@ -529,10 +528,10 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     shadow[0] = g_malloc(BLOCK0 * PAGE);
     shadow[1] = g_malloc(BLOCK1 * PAGE);
     fuzz_sent = g_byte_array_new();
-    kemari.timeout_ms = 1000;
-    kemari.instance = own;
-    kemari.peer = other;
-    kemari.staging = KEMARI_STAGING_MAX;
+    fuzz_settings.timeout_ms = 1000;
+    fuzz_settings.instance = own;
+    fuzz_settings.peer = other;
+    fuzz_settings.staging = KEMARI_STAGING_MAX;
     kemari_checkpoint_init(&c);
     kemari_checkpoint_destroy(&c);
     kemari_checkpoint_init(&c);
