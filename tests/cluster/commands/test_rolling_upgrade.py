@@ -105,8 +105,6 @@ def test_upgrade_from_release(release, new_stage, vm):
     first, second, third = vm.primary, vm.standby, vm.third
     upgrade(second, release, new_stage)
     run_tasks()
-    for node in first, second:
-        copy_files(node)
     # The new kemarid needs the vote of an old one.
     pacemaker.ban("vm0-clone", third)
     fail_over(faults.power_off)
@@ -118,6 +116,9 @@ def test_upgrade_from_release(release, new_stage, vm):
         drain(node)
     assert tuple(pair.sides()) == (third, first)
     fail_over(faults.signal_qemu)
+    ledger.assemble()
+    for node in first, second:
+        copy_files(node)
 
     upgrade(first, release, new_stage)
     pair.wait_for_output(first, "kemarictl status", "1 on an old emulator")
