@@ -31,7 +31,7 @@
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
 #include "daemon/storage_fence.h"
-#include "daemon/storage_watch.h"
+#include "hypervisor/live_domain.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/saved_state.h"
@@ -195,14 +195,29 @@ static void find_process(struct kmr_vm *vm)
     }
 }
 
-/* Lets a takeover go on without the exit of the old primary, if it can. */
+static bool has_only_network_disks(const struct kmr_vm *vm)
+{
+    struct kmr_live_domain live = { 0 };
+    bool result;
+
+    kmr_live_domain_update(&live, vm->pair.vm);
+    result = live.qemu == vm->proc.pid && live.network_disks;
+    kmr_live_domain_clear(&live);
+    return result;
+}
+
+/*
+ * A killed QEMU cannot exit while a system call hangs, on whatever file system.
+ * A takeover need not wait for that, if QEMU can be cut off from its disks.
+ */
 static void check_killed(void *data)
 {
     struct kmr_vm *vm = data;
 
     kmr_timer_start(&vm->qemu->kill_timer, EXIT_CHECK_MS, check_killed, vm);
     if (kmr_record_was_owner(&vm->pair.consensus.record, vm->pair.instance) &&
-        kmr_storage_watch_disconnect_killed(vm)) {
+        kmr_proc_hangs(&vm->proc) && has_only_network_disks(vm) &&
+        kmr_proc_disconnect(&vm->proc) == 0) {
         kmr_frame_relay_on_qemu_exit(vm);
         kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_DISCONNECTED });
     }

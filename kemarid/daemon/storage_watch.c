@@ -235,15 +235,6 @@ void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm)
     }
 }
 
-bool kmr_storage_watch_disconnect_killed(struct kmr_vm *vm)
-{
-    struct kmr_live_domain *live = &vm->storage->live;
-
-    kmr_live_domain_update(live, vm->pair.vm);
-    return live->qemu == vm->proc.pid && live->network_disks &&
-           kmr_proc_hangs(&vm->proc) && kmr_proc_disconnect(&vm->proc) == 0;
-}
-
 static void poll_targets(struct kmr_vm *vm)
 {
     struct kmr_storage_watch *watch = vm->storage;

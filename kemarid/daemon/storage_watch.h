@@ -10,6 +10,8 @@
  * The same goes for swtpm, which stores the TPM. It accepts only QEMU's
  * connection, so kemarid cannot ask it. But a standby's swtpm is idle, and
  * hangs only if its file system does, or if the process is stopped.
+ *
+ * A killed QEMU that cannot exit hangs on some file system, too.
  */
 
 #include "daemon/vm.h"
@@ -27,13 +29,6 @@ void kmr_storage_watch_detach(struct kmr_vm *vm);
  * libvirtd would wait for it, and serve no other domain meanwhile.
  */
 void kmr_storage_watch_on_qemu_exit(struct kmr_vm *vm);
-
-/*
- * A killed QEMU cannot exit while a system call hangs, on whatever file system.
- * This cuts it off from its disks, if they are network disks, and then returns
- * true. Otherwise the hang becomes a fault, for which the node can be fenced.
- */
-bool kmr_storage_watch_disconnect_killed(struct kmr_vm *vm);
 
 /* Tests the local QEMU's storage again, and calls `passed` once it works. */
 void kmr_storage_watch_probe(struct kmr_vm *vm,
