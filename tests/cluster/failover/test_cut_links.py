@@ -74,6 +74,19 @@ def test_firewall_blocks_new_standby(vm, verdict, hint):
     vm.assert_recovers(on=vm.primary)
 
 
+def test_firewall_of_third_host_is_noticed(vm):
+    """The status warns before that host is needed."""
+    pair.wait_for_output(vm.primary, "kemarictl status", "OK")
+    pair.on(vm.third, "nft", "table inet closed { chain in { type filter hook "
+            "input priority 0; tcp dport 49300-49363 drop; }; }")
+    pair.wait_for_output(vm.primary, "kemarictl status vm0",
+                         "cannot reach its replication ports", 60)
+    pair.assert_kemarictl(vm.standby, "status", 1)
+    pair.on(vm.third, "nft", "delete table inet closed")
+    pair.wait_for_output(vm.primary, "kemarictl status vm0 && echo clear",
+                         "clear", 30)
+
+
 def test_guest_bridge_recreated(vm, lab):
     """`systemctl restart networking` does this."""
     lab.discard()  # The new bridge has no address.
