@@ -68,7 +68,7 @@ def test_failed_migration_off_a_banned_node_converges(node, lab, then):
     pair.shell(node, f"pcs resource ban vm0 {node}")
     pair.wait_for_output(node, "crm_mon -1", "blocked", 90)
     assert location() == node
-    pair.assert_kemarictl(others[0], "status", 1, "Pacemaker does not monitor")
+    pair.assert_kemarictl(others[0], "status vm0", 1, "does not monitor")
     for other in others:
         pair.shell(other, "ip link set away name br-guest up")
     if then == "power_loss":

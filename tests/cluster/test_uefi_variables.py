@@ -100,7 +100,7 @@ def test_failing_copy_is_a_warning():
     wait_copied(other, 1)
     pair.shell(other, f"rm {COPY}; mkdir {COPY}")
     pair.shell(node, f"touch {NVRAM}")
-    pair.wait_for_output(other, "kemarictl status", "UEFI variables", 30)
+    pair.wait_for_output(other, "kemarictl status vm0", "UEFI variables", 30)
     pair.assert_kemarictl(other, "status", 1)
     pair.shell(other, f"rmdir {COPY}")
     pair.wait_for_output(other, "kemarictl status", "OK:", 30)
