@@ -208,7 +208,8 @@ static bool has_only_network_disks(const struct kmr_vm *vm)
 
 /*
  * A killed QEMU cannot exit while a system call hangs, on whatever file system.
- * A takeover need not wait for that, if QEMU can be cut off from its disks.
+ * A takeover need not wait for that, if QEMU can be disconnected from its
+ * disks.
  */
 static void check_killed(void *data)
 {
