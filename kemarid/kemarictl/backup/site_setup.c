@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Sets a VM up for two sites; see docs/design/sites.md. */
+/* Sets a VM up for two sites; see docs/design/operations.md. */
 #include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
