@@ -172,8 +172,7 @@ class Session:
         faults.vanish(node)
         for guest in promised:
             self.assert_goes_on(guest)
-        faults.power_on(node)
-        wait_for(f"{node} to join", lambda: has_joined(node), REPAIR_S, 1)
+        wait_for(f"{node} to join", lambda: rejoin(node), REPAIR_S, 1)
 
     # The invariants
 
@@ -225,7 +224,10 @@ class Session:
             time.sleep(0.1 if ok else 1)
 
 
-def has_joined(node):
+def rejoin(node):
+    # With stonith-action=off, a pending fencing turns the node off again.
+    if node not in pair.powered_nodes():
+        faults.power_on(node)
     view = cluster.view(node)
     return view is not None and len(
         view.findall("nodes/node[@online='true']")) == len(NODES)
