@@ -23,7 +23,7 @@
 #include "storage/image.h"
 
 #define TEXT_MAX 128
-#define CRMSH_PAGE "docs/crmsh.md"
+#define CRMSH_PAGE "the manual's page on crmsh"
 
 /* Of a definition (definition.c), only the storage mode is needed. */
 #define QUERY                                                             \
