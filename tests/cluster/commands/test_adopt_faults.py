@@ -341,6 +341,8 @@ def install_hook(domain, script):
                     f"! grep kemari/monitor || {script}\n")
     hook.chmod(0o755)
     faults.systemctl("node1", "restart", "libvirtd")
+    # A precondition refuses the adoption until kemarid reports libvirt again.
+    domain.guest.wait_for_output("node1", "adopt --dry-run", "was a dry run")
     return hook
 
 
