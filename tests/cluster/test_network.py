@@ -155,8 +155,9 @@ def test_doctor_finds_wrong_mtu(vm):
 
 
 def test_doctor_and_check_find_missing_bridge(vm):
-    net.ip_batch(VOTER, ["link set br-guest down",
-                         "link set br-guest name br-other"])
+    net.ip_batch(VOTER, ["link set br-guest down"])
+    assert_kemarictl(VOTER, "doctor --here", None, "or it is down")
+    net.ip_batch(VOTER, ["link set br-guest name br-other"])
     assert_kemarictl(VOTER, "doctor --here", None, "has no bridge br-guest")
     assert_kemarictl(VOTER, "check /etc/kemari/vm0.xml", None,
                      "there is no bridge br-guest")

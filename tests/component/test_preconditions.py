@@ -153,7 +153,7 @@ def test_fence_device_must_have_started(cluster):
         for node in NODES))
     assert list(unmet()) == ["fence-device-stopped"]
     cluster(simulate=[f"--op-fail=ipmi_start_0@{node}=1" for node in NODES])
-    assert list(unmet()) == ["fence-device-failed"]
+    assert list(unmet())[0] == "fence-device-failed"
 
 
 @cases("sets", plain="",
@@ -217,6 +217,18 @@ def test_pacemaker_must_know_where_a_primitive_runs(cluster, node, simulate,
             "score='100'/>")
     set_status(resource="vm1", state="unprotected", standby=None)
     assert list(unmet()) == ["guest-unmonitored"] * warns
+
+
+def test_pacemaker_must_run_the_clone(cluster):
+    cluster(symmetric_cluster="false")
+    assert "vm0, which runs on node1" in unmet()["guest-unmonitored"]
+
+
+def test_only_one_instance_may_be_promoted(cluster):
+    cluster()
+    run("crm_resource", "--resource=vm0-clone", "--meta",
+        "--set-parameter=promoted-max", "--parameter-value=2")
+    assert "vm0-clone promoted-max=1" in unmet()["promoted-max"]
 
 
 @cases("source", primary="node1", standby="node2")

@@ -105,6 +105,11 @@ def without_kemarictl(agent, monkeypatch):
         run("mount", "--bind", "/dev/null", "/usr/bin/kemarictl")
 
 
+def test_second_promoted_instance_is_refused(agent):
+    assert "promoted-max" in agent("promote", ERR_CONFIGURED,
+                                   CRM_meta_promoted_max=2)
+
+
 def test_metadata_is_valid(metadata):
     # Which schemas are installed depends on the Debian release.
     schemas = [path for path in ("/usr/share/pcs/data/ocf-1.1.rng",

@@ -143,6 +143,7 @@ STANDBY = {"standby": "on"}
        no_connectivity=(STOP_ALL, {
            "constraints": ban_rule(attribute("pingd", "lt", 1)),
            "transient": everywhere({"pingd": 0})}),
+       opt_in=(STOP_ALL, {"properties": {"symmetric-cluster": "false"}}),
        other_vm_fails=(STOP_ALL, {
            "resources": clone("vm0") + clone("db"),
            "constraints": order("db-clone")}),
@@ -173,6 +174,9 @@ def test_guest_stays(verdict, plan, cib):
        last_host=(STOP_ALL, {"permanent": {"node1": STANDBY},
                              "transient": {"node2": STANDBY},
                              "constraints": ban("node3")}),
+       opted_in_elsewhere=({}, {
+           "properties": {"symmetric-cluster": "false"},
+           "constraints": ban("node2").replace("-INFINITY", "0")}),
        role_banned=({}, {"constraints": ban("node1", more="role='Promoted'")}),
        ban_with_lifetime=({}, {"constraints": ban_rule(
            attribute("#uname", "eq", "node1"),
@@ -203,7 +207,6 @@ def test_guest_leaves(verdict, plan, cib):
                          + ban("node3", more="role='Promoted'")}),
        rule=("nowhere", {"constraints": ban_rule(attribute("rack", "ne", "b")),
                          "permanent": {"node1": {"rack": "a"}}}),
-       opt_in=("nowhere", {"properties": {"symmetric-cluster": "false"}}),
        order=("dependency", {
            "resources": clone("vm0") + clone("db") + service("Dummy", STOPPED),
            "constraints": order("db-clone") + order("service", "db-clone")}),
@@ -238,9 +241,17 @@ def test_vm_outlives_the_one_that_it_boots_after(verdict):
 @cases("disks, expected", alias=("own", "stay"),
        other_mode=("shared", "reconfigured"))
 def test_changed_parameter(verdict, disks, expected):
-    resources = clone("vm0", parameters={"config": "/vm0.xml", "disks": disks})
-    assert verdict(RESTART_ALL, "config=/vm0.xml", "disks=replicated",
+    resources = clone("vm0", parameters={"config": __file__, "disks": disks})
+    assert verdict(RESTART_ALL, f"config={__file__}", "disks=replicated",
                    resources=resources, action="stop") == expected
+
+
+@cases("typo", config={"config": "/typo.xml"}, disks={"disks": "replicted"},
+       no_origin={"disks": "replicated"})
+def test_mistyped_parameter_ends_no_guest(verdict, typo):
+    resources = clone("vm0", parameters={"config": __file__, **typo})
+    assert verdict(RESTART_ALL, f"config={__file__}", resources=resources,
+                   action="stop") == "stay"
 
 
 @cases("cib, expected",

@@ -329,9 +329,9 @@ static void check_image(struct task *task, const struct image *image,
     } else if (!grow && found.data == KMR_IMAGE_DATA &&
                !has_flag(task, "keep_data")) {
         add(task->errors,
-            "disk %s: %s has data, and is not overwritten; if that is the "
-            "right data, first copy it from %s to %s; then move it aside, "
-            "unless the nodes share it",
+            "disk %s: %s has data, and is not overwritten; move it aside, "
+            "unless the nodes share it; only if it is newer, first stop the "
+            "guest and copy it from %s to %s",
             image->target, image->path, task->node,
             kmr_ctl_json_str(task->request, "source"));
     } else if (!resizable && found.virtual_bytes != (uint64_t)image->bytes) {

@@ -73,6 +73,24 @@ void kmr_ctl_needs_cluster_running(struct kmr_ctl_facts *facts)
     require_false(facts, "stop-all-resources");
 }
 
+static bool primitive_is_lost(const char *id, const char *node)
+{
+    return kmr_xml_findf(kmr_ctl_pacemaker_section("resources"),
+                         "(. | group)/resource[@id='%s']"
+                         "[not(@pending='Migrating')]"
+                         "[@active='false' or @failed='true' or "
+                         "(node and not(node/@name='%s'))]",
+                         id, node);
+}
+
+static bool clone_is_stopped(const char *id, const char *node)
+{
+    return kmr_xml_findf(kmr_ctl_pacemaker_section("resources"),
+                         "clone[resource/@id='%s']"
+                         "[not(resource/node/@name='%s')]",
+                         id, node);
+}
+
 /* A guest outlives a stop that nobody has asked for (core/guest_end.h). */
 void kmr_ctl_needs_cluster_monitored(struct kmr_ctl_facts *facts)
 {
@@ -81,14 +99,26 @@ void kmr_ctl_needs_cluster_monitored(struct kmr_ctl_facts *facts)
         const char *id = pair->resource;
 
         if (*node &&
-            kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONPROMOTABLE &&
-            kmr_xml_findf(kmr_ctl_pacemaker_section("resources"),
-                          "(. | group)/resource[@id='%s']"
-                          "[not(@pending='Migrating')]"
-                          "[@active='false' or @failed='true' or "
-                          "(node and not(node/@name='%s'))]",
-                          id, node)) {
+            (clone_is_stopped(id, node) ||
+             (kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONPROMOTABLE &&
+              primitive_is_lost(id, node)))) {
             KMR_CTL_UNMET(facts, .vm = pair->name, .name = id, .value = node);
+        }
+    }
+}
+
+void kmr_ctl_needs_cluster_one_promoted(struct kmr_ctl_facts *facts)
+{
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        g_autofree char *clone = kmr_xml_text(
+            kmr_xml_findf(facts->config,
+                          "resources/*[primitive/@id='%s'][meta_attributes/"
+                          "nvpair[@name='promoted-max' or @name='master-max']"
+                          "/@value>1]/@id",
+                          pair->resource));
+
+        if (clone) {
+            KMR_CTL_UNMET(facts, .vm = pair->name, .name = clone);
         }
     }
 }

@@ -72,6 +72,9 @@ static const struct kmr_info_unmet *find_obstacle(
 
 /* ---- What excludes a host ---- */
 
+/* Pacemaker also shows a node that has not joined it as in standby mode. */
+#define JOINING "@pending='true' or @unclean='true'"
+
 static bool node_has(const char *node, const char *condition)
 {
     return kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
@@ -86,7 +89,7 @@ void kmr_ctl_needs_standby_online(struct kmr_ctl_facts *facts)
         const struct kmr_info_member *member =
             kmr_ctl_facts_member(facts, *node);
 
-        if (kmr_ctl_pacemaker_is_down_on(*node) ||
+        if (kmr_ctl_pacemaker_is_down_on(*node) || node_has(*node, JOINING) ||
             (member && !member->responsive)) {
             KMR_CTL_UNMET(facts, .node = *node);
         }
@@ -104,7 +107,7 @@ void kmr_ctl_needs_standby_in_service(struct kmr_ctl_facts *facts)
                     : g_strdup_printf("pcs node unmaintenance %s", *node);
 
         if ((standby || node_has(*node, "@maintenance='true'")) &&
-            is_host(facts, *node, "")) {
+            !node_has(*node, JOINING) && is_host(facts, *node, "")) {
             KMR_CTL_UNMET(facts, .node = *node,
                           .value = standby ? "standby" : "maintenance",
                           .wanted = command);

@@ -185,8 +185,16 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .check = kmr_ctl_needs_cluster_monitored,
         .cause = "Pacemaker does not monitor {vm}, which runs on {value}",
-        .action = "see why with `pcs status`, and then run: pcs resource "
-                  "refresh {name}",
+        .action = "see why with `pcs status` and `crm_simulate -Ls`, and then "
+                  "run: pcs resource refresh {name}",
+    },
+    {
+        .id = "promoted-max",
+        .topic = "resources",
+        .severity = KMR_CTL_PRECONDITION_ERROR,
+        .check = kmr_ctl_needs_cluster_one_promoted,
+        .cause = "promoted-max exceeds 1, so {vm} cannot be promoted",
+        .action = "run: pcs resource meta {name} promoted-max=1",
     },
     {
         .id = "colocation-broken",
@@ -454,8 +462,8 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .severity = KMR_CTL_PRECONDITION_ADVICE,
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_bridges,
-        .cause = "it has no bridge {name}, which {vm} uses",
-        .action = "create it",
+        .cause = "it has no bridge {name}, which {vm} uses, or it is down",
+        .action = "create it, or bring it up",
     },
     {
         .id = "instance-missing",
@@ -464,8 +472,8 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_instance,
         .cause = "Pacemaker does not run {name} here",
-        .action = "see `pcs status` and `pcs constraint`; a ban that is meant "
-                  "to last needs resource-discovery=never",
+        .action = "see in `pcs status` whether it is starting, unmanaged or "
+                  "banned; a lasting ban needs resource-discovery=never",
     },
     {
         .id = "replica-unusable",

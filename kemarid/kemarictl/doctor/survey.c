@@ -16,6 +16,8 @@
 #include <glib.h>
 
 #include "cluster/links.h"
+#include "common/file.h"
+#include "hypervisor/bridge.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/replica_images.h"
@@ -198,13 +200,25 @@ static void inspect_vm(json_t *survey, const xmlNode *primitive)
     }
 }
 
+/* A bridge of Open vSwitch forwards even while its own device is down. */
+static bool is_down_linux_bridge(const char *name)
+{
+    char text[32];
+
+    return kmr_file_read(text, sizeof(text), KMR_SYS_NET "/%s/bridge/stp_state",
+                         name) > 0 &&
+           kmr_file_read(text, sizeof(text), KMR_SYS_NET "/%s/flags", name) >
+               0 &&
+           !(strtoul(text, NULL, 0) & IFF_UP);
+}
+
 /* Only a running guest shows the bridge behind a network of libvirt. */
 static void inspect_bridges(json_t *survey,
                             const struct kmr_info_status *status)
 {
     KMR_INFO_EACH(pair, status->pairs) {
         KMR_INFO_EACH(bridge, pair->network.bridges) {
-            if (if_nametoindex(bridge) == 0) {
+            if (if_nametoindex(bridge) == 0 || is_down_linux_bridge(bridge)) {
                 add_lack(survey, pair->name, "bridge", bridge);
             }
         }

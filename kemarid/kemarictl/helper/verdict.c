@@ -207,6 +207,15 @@ static const char *disk_mode(const char *value)
                                      : value;
 }
 
+/* This follows the agent's check_parameters(). */
+static bool could_boot(const char *config, const char *disks,
+                       const char *origin)
+{
+    return (strcmp(disks, "shared") == 0 || strcmp(disks, "reserved") == 0 ||
+            (strcmp(disks, "replicated") == 0 && origin[0] != '\0')) &&
+           config[0] == '/' && access(config, R_OK) == 0;
+}
+
 /* A stop gets the parameters with which the resource was started. */
 static bool is_reconfigured(const struct question *q)
 {
@@ -214,12 +223,14 @@ static bool is_reconfigured(const struct question *q)
     const char *config = kmr_ctl_cib_value(q->primitive, set, "config", NULL);
     const char *disks = kmr_ctl_cib_value(q->primitive, set, "disks", NULL);
 
-    /* Rules can give each node another value. */
+    /* Rules can give each node another value. A typo is no request. */
     return config[0] != '\0' && arg(q, "config")[0] != '\0' &&
            !kmr_xml_find(q->primitive,
                          "@template | instance_attributes/rule") &&
            (strcmp(config, arg(q, "config")) != 0 ||
-            strcmp(disk_mode(disks), disk_mode(arg(q, "disks"))) != 0);
+            strcmp(disk_mode(disks), disk_mode(arg(q, "disks"))) != 0) &&
+           could_boot(config, disk_mode(disks),
+                      kmr_ctl_cib_value(q->primitive, set, "origin", NULL));
 }
 
 /* ---- Storage ---- */

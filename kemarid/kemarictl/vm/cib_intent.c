@@ -197,8 +197,8 @@ static bool is_in_standby(const xmlNode *node)
     return kmr_ctl_cib_is_true(node_attribute(node, "standby"));
 }
 
-static bool is_banned(const xmlNode *primitive, bool promoted,
-                      const xmlNode *node)
+static struct verdict judge(const xmlNode *primitive, bool promoted,
+                            const xmlNode *node)
 {
     struct verdict verdict = {
         .allowed = !kmr_ctl_cib_is_false(property(node, "symmetric-cluster")),
@@ -222,7 +222,19 @@ static bool is_banned(const xmlNode *primitive, bool promoted,
             }
         }
     }
-    return verdict.banned || !verdict.allowed;
+    return verdict;
+}
+
+/* An opt-in cluster that allows no node yet is unfinished, and no request. */
+static bool is_banned(const xmlNode *primitive, bool promoted,
+                      const xmlNode *node)
+{
+    struct verdict verdict = judge(primitive, promoted, node);
+
+    KMR_CTL_EACH_CHILD(other, verdict.allowed ? NULL : node->parent) {
+        verdict.banned |= judge(primitive, promoted, other).allowed;
+    }
+    return verdict.banned;
 }
 
 bool kmr_ctl_intent_excludes(const xmlNode *primitive, bool promoted,

@@ -16,6 +16,21 @@ def test_clean_shutdown(vm, scenario):
 
 
 @pytest.mark.config_file
+@pytest.mark.parametrize("typo", ["config=/typo.xml", "disks=replicted"],
+                         ids=["config", "disks"])
+def test_mistyped_parameter_spares_the_guest(vm, typo):
+    pacemaker.settle()
+    began = now_us()
+    admin.pcs(f"resource update vm0 {typo}")
+    pacemaker.settle()
+    pair.assert_kemarictl("node3", "status vm0", 1, "does not monitor")
+    admin.pcs(f"resource update vm0 config=/etc/kemari/vm0.xml disks={vm.kind}")
+    admin.pcs("resource refresh vm0")
+    pacemaker.wait_promoted(pair.primary())
+    admin.assert_never_entered(began, "SHUTTING_DOWN", "BOOTING")
+
+
+@pytest.mark.config_file
 def test_changed_parameter_restarts_the_guest(vm):
     def update(path):
         pacemaker.settle()
