@@ -72,7 +72,7 @@ static int find_victims(const struct kmr_ctl_scheduler *scheduler,
     KMR_INFO_EACH(pair, scheduler->status->pairs) {
         const char *id = kmr_ctl_pair_status_resource(pair);
 
-        if (*pair->primary.node && !kmr_ctl_scheduler_keeps(plan, id)) {
+        if (pair->primary.present && !kmr_ctl_scheduler_keeps(plan, id)) {
             json_object_set_new(victims, id, json_true());
         }
     }
