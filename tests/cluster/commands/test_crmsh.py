@@ -116,6 +116,8 @@ def drain(crm):
         pair.wait_for_output(node, "crm_resource --locate -r vm0-clone", node)
         pacemaker.settle()
     crm("resource cleanup")
+    crm("resource refresh")
+    pacemaker.settle()
 
 
 def remove(crm, vm):
