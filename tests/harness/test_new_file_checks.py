@@ -2,6 +2,7 @@
 """Plants faults in new files, to see that the checks in tests/lint fail."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -112,7 +113,7 @@ def test_fault_is_found(tree, name, path, text, finding):
                       "docs/made.py": UNTYPED, "docs/made.py.in": ""}),
        checkpatch=("checkpatch", {
            "qemu-patches/src/migration/new.c": f"{LICENSE}int first;\n",
-           "qemu-patches/src/migration/kemari/state.c": NO_BRACES}),
+           "qemu-patches/src/migration/kemari/base/state.c": NO_BRACES}),
        javascript=("javascript", {
            "cockpit/src/new.jsx": COMPONENT, "tests/new.js": WRONG_TYPE,
            "cockpit/src/format.js": "export const old = (a) => missing(a);\n"}))
@@ -122,7 +123,8 @@ def test_correct_and_exempt_files_pass(tree, name, files):
 
 def test_moved_file_stays_exempt(tree):
     exempt = tree / "tests/lint/exempt.list"
-    moved = {"docs/sphinx.py": UNTYPED, exempt: exempt.read_text().replace(
+    unmoved = re.sub(r"(?m)^([^#\s]+) .*", r"\1", exempt.read_text())
+    moved = {"docs/sphinx.py": UNTYPED, exempt: unmoved.replace(
         "docs/conf.py\n", "docs/conf.py docs/sphinx.py\n")}
     check(tree, "mypy", moved, status=0)
     check(tree, "exempt", {}, status=0)
