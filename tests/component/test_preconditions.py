@@ -219,6 +219,20 @@ def test_pacemaker_must_know_where_a_primitive_runs(cluster, node, simulate,
     assert list(unmet()) == ["guest-unmonitored"] * warns
 
 
+def test_vm_that_is_down_waits_for_a_fencing(cluster, workdir):
+    def rows():
+        doctor = kemarictl("doctor", "--here", "--output-as=json")
+        return json.dumps([finding for finding in json.loads(doctor)["findings"]
+                           if finding.get("id") == "node-not-fenced"])
+
+    cluster()
+    run("crm_simulate", "--xml-file", workdir / "cib.xml", "--node-fail=node3",
+        "--save-output", workdir / "cib.xml")
+    assert rows() == "[]"
+    set_status(state="stopped", primary=None, standby=None)
+    assert "pcs stonith confirm node3" in rows()
+
+
 def test_pacemaker_must_run_the_clone(cluster):
     cluster(symmetric_cluster="false")
     assert "vm0, which runs on node1" in unmet()["guest-unmonitored"]

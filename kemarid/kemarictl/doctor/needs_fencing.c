@@ -118,6 +118,24 @@ void kmr_ctl_needs_fencing_started_device(struct kmr_ctl_facts *facts)
     require_device(facts, has_not_failed, is_started);
 }
 
+/* A guest that runs needs no fencing, and its status has a better reason. */
+void kmr_ctl_needs_fencing_lost_nodes(struct kmr_ctl_facts *facts)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+    bool waits = false;
+
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        waits |= pair->stale || !pair->primary.present;
+    }
+    for (char **node = nodes; waits && *node; node++) {
+        if (kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
+                          "node[@name='%s'][@unclean='true'][@online='false']",
+                          *node)) {
+            KMR_CTL_UNMET(facts, .name = *node);
+        }
+    }
+}
+
 void kmr_ctl_needs_fencing_power(struct kmr_ctl_facts *facts)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);

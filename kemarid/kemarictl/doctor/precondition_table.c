@@ -115,6 +115,15 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                   "cleanup",
     },
     {
+        .id = "node-not-fenced",
+        .topic = "fencing",
+        .severity = KMR_CTL_PRECONDITION_ERROR,
+        .check = kmr_ctl_needs_fencing_lost_nodes,
+        .cause = "{name} is lost and not fenced, so no VM boots",
+        .action = "if its fencing fails, cut its power, and then run: pcs "
+                  "stonith confirm {name}",
+    },
+    {
         .id = "fence-device-stopped",
         .topic = "fencing",
         .severity = KMR_CTL_PRECONDITION_WARNING,
