@@ -39,8 +39,9 @@ def shut_down(node):
 class TestFourNodes:
     class VM(ProtectedVM):
         def create(self, command):
-            advice = assert_kemarictl("node4", "doctor --here", 1, "four nodes")
+            advice = assert_kemarictl("node4", "doctor --here", 1, "only votes")
             admin.run(re.search("pcs constraint .*", advice)[0])
+            assert_kemarictl("node4", "doctor --here", None, "four nodes")
             for node in "node1", "node2", "node3":
                 disks.add_replica(node)
             self.create_resource(command)

@@ -49,12 +49,12 @@ def test_node_is_fenced_only_if_that_helps(vm):
         signal_server(node, "STOP")
     wait_for("the status to name the file", lambda: FILE in reason(), 60, 1)
     faults.signal_qemu(vm.primary)
-    stuck = f"the QEMU on {vm.primary} has not exited yet"
-    wait_for("the takeover to wait", lambda: stuck in reason(), 120, 1)
     assert_stays("no node is fenced while the storage hangs for both",
-                 lambda: stuck in reason(), UNFENCED_S, 1)
+                 lambda: FILE in reason(), UNFENCED_S, 1)
 
     signal_server(vm.standby, "CONT")
+    stuck = f"the QEMU on {vm.primary} has not exited yet"
+    wait_for("the takeover to wait", lambda: stuck in reason(), 60, 1)
 
     vm.assert_fenced_before_takeover()
     vm.client.wait_for_answers()
