@@ -24,6 +24,7 @@ kill -STOP $(ps -o pid= --ppid $(</run/server.pid))
 virsh qemu-monitor-command --hmp vm0 \
     'qemu-io -d /machine/peripheral/virtio-disk1/virtio-backend "aio_read 0 4k"'
 """
+HANG = "check the storage and its path"
 UNFENCED_S = 45  # kemarid waits for 30 s before it requests a fencing.
 
 
@@ -47,10 +48,10 @@ def test_node_is_fenced_only_if_that_helps(vm):
     pair.shell(vm.primary, BEGIN_READ)
     for node in vm.primary, vm.standby:
         signal_server(node, "STOP")
-    wait_for("the status to name the file", lambda: FILE in reason(), 60, 1)
+    wait_for("the status to show the hang", lambda: HANG in reason(), 60, 1)
     faults.signal_qemu(vm.primary)
     assert_stays("no node is fenced while the storage hangs for both",
-                 lambda: FILE in reason(), UNFENCED_S, 1)
+                 lambda: HANG in reason(), UNFENCED_S, 1)
 
     signal_server(vm.standby, "CONT")
     stuck = f"the QEMU on {vm.primary} has not exited yet"
