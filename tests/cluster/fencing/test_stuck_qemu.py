@@ -50,8 +50,9 @@ def test_node_is_fenced_only_if_that_helps(vm):
         signal_server(node, "STOP")
     wait_for("the status to show the hang", lambda: HANG in reason(), 60, 1)
     faults.signal_qemu(vm.primary)
+    pid = base.pid_of(vm.primary)
     assert_stays("no node is fenced while the storage hangs for both",
-                 lambda: HANG in reason(), UNFENCED_S, 1)
+                 lambda: base.pid_of(vm.primary) == pid, UNFENCED_S, 1)
 
     signal_server(vm.standby, "CONT")
     stuck = f"the QEMU on {vm.primary} has not exited yet"
