@@ -88,12 +88,14 @@ def test_network_that_ends_at_the_host_needs_consent(guest):
     assert not re.search("NAT|ends at", run("adopt --dry-run", 0))
     pair.shell("node1", f"sed s/lan/own/ {guest.xml} | virsh define /dev/stdin")
     run("adopt", 1, "add --allow-host-network")
+    run("adopt --dry-run", 1, "CONSENT  --allow-host-network")
     run("adopt --allow-host-network", 0, "is protected")
     warning = "a network of the guest ends at node1"
     assert_kemarictl("node3", f"status {guest.name}", 1, warning)
     assert_kemarictl("node3", "overview", 0, "WARNING")
     assert_kemarictl("node3", "drain node1 --dry-run", 1, "its connections")
     run("drill", 1, warning)
+    run("handover --dry-run", 0, f"WARNING: {warning}")
     run("handover", 0)
     guest.write()
 

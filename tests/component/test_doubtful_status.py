@@ -210,6 +210,7 @@ def test_drain_asks_for_the_only_replica_of_a_stopped_vm(cib):
 
     cib()
     assert "ONLY CURRENT" in drain(["node1"], status=1)
+    assert "CONSENT  --accept-unprotected" in drain(["node1"], status=1)
     drain(["node1"], "--accept-unprotected", status=0)
     drain(["node1", "node2"], status=0)
     drain(["node2"], status=0)

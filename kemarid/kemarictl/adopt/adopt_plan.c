@@ -172,10 +172,14 @@ static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
         conversion = kmr_ctl_convert(next, replicated, allow_guest_changes);
     }
     fputs(conversion.report->str, stdout);
+    if (conversion.hardware->len > 0 && !allow_guest_changes) {
+        kmr_ctl_operation_asks_for(args, "--allow-guest-changes");
+    }
     if (strstr(conversion.report->str, KMR_FINDING_HOST_ONLY) &&
         !kmr_ctl_command_flag(args, "--allow-host-network")) {
         puts("ERROR    a network ends at this host; to accept that, add "
              "--allow-host-network");
+        kmr_ctl_operation_asks_for(args, "--allow-host-network");
         g_clear_pointer(&conversion.xml, g_free);
     }
     xml = g_steal_pointer(&conversion.xml);
@@ -264,6 +268,7 @@ static int announce_method(const struct kmr_ctl_operation *op,
     if (reason) {
         printf("The guest %s, because %s.\n",
                saves ? "cannot be migrated live" : "has to reboot", reason);
+        kmr_ctl_operation_asks_for(op->args, saves ? "--save" : "--reboot");
     }
     if (plan->method == KMR_CTL_ADOPT_MIGRATE) {
         printf("The guest pauses for about %u s, after a live migration of its "

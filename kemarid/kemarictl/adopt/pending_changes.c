@@ -117,8 +117,13 @@ int kmr_ctl_pending_changes_check(const struct kmr_ctl_operation *op,
            "dropped:\n%s",
            text->str);
     /* An adoption that undoes a release has no other way back. */
-    if (op->dry_run || (op->vm.unfinished.kind && op->vm.generation > 0) ||
-        kmr_ctl_command_flag(op->args, KMR_CTL_PENDING_CHANGES_DROP) ||
+    if ((op->vm.unfinished.kind && op->vm.generation > 0) ||
+        kmr_ctl_command_flag(op->args, KMR_CTL_PENDING_CHANGES_DROP)) {
+        return 0;
+    }
+    kmr_ctl_operation_asks_for(op->args, "--reboot");
+    kmr_ctl_operation_asks_for(op->args, KMR_CTL_PENDING_CHANGES_DROP);
+    if (op->dry_run ||
         kmr_ctl_command_confirm("Drop the pending changes of", vm)) {
         return 0;
     }

@@ -6,6 +6,7 @@
  * the resource agent keeps it running (resource-agents/drain.sh).
  */
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 
 #include <glib.h>
@@ -181,6 +182,18 @@ static void print_exposure(const struct kmr_info_pair *pair, const char *node)
     printf(": %s\n", reason);
 }
 
+/* `drain --cancel`, on any node, has the effect of an interruption. */
+static void obey_cancel(void *data)
+{
+    const struct kmr_ctl_operation *op = data;
+    const char *node = op->args->operands[0];
+
+    if (kmr_ctl_drained_is_canceled(node)) {
+        printf("Canceled by: kemarictl drain %s --cancel\n", node);
+        raise(SIGTERM);
+    }
+}
+
 static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),
                char **ret_error)
 {
@@ -191,6 +204,7 @@ static int ask(struct kmr_ctl_operation *op, void (*idle)(void *op),
          kmr_ctl_command_confirm_busy("Drain", node, idle, op))) {
         return 0;
     }
+    kmr_ctl_operation_asks_for(op->args, ACCEPT);
     return kmr_ctl_error_set(
         ret_error, -ECANCELED,
         "%s stays in service; to accept the time without protection, run: "
@@ -258,12 +272,12 @@ static int print_plan(struct kmr_ctl_operation *op, char **ret_error)
             json_object_set_new(drain->accepted, vm, json_true());
         }
     }
+    kmr_ctl_hosts_warn_of_shutdown(node);
     if ((print_stranded(drain, drain->checked, node) ||
          json_object_size(drain->accepted) > 0) &&
-        ask(op, NULL, ret_error) != 0) {
+        ask(op, obey_cancel, ret_error) != 0) {
         return -ECANCELED;
     }
-    kmr_ctl_hosts_warn_of_shutdown(node);
     printf("%s can be drained\n", node);
     return 0;
 }
@@ -295,9 +309,11 @@ static void keep_moving(void *data)
 {
     const struct kmr_ctl_operation *op = data;
     const char *node = op->args->operands[0];
-    bool interrupted = kmr_ctl_operation_is_interrupted();
     struct drain *drain = op->state;
+    bool interrupted;
 
+    obey_cancel(data);
+    interrupted = kmr_ctl_operation_is_interrupted();
     request_moves(drain, drain->status, node, interrupted);
     if (interrupted) {
         printf("Interrupted: %s stays in service\n", node);
@@ -420,15 +436,16 @@ static char *list_remaining(struct drain *drain, const char *node)
     return g_string_free(text, false);
 }
 
-static int wait_until_empty(struct drain *drain, const char *node,
-                            char **ret_error)
+static int wait_until_empty(struct kmr_ctl_operation *op, char **ret_error)
 {
+    const char *node = op->args->operands[0];
     struct kmr_ctl_wait wait = { .timeout_ms = STALL_MS,
                                  .interval_ms = POLL_MS };
 
     while (kmr_ctl_wait_next(&wait)) {
-        g_autofree char *remaining = list_remaining(drain, node);
+        g_autofree char *remaining = list_remaining(op->state, node);
 
+        obey_cancel(op);
         if (!*remaining) {
             printf("%s is drained; to undo this, run: kemarictl drain %s "
                    "--cancel\n",
@@ -463,19 +480,18 @@ static int collect(const char *node, json_t **overview, char **ret_error)
                                    node);
 }
 
-/*
- * A drain that is stuck must not keep a node from returning. But one that still
- * moves VMs would go on, so a node that is not in standby mode needs the lock.
- */
+static bool is_outside_standby_mode(const char *node)
+{
+    return kmr_text_is_name(node) &&
+           kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
+                         "node[@name='%s'][@standby='false']", node);
+}
+
+/* The drain that is to be canceled may have the lock. */
 static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
-    const char *node = op->args->operands[0];
-
     (void)ret_error;
-    if (kmr_ctl_command_flag(op->args, "--cancel") &&
-        !(kmr_text_is_name(node) &&
-          kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
-                        "node[@name='%s'][@standby='false']", node))) {
+    if (kmr_ctl_command_flag(op->args, "--cancel")) {
         op->locking = KMR_CTL_LOCK_NONE;
     }
     return 0;
@@ -506,6 +522,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
         err = collect(node, &drain->checked, ret_error);
         drain->status = kmr_info_status_new(drain->checked);
+        if (!err && op->dry_run) {
+            printf("Plan: %s may run VMs again. No guest moves back.\n", node);
+        }
         return err;
     }
     drain->accepted = json_object();
@@ -534,6 +553,30 @@ static int set_standby_mode(const char *node, bool on, char **ret_error)
     return err;
 }
 
+/*
+ * A drain that is stuck must not keep a node from returning. But one that still
+ * moves VMs would go on, and set the standby mode afterwards.
+ */
+static int cancel(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const char *node = op->args->operands[0];
+    struct drain *drain = op->state;
+    bool must_end = is_outside_standby_mode(node);
+    int err = kmr_ctl_drained_is_announced(node)
+                  ? kmr_ctl_drained_cancel(node, must_end ? ret_error : NULL)
+                  : 0;
+
+    if (err && must_end) {
+        return err;
+    }
+    request_moves(drain, drain->status, node, true);
+    err = set_standby_mode(node, false, ret_error);
+    /* The next drain needs this node's instances for its spares. */
+    kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
+                        3 * PACEMAKER_TIMEOUT_S * 1000, NULL, NULL);
+    return err;
+}
+
 static int run(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *node = op->args->operands[0];
@@ -542,12 +585,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     if (kmr_ctl_command_flag(op->args, "--cancel")) {
-        request_moves(drain, drain->status, node, true);
-        err = set_standby_mode(node, false, ret_error);
-        /* The next drain needs this node's instances for its spares. */
-        kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
-                            3 * PACEMAKER_TIMEOUT_S * 1000, NULL, NULL);
-        return err;
+        return cancel(op, ret_error);
     }
     /* The moves may take hours, so the checks are repeated. */
     kmr_ctl_operation_hold_signals(true);
@@ -558,7 +596,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
         !(err = move_vms(op, ret_error))) {
         kmr_ctl_operation_hold_signals(false);
         err = set_standby_mode(node, true, ret_error);
-        err = err ? err : wait_until_empty(drain, node, ret_error);
+        err = err ? err : wait_until_empty(op, ret_error);
     }
     request_moves(drain, drain->status, node, true);
     return err;
@@ -578,9 +616,9 @@ static void clear(void *state)
 }
 
 static const struct kmr_ctl_option options[] = {
-    { ACCEPT, NULL, "Also if a VM can have no spare, or is stopped there",
+    { ACCEPT, NULL, "Accept a VM that can have no spare, or is stopped there",
       false },
-    { "--cancel", NULL, "Return the node to service", false },
+    { "--cancel", NULL, "End a drain, and return the node to service", false },
     { 0 },
 };
 

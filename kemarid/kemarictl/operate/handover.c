@@ -30,6 +30,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         !(err = kmr_ctl_consequences_check_handover(op->vm.name, ret_error))) {
         printf("Plan: %s moves from %s to %s.\n", op->vm.name, op->vm.primary,
                op->vm.standby);
+        if (*op->vm.pair->network.reason) {
+            printf("WARNING: %s\n", op->vm.pair->network.reason);
+        }
     }
     return err;
 }

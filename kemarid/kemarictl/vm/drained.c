@@ -6,9 +6,13 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/wait.h"
 #include "kemarictl/vm/pacemaker.h"
 
-#define LOCK_NAME "node/%s" /* No VM has such a name. */
+/* No VM has such names. */
+#define LOCK_NAME "node/%s"
+#define CANCEL_NAME "cancel/%s"
+#define CANCEL_TIMEOUT_MS 60000u /* The drain may be asking Pacemaker. */
 #define PACEMAKER_TIMEOUT_S 20
 
 int kmr_ctl_drained_announce(const char *node, struct kmr_ctl_lock **ret_lock,
@@ -19,15 +23,47 @@ int kmr_ctl_drained_announce(const char *node, struct kmr_ctl_lock **ret_lock,
     return kmr_ctl_lock_acquire(name, "drain", NULL, ret_lock, ret_error);
 }
 
-int kmr_ctl_drained_check(const char *vm, const char *node, char **ret_error)
+bool kmr_ctl_drained_is_announced(const char *node)
 {
     g_autofree char *name = g_strdup_printf(LOCK_NAME, node);
 
-    if (kmr_ctl_lock_is_held(name, "")) {
+    return kmr_ctl_lock_is_held(name, "");
+}
+
+/* The request is a lock, so that it cannot outlast this process. */
+int kmr_ctl_drained_cancel(const char *node, char **ret_error)
+{
+    g_autofree char *name = g_strdup_printf(CANCEL_NAME, node);
+    struct kmr_ctl_wait wait = { .timeout_ms = CANCEL_TIMEOUT_MS };
+    struct kmr_ctl_lock *request = NULL;
+    int err = kmr_ctl_lock_acquire(name, "drain", NULL, &request, ret_error);
+
+    while (!err && kmr_ctl_drained_is_announced(node)) {
+        if (!kmr_ctl_wait_next(&wait)) {
+            err = kmr_ctl_error_set(ret_error, -ETIMEDOUT,
+                                    "`kemarictl drain %s` does not end; "
+                                    "interrupt it where it runs",
+                                    node);
+        }
+    }
+    kmr_ctl_lock_release(request);
+    return err;
+}
+
+bool kmr_ctl_drained_is_canceled(const char *node)
+{
+    g_autofree char *name = g_strdup_printf(CANCEL_NAME, node);
+
+    return kmr_ctl_lock_is_held(name, "");
+}
+
+int kmr_ctl_drained_check(const char *vm, const char *node, char **ret_error)
+{
+    if (kmr_ctl_drained_is_announced(node)) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
             "%s could not run on %s, which is being drained; use another node, "
-            "or interrupt `kemarictl drain %s`",
+            "or run: kemarictl drain %s --cancel",
             vm, node, node);
     }
     /* A drain that has just ended has left the node in standby mode. */

@@ -15,6 +15,15 @@
 int kmr_ctl_drained_announce(const char *node, struct kmr_ctl_lock **ret_lock,
                              char **ret_error);
 
+/* Returns true while `kemarictl drain` runs for `node`, on any node. */
+bool kmr_ctl_drained_is_announced(const char *node);
+
+/* Asks that command to end, and waits until it has. */
+int kmr_ctl_drained_cancel(const char *node, char **ret_error);
+
+/* Returns true while kmr_ctl_drained_cancel() waits, on any node. */
+bool kmr_ctl_drained_is_canceled(const char *node);
+
 /* Fails if `node` is being drained, or is in Pacemaker's standby mode. */
 int kmr_ctl_drained_check(const char *vm, const char *node, char **ret_error);
 

@@ -154,6 +154,18 @@ void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
     g_string_append_c(op->losses, '\n');
 }
 
+void kmr_ctl_operation_asks_for(const struct kmr_ctl_args *args,
+                                const char *option)
+{
+    const struct kmr_ctl_option *o = args->command->options;
+
+    for (; kmr_ctl_command_flag(args, "--dry-run") && o && o->name; o++) {
+        if (g_str_equal(o->name, option)) {
+            printf("CONSENT  %s  %s\n", option, o->help);
+        }
+    }
+}
+
 /* A preview is a command's name, followed by the losses. */
 static bool exceeds(const char *preview, const char *earlier)
 {

@@ -69,6 +69,13 @@ void kmr_ctl_operation_loses(struct kmr_ctl_operation *op, const char *format,
                              ...) G_GNUC_PRINTF(2, 3);
 
 /*
+ * In a dry run, prints that the real one would ask for the command's `option`.
+ * The Cockpit page makes a checkbox of each such line.
+ */
+void kmr_ctl_operation_asks_for(const struct kmr_ctl_args *args,
+                                const char *option);
+
+/*
  * Does steps 2 and 3 for an operation that needs the VM's lock only at times.
  */
 int kmr_ctl_operation_lock(struct kmr_ctl_operation *op, char **ret_error);

@@ -70,7 +70,10 @@ def test_reboot_needs_consent(lab):
     reason = "has to reboot, because its hardware changes (video)"
     assert_kemarictl("node1", "adopt vm0", 1, "add --allow-guest-changes")
     adopt = "adopt vm0 --allow-guest-changes"
-    assert_kemarictl("node1", f"{adopt} --dry-run", 0, reason)
+    assert_kemarictl("node1", "adopt vm0 --dry-run", 1,
+                     "CONSENT  --allow-guest-changes")
+    assert_kemarictl("node1", f"{adopt} --dry-run", 0,
+                     f"{reason}.\nCONSENT  --reboot")
     assert "add --reboot" in assert_kemarictl("node1", adopt, 1, reason)
     on_terminal = f"echo {{}} | script -qec 'kemarictl {adopt}' /dev/null"
     assert "not adopted" in pair.output("node1", on_terminal.format("n"))

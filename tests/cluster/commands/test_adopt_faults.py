@@ -132,6 +132,7 @@ def test_pending_changes_need_consent(domain):
     printed = domain.run("adopt --dry-run", 0, "pending")
     assert re.search(r"\+ <vcpu.*>2<", printed) and "- <disk" in printed
     assert "<memory" not in printed
+    assert "CONSENT  --drop-pending" in printed
     domain.run("adopt", 1, "add --drop-pending")
     domain.assert_plain()
     domain.run("adopt --drop-pending", 0, "is protected")

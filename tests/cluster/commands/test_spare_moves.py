@@ -60,15 +60,18 @@ def test_drain_asks_without_room(vm):
     vm.assert_recovers(on=vm.primary)
 
 
-def test_interrupted_drain_moves_nothing(vm):
+@pytest.mark.parametrize("ended_by", ["signal", "cancel"])
+def test_interrupted_drain_moves_nothing(vm, ended_by):
     command = f"drain {vm.primary}"
     configure.kemarid(vm.third, "[replication]", "sync_rate_mib_s = 1")
     with cluster.spawn(vm.third, "sh", "-c",
                        f"echo $$; exec kemarictl {command}") as drain:
         pid = drain.stdout.readline()
         assert any("is copying" in line for line in drain.stdout)
-        assert_kemarictl(vm.primary, f"{command} --cancel", 1, vm.third)
-        pair.shell(vm.third, f"kill {pid}")
+        if ended_by == "cancel":
+            assert_kemarictl(vm.primary, f"{command} --cancel", 0)
+        else:
+            pair.shell(vm.third, f"kill {pid}")
         assert "stays in service" in drain.communicate()[0]
     configure.kemarid(vm.third)
 
