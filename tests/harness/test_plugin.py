@@ -3,6 +3,7 @@
 
 import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -43,6 +44,13 @@ def assert_ends(result, passed=0, failed=0, skipped=0):
     assert result.outlines[-1] == \
         f"{passed} passed, {failed} failed, {skipped} skipped"
     assert (result.ret != 0) == (failed > 0)
+
+
+def test_help_at_the_top_of_the_tree():
+    done = subprocess.run([sys.executable, "-m", "pytest", "--help"],
+                          cwd=build.TOP, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    assert "--results=DIR" in done.stdout
 
 
 @pytest.mark.parametrize("tier, count", [

@@ -119,6 +119,8 @@ def passed_before(config):
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config):
     option = config.option
+    if option.help:  # pytest has then converted no option to its type.
+        return
     option.results.mkdir(parents=True, exist_ok=True)
     if not (hasattr(config, "workerinput") or option.collectonly
             or option.showfixtures or option.list or option.report):

@@ -42,6 +42,8 @@ def pytest_xdist_make_scheduler(config, log):
 
 
 def pytest_configure(config):
+    if config.option.help:
+        return
     lock = config.stash[LOCK] = open(config.option.results / "cpu.lock", "w")
     config.add_cleanup(lock.close)
 
