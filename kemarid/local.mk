@@ -129,6 +129,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \
 	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
 	kemarid/daemon/quorum_request.c kemarid/daemon/quorum_request.h \
+	kemarid/daemon/reader_socket.c kemarid/daemon/reader_socket.h \
 	kemarid/daemon/rebalance_request.c kemarid/daemon/rebalance_request.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \

@@ -42,6 +42,7 @@ Requires:       pacemaker
 Requires:       qemu-img
 Requires:       resource-agents
 Requires:       util-linux
+Requires(pre):  shadow-utils
 Recommends:     ipmitool
 Recommends:     (pcs or crmsh)
 Recommends:     swtpm-tools
@@ -69,6 +70,9 @@ install -d %{buildroot}%{_localstatedir}/log/kemari
 
 %check
 # "make check" needs further packages. "./quickstart test" runs it.
+
+%pre
+groupadd --system --force kemari-readers
 
 %post
 %systemd_post kemarid.service kemari-mced.service kemari-overview.service kemari-backup.timer kemari-metrics.timer kemari-site.timer kemari-verify.timer

@@ -45,6 +45,11 @@ unsigned kmr_child_count(void)
     return child_count;
 }
 
+bool kmr_child_is(const struct kmr_child *child, int pid)
+{
+    return pid == child->pid || getpgid(pid) == child->pid;
+}
+
 static void sink_close(struct sink *sink)
 {
     if (sink->pipe.on) {
@@ -195,11 +200,13 @@ static int spawn(const struct kmr_child_spec *spec, const int fds[3],
     return -rc;
 }
 
-/* Returns a descriptor that yields `input`, or -errno. A memfd is used because
- * the input may exceed a pipe's capacity. */
-static int make_stdin(const char *input)
+/* Returns a descriptor that yields the input, or -errno. A memfd is used
+ * because the text may exceed a pipe's capacity. */
+static int make_stdin(const struct kmr_child_spec *spec)
 {
-    int fd = memfd_create("stdin", MFD_CLOEXEC);
+    const char *input = spec->input_fd ? NULL : spec->input;
+    int fd = spec->input_fd ? fcntl(*spec->input_fd, F_DUPFD_CLOEXEC, 0)
+                            : memfd_create("stdin", MFD_CLOEXEC);
 
     if (fd < 0) {
         return -errno;
@@ -215,8 +222,7 @@ static int make_stdin(const char *input)
 /* Starts the child. Returns its pidfd, or -errno. */
 static int launch(struct kmr_child *child, const struct kmr_child_spec *spec)
 {
-    int fds[] = { make_stdin(spec->input),
-                  sink_open(&child->out, spec->out_max),
+    int fds[] = { make_stdin(spec), sink_open(&child->out, spec->out_max),
                   sink_open(&child->err, spec->out_max) };
     /* If any of the three is a negative errno, so is their minimum. */
     int err = MIN(fds[0], MIN(fds[1], fds[2])), pidfd;

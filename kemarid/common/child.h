@@ -27,6 +27,7 @@ struct kmr_child_spec {
     const char *const *argv; /* NULL-terminated; argv[0] is looked up in PATH */
     const char *const *env;  /* extra name, value, ..., NULL; may be NULL */
     const char *input;       /* text for stdin; may be NULL */
+    const int *input_fd;     /* stdin instead of that text; may be NULL */
     uint32_t timeout_ms;     /* 1 .. KMR_CHILD_JOB_MAX_MS */
     size_t out_max;          /* bytes kept of stdout and of stderr, each;
                               * the rest is read and dropped */
@@ -67,6 +68,9 @@ int kmr_child_run(const struct kmr_child_spec *spec, kmr_child_cb cb,
 /* Kills the child's process group and suppresses the callback. The loop still
  * reaps the child. NULL is allowed. */
 void kmr_child_cancel(struct kmr_child *child);
+
+/* Returns true if `pid` is the child, or in its process group. */
+bool kmr_child_is(const struct kmr_child *child, int pid);
 
 /* Returns the number of children that have not been reaped. */
 unsigned kmr_child_count(void);

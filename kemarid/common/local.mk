@@ -20,6 +20,7 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/loop.c kemarid/common/loop.h \
 	kemarid/common/proc.c kemarid/common/proc.h \
 	kemarid/common/qemu_package.c kemarid/common/qemu_package.h \
+	kemarid/common/readers.h \
 	kemarid/common/safepath.c kemarid/common/safepath.h \
 	kemarid/common/setting.c kemarid/common/setting.h \
 	kemarid/common/throwaway.h

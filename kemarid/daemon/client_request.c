@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/readers.h"
 #include "core/network.h"
 #include "core/suspension.h"
 #include "core/text.h"
@@ -27,6 +28,7 @@
 #include "daemon/pending_request.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/quorum_request.h"
+#include "daemon/reader_socket.h"
 #include "daemon/rebalance_request.h"
 #include "daemon/replica_admin.h"
 #include "daemon/replica_mismatch.h"
@@ -387,10 +389,18 @@ static bool to_compare(const struct request *req)
            strcmp(req->argv[1], kmr_verify_action_text(KMR_VERIFY_CANCEL)) == 0;
 }
 
+static bool to_gather(const struct request *req)
+{
+    return kmr_cluster_task_only_reads(req->argv[0]);
+}
+
 /*
  * A request is for root only, unless `haclient` opens it to that group. Never
  * open one that can stop a guest or a node, start a domain, write to a disk, or
  * override the ownership record.
+ *
+ * A reader's command runs as root, but may send only what `reads`. Such a
+ * request changes nothing, and its reply has no secret.
  */
 static const struct route {
     const char *name;
@@ -398,33 +408,36 @@ static const struct route {
     int args; /* the least number of arguments */
     bool vm;  /* The first argument, if there is one, names a known VM. */
     bool (*haclient)(const struct request *req);
+    bool (*reads)(const struct request *req);
 } routes[] = {
     { "check-move", check_move, .args = 2, .vm = true, .haclient = always },
     { "check-replica", check_replica, .args = 1, .vm = true },
     { "choose-replica", choose_replica, .args = 1, .vm = true },
     { "discard", discard, .args = 1, .vm = true },
-    { "doctor", doctor, .args = 0, .haclient = always },
-    { "emulators", emulators, .args = 0, .haclient = always },
+    { "doctor", doctor, .args = 0, .haclient = always, .reads = always },
+    { "emulators", emulators, .args = 0, .haclient = always, .reads = always },
     { "evacuate", evacuate, .args = 0 },
-    { "events", events, .args = 0, .vm = true, .haclient = always },
+    { "events", events, .args = 0, .vm = true, .haclient = always,
+      .reads = always },
     { "fence", fence, .args = 0, .haclient = to_query },
     { "force-boot", force_boot, .args = 1, .vm = true },
     { "force-quorum", force_quorum, .args = 1, .vm = true },
     { "forget", forget, .args = 1 },
     { "handover", handover, .args = 1, .vm = true, .haclient = always },
     { "hardware", hardware, .args = 0 },
-    { "health", health, .args = 0, .haclient = always },
+    { "health", health, .args = 0, .haclient = always, .reads = always },
     { "move", move, .args = 2, .vm = true, .haclient = to_drain },
     { "promote-early", promote_early, .args = 1, .vm = true },
-    { "rebalance", rebalance, .args = 0, .haclient = always },
+    { "rebalance", rebalance, .args = 0, .haclient = always, .reads = always },
     { "recording", save_recording, .args = 0 },
     { "reset", reset, .args = 1, .vm = true },
     { "resource", resource, .args = 2 },
     { "resync", resync, .args = 1, .vm = true, .haclient = always },
-    { "status", status, .args = 0, .vm = true, .haclient = always },
+    { "status", status, .args = 0, .vm = true, .haclient = always,
+      .reads = always },
     { "suspend", suspend, .args = 2, .vm = true },
     { "takeover", takeover, .args = 1, .vm = true },
-    { "task", task, .args = 1 },
+    { "task", task, .args = 1, .reads = to_gather },
     { "upgrade", upgrade, .args = 2, .vm = true },
     { "verify", verify, .args = 4, .vm = true, .haclient = to_compare },
 };
@@ -442,6 +455,13 @@ void kmr_client_request_handle(struct kmr_ipc_client *client, int argc,
     }
     if (!route || req.argc < route->args) {
         reply(&req, 2, route ? "too few arguments" : "unknown command");
+        return;
+    }
+    if (kmr_reader_socket_serves(kmr_ipc_pid(client)) &&
+        !(route->reads && route->reads(&req))) {
+        reply(&req, 1,
+              "permission denied: the group " KMR_READERS_GROUP
+              " may only look");
         return;
     }
     if (!kmr_ipc_is_root(client) &&

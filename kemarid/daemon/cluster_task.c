@@ -63,6 +63,14 @@ static uint32_t timeout_ms(const char *id)
     return id[0] ? TASK_TIMEOUT_MS : DOCTOR_TIMEOUT_MS;
 }
 
+bool kmr_cluster_task_only_reads(const char *request)
+{
+    json_auto_t *json = json_loads(request, 0, NULL);
+
+    return g_strcmp0(json_string_value(json_object_get(json, "task")),
+                     "streams") == 0;
+}
+
 /* ---- running a task on this node ---- */
 
 static void on_executed(const struct kmr_child_result *result, void *user)
@@ -114,7 +122,10 @@ static void execute(struct kmr_daemon *daemon, const char *id,
     execution->provisions = request && (strstr(request, "\"provision\"") ||
                                         strstr(request, "\"copy\""));
     kmr_text_set(execution->id, sizeof(execution->id), id);
-    if (daemon->task_executions.length < TASKS_MAX) {
+    /* The readers on all nodes must leave room for an administrator's task. */
+    if (daemon->task_executions.length <
+        (request && kmr_cluster_task_only_reads(request) ? TASKS_MAX / 2
+                                                         : TASKS_MAX)) {
         err = kmr_child_start(&spec, on_executed, execution, &execution->child);
     }
     if (err < 0) {
@@ -177,14 +188,11 @@ static bool all_answered(const struct call *call)
     return true;
 }
 
-/* Returns why `request` cannot run now, or NULL. */
-static const char *refusal(const struct kmr_daemon *daemon, const char *request)
+/* Returns why no task can run now, or NULL. */
+static const char *refusal(const struct kmr_daemon *daemon)
 {
     if (!daemon->group.joined) {
         return KMR_TEXT_NO_CLUSTER;
-    }
-    if (!request && find(&daemon->task_calls, "")) {
-        return "another kemarictl doctor runs on this node: try again soon";
     }
     if (daemon->task_calls.length >= TASKS_MAX) {
         return "too many commands run on this node: try again soon";
@@ -196,7 +204,7 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
                               struct kmr_ipc_client *client,
                               const char *request)
 {
-    const char *error = refusal(daemon, request);
+    const char *error = refusal(daemon);
     struct kmr_msg msg = { .type = KMR_MSG_DOCTOR_REQUEST };
     json_auto_t *json = json_loads(request, 0, NULL);
     const char *only = json_string_value(json_object_get(json, "wait_for"));
@@ -233,8 +241,7 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
 static void collect(struct call *call, const struct kmr_member *node,
                     const struct kmr_msg *msg)
 {
-    json_t *result =
-        call ? json_loadb(msg->blob, msg->blob_len, 0, NULL) : NULL;
+    json_t *result = json_loadb(msg->blob, msg->blob_len, 0, NULL);
 
     if (!result) {
         return;
@@ -267,7 +274,15 @@ void kmr_cluster_task_on_message(struct kmr_daemon *daemon,
                !kmr_host_survey_on_message(daemon, node, msg)) {
         const char *id = msg->type == KMR_MSG_TASK_REPLY ? msg->id : "";
 
-        collect(find(&daemon->task_calls, id), node, msg);
+        /* Doctors share the reports, so that a reader's cannot block root's. */
+        for (GList *link = daemon->task_calls.head, *next; link; link = next) {
+            struct call *call = link->data;
+
+            next = link->next;
+            if (strcmp(call->id, id) == 0) {
+                collect(call, node, msg);
+            }
+        }
     }
 }
 

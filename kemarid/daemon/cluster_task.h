@@ -31,4 +31,7 @@ void kmr_cluster_task_on_message(struct kmr_daemon *daemon,
                                  struct kmr_member *node,
                                  const struct kmr_msg *msg);
 
+/* Returns true if the task changes nothing, and its result has no secret. */
+bool kmr_cluster_task_only_reads(const char *request);
+
 #endif

@@ -48,6 +48,7 @@
 #include "daemon/peer_messages.h"
 #include "daemon/persist.h"
 #include "daemon/qemu_process.h"
+#include "daemon/reader_socket.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/self_fence.h"
 #include "daemon/settings.h"
@@ -250,6 +251,7 @@ static int start(struct kmr_daemon *daemon)
     err = kmr_ipc_start(kmr_client_request_handle, daemon, &daemon->ipc);
     if (err == 0) {
         kmr_ipc_on_closed(daemon->ipc, kmr_hardware_report_on_closed);
+        kmr_reader_socket_start();
     }
     return err;
 }
@@ -257,6 +259,7 @@ static int start(struct kmr_daemon *daemon)
 /* Closes the connections. The QEMUs keep running for the next kemarid. */
 static void stop(struct kmr_daemon *daemon)
 {
+    kmr_reader_socket_stop();
     kmr_ipc_stop(daemon->ipc);
     kmr_fencewatch_stop(daemon->fencewatch);
     kmr_quorum_stop();

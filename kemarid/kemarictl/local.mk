@@ -10,11 +10,15 @@ kemarictl_SOURCES = \
 	%D%/util/json.h \
 	%D%/util/output.c %D%/util/output.h \
 	%D%/util/program.c %D%/util/program.h \
+	%D%/util/progress.c %D%/util/progress.h \
+	%D%/util/reading.c %D%/util/reading.h \
 	%D%/util/root_dir.c %D%/util/root_dir.h \
 	%D%/util/settings.c %D%/util/settings.h \
+	%D%/util/terminal.c %D%/util/terminal.h \
 	%D%/util/timestamp.c %D%/util/timestamp.h \
 	%D%/util/tls_channel.c %D%/util/tls_channel.h \
 	%D%/util/wait.c %D%/util/wait.h \
+	%D%/util/wrap.c %D%/util/wrap.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
 	%D%/disk/chain.c %D%/disk/chain.h \
 	%D%/disk/digest.c %D%/disk/digest.h \

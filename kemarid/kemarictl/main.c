@@ -12,12 +12,31 @@
 
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/reading.h"
+#include "kemarictl/util/terminal.h"
 #include "kemarictl/vm/operation.h"
+
+/* Returns true if the output is for a program, and must not be wrapped. */
+static bool prints_data(const struct kmr_ctl_args *args)
+{
+    static const char *const names[] = { "domains", "dumpxml",   "import",
+                                         "metrics", "recording", NULL };
+
+    return args->format != KMR_CTL_TEXT ||
+           g_strv_contains(names, args->command->name);
+}
 
 static int run(const struct kmr_ctl_args *args)
 {
     const struct kmr_ctl_command *command = args->command;
+    int status;
 
+    if (command->group != KMR_CTL_GROUP_INTERNAL) {
+        kmr_ctl_terminal_start(prints_data(args));
+    }
+    if (geteuid() != 0 && (status = kmr_ctl_reading_forward(args)) >= 0) {
+        return status;
+    }
     if (!command->unprivileged && geteuid() != 0) {
         return kmr_ctl_error_exit_status(
             "permission denied: only root may run this command");

@@ -32,13 +32,13 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/undo_space.h"
 
 #define TIMEOUT_MS 120000u     /* for QEMU's next reply or data */
 #define EXIT_TIMEOUT_MS 15000u /* and 1 ms for each MiB that QEMU frees */
-#define PROGRESS_MS 5000u
 #define PIPE_BYTES (1 << 20)
 #define RESERVE_MIB 512u
 /* Auto-converge has nearly stopped the vCPUs after about 20 passes. */
@@ -116,7 +116,7 @@ static int start_migration(const char *vm, bool one_pass, int pipe_fd,
 
 struct source {
     int fd;
-    uint64_t bytes, bytes_max, progress_ms;
+    uint64_t bytes, bytes_max;
     const char *failure; /* why reading was given up, or NULL */
 };
 
@@ -145,10 +145,8 @@ static ssize_t read_source(void *cookie, char *data, size_t size)
         return -1;
     }
     source->bytes += (uint64_t)bytes;
-    if (kmr_now_ms() >= source->progress_ms) {
-        printf("Copied %" PRIu64 " MiB\n", source->bytes >> 20);
-        source->progress_ms = kmr_now_ms() + PROGRESS_MS;
-    }
+    /* Zero pages are not sent, and dirty ones again, so there is no total. */
+    kmr_ctl_progress_bytes("  memory copied", source->bytes, 0);
     return bytes;
 }
 
@@ -176,8 +174,7 @@ static int migrate(const char *vm, bool one_pass,
                    struct kmr_ctl_ram_stream stream,
                    const struct kmr_ctl_ram_holder *holder, char **ret_error)
 {
-    struct source source = { .bytes_max = PASSES_MAX * stream.ram_bytes,
-                             .progress_ms = kmr_now_ms() + PROGRESS_MS };
+    struct source source = { .bytes_max = PASSES_MAX * stream.ram_bytes };
     g_autofree char *buffer = g_malloc(PIPE_BYTES);
     g_autoptr(FILE) in =
         fopencookie(&source, "r",

@@ -18,6 +18,7 @@
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/vm/nodes.h"
 #include "storage/shareddisk.h"
 
@@ -134,6 +135,9 @@ int kmr_ctl_checksum_compare_file(const char *vm, const char *path,
 
     printf("Comparing the hosts' copies of %s\n", path);
     for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
+        if (at > 0) {
+            kmr_ctl_progress_bytes("  compared", (uint64_t)at, (uint64_t)bytes);
+        }
         err = compare_chunk(path, at, hosts, &bytes, ret_error);
     }
     return err;

@@ -11,8 +11,8 @@
 
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/util/tls_channel.h"
-#include "kemarictl/util/wait.h"
 #include "kemarictl/vm/nodes.h"
 
 #define CHUNK_BYTES (128 << 20) /* This needs 5 MiB/s. */
@@ -60,16 +60,15 @@ static int run_step(json_t *copy, const char *step, char **ret_error)
 static int transfer(json_t *copy, char **ret_error)
 {
     json_int_t bytes = kmr_ctl_json_int(copy, "bytes");
-    struct kmr_ctl_wait progress = { 0 };
+    g_autofree char *label =
+        g_strdup_printf("  %s: copying %s", kmr_ctl_json_str(copy, "to"),
+                        kmr_ctl_json_str(copy, "path"));
     int err = 0;
 
     for (json_int_t at = 0; !err && at < bytes; at += CHUNK_BYTES) {
         g_autofree char *key = kmr_ctl_tls_channel_key();
 
-        kmr_ctl_wait_progress(&progress, "  %s: copying %s: %d %%",
-                              kmr_ctl_json_str(copy, "to"),
-                              kmr_ctl_json_str(copy, "path"),
-                              (int)(at * 20 / bytes * 5));
+        kmr_ctl_progress_bytes(label, (uint64_t)at, (uint64_t)bytes);
         json_object_update_new(copy, json_pack("{s:s, s:I, s:I}", "key", key,
                                                "offset", at, "length",
                                                MIN(bytes - at, CHUNK_BYTES)));

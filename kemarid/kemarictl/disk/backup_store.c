@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -17,6 +18,7 @@
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/util/root_dir.h"
 #include "storage/filepoll.h"
 #include "storage/image.h"
@@ -31,7 +33,7 @@
 #define FORMAT "format"
 #define FORMAT_VERSION 1
 #define DIGEST_LENGTH 64
-#define PROGRESS_US (5 * G_USEC_PER_SEC)
+#define QUIET_BYTES (256u << 20) /* Smaller files show no progress. */
 /* A file server may fail over or reboot in this time. */
 #define HUNG_MAX_S 180u
 
@@ -205,9 +207,10 @@ static int add_sum(GString *sums, const char *directory, const char *name,
     g_autofree char *above = g_path_get_dirname(path);
     guchar digest[DIGEST_LENGTH / 2];
     gnutls_hash_hd_t hash;
-    int64_t report_us = g_get_monotonic_time() + PROGRESS_US;
+    g_autofree char *label = g_strconcat("checksumming ", path, NULL);
     int fd = kmr_ctl_root_dir_open(above, basename(path), ret_error), err;
-    long long done = 0;
+    uint64_t done = 0;
+    struct stat status;
     ssize_t bytes;
 
     if (fd < 0) {
@@ -220,10 +223,9 @@ static int add_sum(GString *sums, const char *directory, const char *name,
     }
     while ((bytes = read(fd, buffer, sizeof(buffer))) > 0) {
         gnutls_hash(hash, buffer, (size_t)bytes);
-        done += bytes;
-        if (g_get_monotonic_time() >= report_us) {
-            report_us = g_get_monotonic_time() + PROGRESS_US;
-            printf("%s: %lld MiB checksummed\n", path, done >> 20);
+        done += (uint64_t)bytes;
+        if (done > QUIET_BYTES && fstat(fd, &status) == 0) {
+            kmr_ctl_progress_bytes(label, done, (uint64_t)status.st_size);
         }
     }
     err = bytes < 0 ? kmr_ctl_error_file("read", path, -errno, ret_error) : 0;

@@ -21,13 +21,13 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/free_space.h"
+#include "kemarictl/util/progress.h"
 
 #define CLUSTER_BYTES (64u << 10) /* the unit of comparison, as in qcow2 */
 #define READ_BYTES (4u << 20)
 #define STATUS_BYTES (1u << 30) /* the range of one block status request */
 #define STATE_DIRTY 1u          /* the flag of a qemu:dirty-bitmap context */
 #define NVRAM_MAX_BYTES (16 << 20)
-#define PROGRESS_US (5 * G_USEC_PER_SEC)
 
 /* An extent is a range that has the same flags in one NBD metadata context. */
 struct extent {
@@ -292,7 +292,6 @@ int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
     SIDE_AUTO struct side from = { .disk = source };
     SIDE_AUTO struct side to = { .disk = &result };
     struct progress progress = { 0 };
-    int64_t report_us = 0;
     int err = open_side(&from, false, ret_error);
 
     err = err ? err : open_side(&to, true, ret_error);
@@ -300,11 +299,8 @@ int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
         if (progress.offset >= from.bytes) {
             pad(&from, to.bytes);
         }
-        if (g_get_monotonic_time() >= report_us) {
-            report_us = g_get_monotonic_time() + PROGRESS_US;
-            printf("%s: %" PRIu64 " %%\n", label,
-                   progress.offset * 100 / MAX(from.bytes, to.bytes));
-        }
+        kmr_ctl_progress_bytes(label, progress.offset,
+                               MAX(from.bytes, to.bytes));
         err = copy_next(&from, &to, &progress, ret_error);
     }
     if (err) {

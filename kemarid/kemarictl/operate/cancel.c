@@ -69,8 +69,13 @@ static int cancel(struct kmr_ctl_operation *op, char **ret_error)
     if (op->vm.definition) {
         kmr_ctl_restore_image_remove_unpacked(op->vm.definition->xml);
     }
-    return op->vm.suspended_s ? kmr_ctl_protection_resume(&op->vm, ret_error)
-                              : 0;
+    err =
+        op->vm.suspended_s ? kmr_ctl_protection_resume(&op->vm, ret_error) : 0;
+    if (!err) {
+        printf("The %s of %s is given up\n", op->vm.unfinished.command,
+               op->vm.name);
+    }
+    return err;
 }
 
 KMR_CTL_COMMAND(cancel) = {

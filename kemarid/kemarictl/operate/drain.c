@@ -382,7 +382,7 @@ static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
     while (kmr_ctl_wait_next(&wait)) {
         KMR_INFO_AUTO struct kmr_info_status *status =
             kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
-        bool certain = status->quorate;
+        bool certain = status->quorate, shown = false;
 
         KMR_INFO_EACH(pair, status->pairs) {
             int err = follow(op, pair, &wait, ret_error);
@@ -391,6 +391,9 @@ static int move_vms(struct kmr_ctl_operation *op, char **ret_error)
                 return err;
             }
             certain &= !pair->stale && !is_unsettled(pair);
+            /* The one line of progress is the first VM's. */
+            shown = shown || (json_object_get(drain->moving, pair->name) &&
+                              kmr_ctl_move_show_copy(pair));
         }
         request_moves(drain, status, node, false);
         keep_moving(op);

@@ -39,7 +39,18 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 static int move(struct kmr_ctl_operation *op, char **ret_error)
 {
-    return kmr_ctl_vm_move(&op->vm, op->args->command->name, ret_error);
+    struct kmr_ctl_vm *vm = &op->vm;
+    g_autofree char *from = g_strdup(vm->primary);
+    int err = kmr_ctl_vm_move(vm, op->args->command->name, ret_error);
+
+    if (!err) {
+        printf("%s has moved from %s to %s\n", vm->name, from, vm->primary);
+    }
+    if (!err && !vm->is_protected) {
+        printf("To wait for its standby, run: kemarictl protect %s\n",
+               vm->name);
+    }
+    return err;
 }
 
 KMR_CTL_COMMAND(handover) = {

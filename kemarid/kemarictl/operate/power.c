@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "kemarictl/doctor/precondition.h"
+#include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/constraints.h"
@@ -92,6 +93,9 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *victims = NULL;
+    unsigned shutdown_s =
+        vm->primary[0] ? kmr_ctl_boot_time_shutdown_s(vm->name, &vm->resource)
+                       : 0;
 
     if (vm->resource.enabled &&
         kmr_ctl_consequences_check_stop(vm->resource.id, &victims) == -EBUSY) {
@@ -103,7 +107,9 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
     }
     printf("Plan: %s %s.\n", vm->name,
            vm->resource.active ? "shuts down, and stays off" : "stays off");
-    if (vm->primary[0]) {
+    if (shutdown_s) {
+        printf("It is killed if it still runs after %u s.\n", shutdown_s);
+    } else if (vm->primary[0]) {
         printf("It is killed if it still runs after three quarters of the "
                "resource's %s timeout, or after shutdown_ms if that is "
                "shorter.\n",

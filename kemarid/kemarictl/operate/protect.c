@@ -253,7 +253,17 @@ KMR_CTL_COMMAND(unprotect) = {
 
 static int resync(struct kmr_ctl_operation *op, char **ret_error)
 {
-    return kmr_ctl_vm_ask_primary(&op->vm, "resync", ret_error);
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err = kmr_ctl_vm_ask_primary(vm, "resync", ret_error);
+
+    if (!err && vm->is_protected) {
+        printf("%s is protected already\n", vm->name);
+    } else if (!err) {
+        printf("%s no longer waits for a retry; to follow its standby, run: "
+               "kemarictl protect %s\n",
+               vm->name, vm->name);
+    }
+    return err;
 }
 
 KMR_CTL_COMMAND(resync) = {

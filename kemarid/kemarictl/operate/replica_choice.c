@@ -75,6 +75,18 @@ static int check_force_boot(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
+static int force_boot(struct kmr_ctl_operation *op, char **ret_error)
+{
+    int err = apply(op, ret_error);
+
+    if (!err) {
+        printf("%s counts as stopped, and may boot on %s; see: kemarictl "
+               "status %s\n",
+               op->vm.name, op->vm.node, op->vm.name);
+    }
+    return err;
+}
+
 KMR_CTL_COMMAND(force_boot) = {
     .name = "force-boot",
     .operands = "VM",
@@ -86,7 +98,7 @@ KMR_CTL_COMMAND(force_boot) = {
     .destructive = true,
     .tolerates = KMR_CTL_UNFINISHED_DEVICE,
     .check = check_force_boot,
-    .run = apply,
+    .run = force_boot,
 };
 
 static int check_discard(struct kmr_ctl_operation *op, char **ret_error)

@@ -13,6 +13,7 @@
 
 #include "core/verify.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
@@ -67,9 +68,8 @@ static int run_job(struct kmr_ctl_operation *op, const char *action,
 
     while (!err && g_str_equal(vm->pair->verify.state, "running") &&
            kmr_ctl_wait_next(&wait)) {
-        kmr_ctl_wait_progress(&wait, "%s: %d %% of %lld MiB", vm->name,
-                              kmr_ctl_pair_status_verify_percent(vm->pair),
-                              vm->pair->verify.total >> 20);
+        kmr_ctl_progress_bytes(vm->name, (uint64_t)vm->pair->verify.done,
+                               (uint64_t)vm->pair->verify.total);
         err = kmr_ctl_vm_refresh(vm, ret_error);
     }
     if (err) {

@@ -12,6 +12,7 @@
 #include <glib.h>
 
 #include "config.h"
+#include "kemarictl/util/terminal.h"
 
 static GList *commands; /* sorted by group and name */
 
@@ -86,6 +87,32 @@ static void print_command_help(const struct kmr_ctl_command *command)
     }
 }
 
+/* --help begins with these, in this order, and lists each command once. */
+static const char *const everyday[] = {
+    "status",   "overview", "events", "doctor", "start",   "stop", "protect",
+    "handover", "drain",    "adopt",  "backup", "restore", NULL,
+};
+
+static void print_summary(const struct kmr_ctl_command *command,
+                          const char *prefix)
+{
+    printf("  %-13s %s\n", command->name + strlen(prefix), command->summary);
+}
+
+static void print_everyday(void)
+{
+    puts("\nEveryday commands:");
+    for (const char *const *name = everyday; *name; name++) {
+        for (const GList *link = commands; link; link = link->next) {
+            const struct kmr_ctl_command *c = link->data;
+
+            if (strcmp(c->name, *name) == 0) {
+                print_summary(c, "");
+            }
+        }
+    }
+}
+
 /* Lists the commands that begin with `prefix`, such as "site " or "". */
 static void print_help(const char *prefix, bool all)
 {
@@ -104,10 +131,14 @@ static void print_help(const char *prefix, bool all)
     printf("Usage: kemarictl [--output-as=FORMAT] %sCOMMAND [ARGUMENT...]\n\n"
            "Monitor and control fault-tolerant virtual machines.\n",
            prefix);
+    if (!*prefix) {
+        print_everyday();
+    }
     for (const GList *link = commands; link; link = link->next) {
         const struct kmr_ctl_command *c = link->data;
 
         if (!g_str_has_prefix(c->name, prefix) ||
+            g_strv_contains(everyday, c->name) ||
             (c->group == KMR_CTL_GROUP_INTERNAL && !all)) {
             continue;
         }
@@ -115,7 +146,7 @@ static void print_help(const char *prefix, bool all)
             heading = headings[c->group];
             printf("\n%s:\n", heading);
         }
-        printf("  %-13s %s\n", c->name + strlen(prefix), c->summary);
+        print_summary(c, prefix);
     }
     puts("\nOptions:\n"
          "  --output-as=FORMAT  Output format: text (default), json or xml\n"
@@ -135,6 +166,7 @@ static int usage_error(const struct kmr_ctl_command *command,
 {
     va_list args;
 
+    kmr_ctl_terminal_start(false);
     fputs("kemarictl: ", stderr);
     va_start(args, format);
     vfprintf(stderr, format, args);
@@ -438,6 +470,7 @@ int kmr_ctl_command_dispatch(int argc, char **argv,
             g_ptr_array_add(joined, arg);
         }
         if (all || strcmp(arg, "--help") == 0 || strcmp(arg, "-h") == 0) {
+            kmr_ctl_terminal_start(false);
             if (args.command) {
                 print_command_help(args.command);
             } else {

@@ -27,19 +27,27 @@ static uint32_t memory_mib(const char *vm, const char *xml)
     return (uint32_t)MIN(bytes >> 20, INT32_MAX);
 }
 
-/* Returns false also for a notation that only Pacemaker understands. */
-static bool is_shorter(const xmlNode *op, unsigned timeout_s)
+/* Returns UINT64_MAX for a notation that only Pacemaker understands. */
+static uint64_t get_timeout_s(const xmlNode *op)
 {
     char text[32] = "", *unit;
     uint64_t count;
 
     kmr_xml_prop(op, "timeout", text, sizeof(text));
     count = g_ascii_strtoull(text, &unit, 10);
-    if (g_str_has_prefix(unit, "ms")) {
-        return count / 1000 < timeout_s;
-    }
-    return (*unit == 'm' && count * 60 < timeout_s) ||
-           ((*unit == 's' || *unit == '\0') && count < timeout_s);
+    return g_str_has_prefix(unit, "ms")    ? count / 1000
+           : *unit == 'm'                  ? count * 60
+           : *unit == 's' || *unit == '\0' ? count
+                                           : UINT64_MAX;
+}
+
+static xmlNode *find_op(const struct kmr_ctl_cib *cib, const char *resource,
+                        const char *action)
+{
+    xmlNode *primitive =
+        kmr_xml_findf(cib->config, "resources//primitive[@id='%s']", resource);
+
+    return kmr_xml_findf(primitive, "operations/op[@name='%s']", action);
 }
 
 static int raise_timeout(const char *vm, unsigned timeout_s, char **ret_error)
@@ -47,7 +55,7 @@ static int raise_timeout(const char *vm, unsigned timeout_s, char **ret_error)
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     g_autofree char *text = g_strdup_printf("%us", timeout_s);
     struct kmr_ctl_vm_resource resource;
-    xmlNode *primitive, *op;
+    xmlNode *op;
     const char *action;
     int err;
 
@@ -56,11 +64,9 @@ static int raise_timeout(const char *vm, unsigned timeout_s, char **ret_error)
         return err;
     }
     action = resource.clone[0] ? "promote" : "start";
-    primitive = kmr_xml_findf(cib.config, "resources//primitive[@id='%s']",
-                              resource.id);
-    op = kmr_xml_findf(primitive, "operations/op[@name='%s']", action);
+    op = find_op(&cib, resource.id, action);
     /* Without an <op>, the administrator's op_defaults apply. */
-    if (!op || !is_shorter(op, timeout_s)) {
+    if (!op || get_timeout_s(op) >= timeout_s) {
         return 0;
     }
     printf("Raising the %s timeout of %s to %u s, for its memory's size\n",
@@ -99,4 +105,21 @@ int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
 int kmr_ctl_boot_time_prepare(const char *vm, const char *xml, char **ret_error)
 {
     return allow(vm, xml, false, NULL, ret_error);
+}
+
+unsigned kmr_ctl_boot_time_shutdown_s(
+    const char *vm, const struct kmr_ctl_vm_resource *resource)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    const xmlNode *op = kmr_ctl_cib_read(&cib, NULL) == 0
+                            ? find_op(&cib, resource->id,
+                                      resource->clone[0] ? "demote" : "stop")
+                            : NULL;
+    uint32_t max_ms =
+        kmr_config_for_vm(kmr_ctl_settings(), vm, 0).timeouts.shutdown_ms;
+    uint64_t timeout_s = op ? get_timeout_s(op) : 0;
+
+    return timeout_s > TIMEOUT_MAX_S
+               ? 0
+               : MIN((unsigned)timeout_s * 3 / 4, max_ms / 1000);
 }

@@ -10,6 +10,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "kemarictl/vm/vm_resource.h"
+
 /*
  * Raises the timeout of the action that boots the VM, if the defined memory
  * needs that. With `restores`, the boot loads a saved state. Gets the time that
@@ -21,5 +23,12 @@ int kmr_ctl_boot_time_allow(const char *vm, bool restores, uint32_t *ret_ms,
 /* Does that for the domain `xml`, before it becomes the VM's definition. */
 int kmr_ctl_boot_time_prepare(const char *vm, const char *xml,
                               char **ret_error);
+
+/*
+ * Returns the time that kemarid gives the guest to power off, by this node's
+ * settings, or 0 if the resource does not state its timeout.
+ */
+unsigned kmr_ctl_boot_time_shutdown_s(
+    const char *vm, const struct kmr_ctl_vm_resource *resource);
 
 #endif

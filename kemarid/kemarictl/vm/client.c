@@ -9,6 +9,7 @@
 #include <glib.h>
 
 #include "common/ipc.h"
+#include "common/readers.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/output.h"
 
@@ -121,7 +122,8 @@ const char *kmr_ctl_client_strerror(int err)
         return "kemarid did not answer in time";
     case -EACCES:
     case -EPERM:
-        return "only root and the group haclient may connect to kemarid";
+        return "permission denied: use root, or join the "
+               "group " KMR_READERS_GROUP " to only look";
     case -EPROTO:
         return "kemarid and kemarictl have incompatible versions";
     default:

@@ -7,6 +7,7 @@
 #include "common/clock.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/operation.h"
@@ -43,9 +44,6 @@ char *kmr_ctl_move_progress(const struct kmr_info_pair *pair)
     } else if (spare->present) {
         g_string_printf(text, "protected; its spare on %s is %s", spare->node,
                         spare->state);
-        if (g_str_equal(spare->state, "copying")) {
-            g_string_append_printf(text, " %lld%%", spare->progress);
-        }
         reason = *reason ? reason : kmr_ctl_pair_status_reason(pair);
     } else {
         g_string_append(text, "protected; it has no spare yet");
@@ -54,6 +52,21 @@ char *kmr_ctl_move_progress(const struct kmr_info_pair *pair)
         g_string_append_printf(text, " (%s)", reason);
     }
     return g_string_free(text, false);
+}
+
+bool kmr_ctl_move_show_copy(const struct kmr_info_pair *pair)
+{
+    bool syncs = kmr_ctl_pair_status_is(pair, "syncing");
+    g_autofree char *label = g_strconcat("  copying ", pair->name, NULL);
+
+    if (!syncs && !g_str_equal(pair->spare.state, "copying")) {
+        return false;
+    }
+    kmr_ctl_progress_percent(label,
+                             (uint64_t)(syncs ? pair->progress
+                                              : pair->spare.progress),
+                             syncs ? (uint64_t)pair->left_s : 0);
+    return true;
 }
 
 /* Waits until another QEMU, or none, has the `role`. */
@@ -96,6 +109,7 @@ static int pursue(struct kmr_ctl_vm *vm, enum kmr_ctl_role role,
             kmr_ctl_pair_status_is_copying(vm->pair)) {
             kmr_ctl_wait_restart(&wait);
         }
+        kmr_ctl_move_show_copy(vm->pair);
     }
     return err ? err
                : kmr_ctl_error_set(

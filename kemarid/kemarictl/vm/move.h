@@ -21,6 +21,9 @@ int kmr_ctl_move_request(const char *name,
 /* Returns how far the move of `pair` (pair_status.h) is, to g_free(). */
 char *kmr_ctl_move_progress(const struct kmr_info_pair *pair);
 
+/* Shows the progress of a copy (progress.h). Returns false if none runs. */
+bool kmr_ctl_move_show_copy(const struct kmr_info_pair *pair);
+
 /*
  * Replaces the QEMU in `role` of a protected VM, and waits until that is
  * protected again. The new standby goes to the node `to`, or for "" to the best

@@ -458,6 +458,11 @@ static int run_all(const struct kmr_ctl_args *args)
             err = select_more(args, names, &error);
         }
     }
+    /* A cron job would mail this line from each idle node. */
+    if (!err && json_array_size(names) == 0 && isatty(STDOUT_FILENO)) {
+        printf("Nothing was done: %s --all applies to no VM now.\n",
+               args->command->name);
+    }
     kmr_ctl_error_exit_status(error);
     return err ? exit_status(err) : worst;
 }

@@ -11,6 +11,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -144,7 +145,8 @@ static void print_progress(struct kmr_ctl_wait *wait,
                                   ? resource.failure
                                   : "Pacemaker has not started it yet");
     } else if (strcmp(state, "syncing") == 0 && percent > 0) {
-        kmr_ctl_wait_progress(wait, "  syncing %lld%%", percent / 10 * 10);
+        kmr_ctl_progress_percent("  syncing", (uint64_t)percent,
+                                 (uint64_t)vm->pair->left_s);
     } else if (vm->is_protected) {
         kmr_ctl_wait_progress(wait, "  in sync; %s",
                               *fault ? fault : "probing the guest's network");

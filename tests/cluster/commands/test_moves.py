@@ -118,7 +118,7 @@ def test_haclient_may_only_query_and_hand_over(vm):
             "node1", "setpriv", "--reuid=nobody", "--regid=nogroup",
             f"--groups={groups}", "kemarictl", *command.split())
 
-    assert "haclient may connect" in kemarictl("status", groups="users").stderr
+    assert "permission denied" in kemarictl("status", groups="users").stderr
     for command in "status vm0", "handover vm0":
         assert kemarictl(command).returncode == 0
     vm.assert_recovers(on=vm.standby)

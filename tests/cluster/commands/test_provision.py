@@ -64,7 +64,9 @@ def test_read_only_files_are_copied(guest):
 
     pair.shell("node2", f"""
         exec 3< <(exec kemarictl {provision})
-        grep -q 'cd.iso: 95 %' <&3; kill -KILL $!""")
+        grep -q 'cd.iso: 0% of' <&3
+        until [ -s {directory}/.cd.iso.kemari-new ]; do sleep 0.01; done
+        kill -KILL $!""")
     assert_kemarictl("node2", provision, 0, "node3: has got a copy")
     assert files("node1") == files("node2") == files("node3")
     assert "kemari-new" not in pair.on("node2", "ls", "-A", directory)

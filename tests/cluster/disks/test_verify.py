@@ -116,7 +116,7 @@ def test_writing_guest_has_equal_replicas(intact):
     intact.start_client(first_s=120)
     printed = assert_kemarictl(VOTER, "verify --all --bandwidth=8", 0,
                                "are equal")
-    assert " % of 64 MiB" in printed
+    assert "% of 64.0 MiB" in printed
     intact.verify()
     assert instances() == before
     assert_kemarictl(VOTER, "status vm0", 0, "verified")
