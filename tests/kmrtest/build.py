@@ -89,17 +89,21 @@ def release_stage(release=RELEASE):
     return path
 
 
+def unpack_engine(release, target):
+    """Puts qemu-patches of one of the RELEASES into the directory `target`."""
+    script = f"""git -c 'safe.directory=*' -C "$0" archive \\
+        {RELEASES[release]} qemu-patches | tar x"""
+    subprocess.run(["bash", "-o", "pipefail", "-ec", script, REPOSITORY],
+                   cwd=target, check=True)
+
+
 @functools.cache
 def release_emulator(release=RELEASE):
     """Returns the emulator of one of the RELEASES, which is built once."""
     with tempfile.TemporaryDirectory(dir=CACHE) as work:
-        script = f"""
-            git -c 'safe.directory=*' -C "$0" archive {RELEASES[release]} \\
-                qemu-patches | tar x
-            qemu-patches/build"""
-        return subprocess.check_output(
-            ["bash", "-o", "pipefail", "-ec", script, REPOSITORY], cwd=work,
-            text=True).split()[-1]
+        unpack_engine(release, work)
+        return subprocess.check_output([f"{work}/qemu-patches/build"],
+                                       text=True).split()[-1]
 
 
 def shared_library(source, directory):

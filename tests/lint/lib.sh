@@ -19,10 +19,10 @@ sources()
         ! -name 'stamp-h1' -print | sed 's|^\./||' | sort
 }
 
-# QEMU's style and compiler flags apply to qemu-patches/src/, so it is left out.
+# QEMU's style and compiler flags apply to qemu-patches/, so it is left out.
 c_sources()
 {
-    sources | grep '\.[ch]$' | grep -v '^qemu-patches/src/'
+    sources | grep '\.[ch]$' | grep -v '^qemu-patches/'
 }
 
 # scripts SUFFIX INTERPRETER: prints the files whose name or "#!" line matches.

@@ -31,7 +31,7 @@ def run(*arguments):
 @pytest.mark.parametrize("name",
                          [*SHORTEST_RUNS, "blackout", "colo", "overhead",
                           "reprotection", "site", "migration", "asyncpf",
-                          "adopt", "stream", "demos"])
+                          "adopt", "stream", "demos", "native"])
 def test_help(name):
     assert run(name, "--help").startswith(f"usage: tests/bench/run {name}")
 
