@@ -111,7 +111,7 @@
     X(boot_ended_mono_us, INT)      \
     X(boot_failure, TEXT)
 
-/* A precondition of protection that does not hold. */
+/* A condition of a VM, a host or the cluster; see condition_table.c. */
 #define KMR_INFO_UNMET(X, OPTIONAL) \
     X(id, TEXT)                     \
     X(severity, TEXT)               \
@@ -120,7 +120,11 @@
     X(cause, TEXT)                  \
     X(action, TEXT)                 \
     X(text, TEXT)                   \
-    X(excludes_host, BOOL)
+    X(excludes_host, BOOL)          \
+    X(verdict, TEXT)                \
+    X(impact, TEXT)                 \
+    X(command, TEXT)                \
+    X(command_node, TEXT)
 
 /* A VM. kemarictl adds the optional members. */
 #define KMR_INFO_PAIR(X, OPTIONAL)                        \
@@ -160,6 +164,8 @@
     X(unprotected_ms, INT)                                \
     X(used_percent, INT)                                  \
     X(local, OBJECT(local))                               \
+    X(owner, TEXT)                                        \
+    OPTIONAL(diagnosis, LIST(unmet))                      \
     OPTIONAL(last_backup, INT)                            \
     OPTIONAL(unmet, LIST(unmet))                          \
     OPTIONAL(unsafe_fencing, TEXT)                        \
@@ -191,6 +197,8 @@
     X(members, LIST(member))         \
     X(vote_only, BOOL)               \
     X(connected_mono_us, INT)        \
+    X(fenced, BOOL)                  \
+    OPTIONAL(diagnosis, LIST(unmet)) \
     OPTIONAL(sites, JSON)            \
     OPTIONAL(operations, JSON)
 

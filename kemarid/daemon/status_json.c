@@ -369,6 +369,7 @@ static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
         .unprotected_ms = kmr_unprotected_total_ms(&vm->pair, kmr_now_ms()),
         .unmanaged_on = kmr_pair_unmanaged_node(&vm->pair),
         .local = local_info(vm),
+        .owner = vm->pair.consensus.record.owner.node,
 
         .generation = best->record.generation,
         .voters = list_voters(pool, vm, false),
@@ -432,6 +433,7 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
     status->quorate = daemon->group.quorate;
     status->corosync = daemon->group.joined;
     status->libvirt = kmr_virt_is_connected();
+    status->fenced = daemon->starts_inhibited;
     status->fencer = daemon->fencer_connected;
     status->connected_mono_us = daemon->connected_mono_us;
     for (unsigned i = 0; i < daemon->vm_count; i++) {

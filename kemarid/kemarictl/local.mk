@@ -80,10 +80,10 @@ kemarictl_SOURCES = \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
 	%D%/define/storage_mode.c %D%/define/storage_mode.h \
+	%D%/monitor/diagnosis_text.c %D%/monitor/diagnosis_text.h \
 	%D%/monitor/domains.c \
 	%D%/monitor/events.c \
 	%D%/monitor/health.c \
-	%D%/monitor/host_loss.c %D%/monitor/host_loss.h \
 	%D%/monitor/hosts.c %D%/monitor/hosts.h \
 	%D%/monitor/incident.c %D%/monitor/incident.h \
 	%D%/monitor/incident_json.c %D%/monitor/incident_json.h \
@@ -93,8 +93,12 @@ kemarictl_SOURCES = \
 	%D%/monitor/status.c \
 	%D%/monitor/streams.c %D%/monitor/streams.h \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
+	%D%/doctor/condition.c %D%/doctor/condition.h \
+	%D%/doctor/condition_table.c %D%/doctor/condition_table.h \
+	%D%/doctor/critical_nodes.c %D%/doctor/critical_nodes.h \
 	%D%/doctor/diagnosis.c %D%/doctor/diagnosis.h \
 	%D%/doctor/doctor.c \
+	%D%/doctor/doctor_conditions.c %D%/doctor/doctor_conditions.h \
 	%D%/doctor/doctor_memory.c %D%/doctor/doctor_memory.h \
 	%D%/doctor/doctor_network.c %D%/doctor/doctor_network.h \
 	%D%/doctor/doctor_node.c %D%/doctor/doctor_node.h \
@@ -102,12 +106,16 @@ kemarictl_SOURCES = \
 	%D%/doctor/doctor_resources.c %D%/doctor/doctor_resources.h \
 	%D%/doctor/doctor_storage.c %D%/doctor/doctor_storage.h \
 	%D%/doctor/facts.c %D%/doctor/facts.h \
+	%D%/doctor/host_loss.c %D%/doctor/host_loss.h \
+	%D%/doctor/needs_boot.c %D%/doctor/needs_boot.h \
 	%D%/doctor/needs_cluster.c %D%/doctor/needs_cluster.h \
 	%D%/doctor/needs_fencing.c %D%/doctor/needs_fencing.h \
+	%D%/doctor/needs_guest.c %D%/doctor/needs_guest.h \
 	%D%/doctor/needs_hosts.c %D%/doctor/needs_hosts.h \
 	%D%/doctor/needs_standby.c %D%/doctor/needs_standby.h \
 	%D%/doctor/precondition.c %D%/doctor/precondition.h \
 	%D%/doctor/precondition_table.c %D%/doctor/precondition_table.h \
+	%D%/doctor/root_cause.c %D%/doctor/root_cause.h \
 	%D%/doctor/survey.c %D%/doctor/survey.h \
 	%D%/operate/cancel.c \
 	%D%/operate/cd.c \

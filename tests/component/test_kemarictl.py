@@ -54,7 +54,7 @@ def test_status_table(monkeypatch):
     text = kemarictl("status", status=3)
     assert "UNKNOWN: 1 of 2 VMs protected, 1 stopped; 2 nodes, quorate" in text
     assert "vm0  syncing 40%  node1  " in text
-    assert "  a <b> & c" in text
+    assert "  [standby-syncing] a <b> & c; " in text
     assert ("vm1  protected    node1    node2    3 ms  2026-02-03 15:02:11"
             in text)
     assert "old  stopped" in text
@@ -109,6 +109,7 @@ def test_status_counts_resource_that_kemarid_lacks(pacemaker):
     pacemaker("<resource id='vm0'/>" + promotable("vm1", "new"))
     assert ("WARNING: 1 of 2 VMs protected, 1 not started"
             in kemarictl("status", status=1))
+    assert "[guest-not-started]" in kemarictl("status", "new", status=1)
 
 
 def test_overview_cannot_judge_stopped_vm_without_pacemaker():

@@ -119,7 +119,7 @@ def test_help_of_one_command():
     handover=("handover vm0", 3, "no kemarid"),
     metrics=("metrics", 0, "kemari_up 0"),
     doctor=("doctor", 1,
-            "ERROR    kemarid      kemarid does not respond; "
+            "ERROR    kemarid      no kemarid is running on this node; "
             "run: systemctl start kemarid"),
     fence=("fence node2", 3, "no kemarid"),
     fence_list=("fence --list", 3, "no kemarid"),

@@ -230,7 +230,13 @@ def test_vm_that_is_down_waits_for_a_fencing(cluster, workdir):
         "--save-output", workdir / "cib.xml")
     assert rows() == "[]"
     set_status(state="stopped", primary=None, standby=None)
+    assert rows() == "[]", "node3 is still a member of Corosync"
+    path = Path("/run/stub-status.json")
+    status = json.loads(path.read_text())
+    status["members"][2].update(corosync=False, responsive=False)
+    path.write_text(json.dumps(status))
     assert "pcs stonith confirm node3" in rows()
+    assert "pcs stonith confirm node3" in kemarictl("status", status=2)
 
 
 def test_pacemaker_must_run_the_clone(cluster):
@@ -307,7 +313,4 @@ def test_node_of_release_0_1_is_named(cluster, workdir):
 
 
 def test_manual_has_each_row():
-    table = build.TOP / "kemarid/kemarictl/doctor/precondition_table.c"
-    page = build.TOP / "docs/preconditions.md"
-    assert (re.findall(r'\.id = "(.*)"', table.read_text())
-            == re.findall(r"(?m)^\| `([a-z-]+)` \|", page.read_text()))
+    run(build.TOP / "docs/tools/conditions.py", "--check")

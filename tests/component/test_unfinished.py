@@ -163,7 +163,7 @@ def test_it_is_shown_with_its_advice(state, cib):
         pairs=[dict(name="vm0", state="stopped")])))
     assert advice in kemarictl("status", status=2)
     assert advice in kemarictl("status", "vm0", status=2)
-    assert re.search(f"ERROR +operations .*{advice}",
+    assert re.search(f"CRITICAL +operations .*{advice}",
                      kemarictl("doctor", "--here", status=1))
     assert re.search(f'unfinished_operation{{vm="vm0".*{advice}.* 1\n',
                      kemarictl("metrics"))

@@ -16,6 +16,7 @@
 
 #include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/diagnosis.h"
+#include "kemarictl/doctor/doctor_conditions.h"
 #include "kemarictl/doctor/doctor_node.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
@@ -272,6 +273,11 @@ static void compare_clocks(json_t *findings, const json_t *nodes)
 
 /* ---- Output ---- */
 
+static bool is_critical(const json_t *finding)
+{
+    return kmr_ctl_json_is(finding, "verdict", "critical");
+}
+
 /* The nodes are named only if the finding does not apply to all of them. */
 static void print_finding(const json_t *finding, size_t node_count)
 {
@@ -279,8 +285,9 @@ static void print_finding(const json_t *finding, size_t node_count)
     const json_t *nodes = json_object_get(finding, "nodes"), *node;
     size_t i;
 
-    printf("%-8s %-12s ",
-           strcmp(severity, "ok") == 0        ? "ok"
+    printf("%-8s %-11s  ",
+           is_critical(finding)               ? "CRITICAL"
+           : strcmp(severity, "ok") == 0      ? "ok"
            : strcmp(severity, "warning") == 0 ? "WARNING"
                                               : "ERROR",
            kmr_ctl_json_str(finding, "what"));
@@ -305,12 +312,20 @@ static unsigned count_severity(const json_t *findings, const char *severity)
     return found;
 }
 
-/* Prints the findings grouped by topic, in order of first appearance. */
-static void print_findings(const json_t *findings, size_t node_count)
+/*
+ * Returns the findings in a new array. The critical ones keep their order, in
+ * which the root cause is the first. The others follow by topic.
+ */
+static json_t *sort_findings(const json_t *findings)
 {
-    const json_t *finding, *other;
+    json_t *sorted = json_array(), *finding, *other;
     size_t i, n;
 
+    json_array_foreach(findings, i, finding) {
+        if (is_critical(finding)) {
+            json_array_append(sorted, finding);
+        }
+    }
     json_array_foreach(findings, i, finding) {
         const char *topic = kmr_ctl_json_str(finding, "what");
 
@@ -318,24 +333,43 @@ static void print_findings(const json_t *findings, size_t node_count)
             bool same = kmr_ctl_json_is(other, "what", topic);
 
             if (same && n < i) {
-                break; /* This topic is already printed. */
+                break; /* This topic is already sorted. */
             }
-            if (same) {
-                print_finding(other, node_count);
+            if (same && !is_critical(other)) {
+                json_array_append(sorted, other);
             }
+        }
+    }
+    return sorted;
+}
+
+/* A VM is shown as the `local` node sees it, like in the status. */
+static void merge_report(json_t *findings, const char *node,
+                         const json_t *report, const char *local)
+{
+    json_t *finding;
+    size_t i;
+
+    json_array_foreach(json_object_get(report, "findings"), i, finding) {
+        if (!kmr_ctl_doctor_conditions_is_view(finding)) {
+            merge_finding(findings, node, finding);
+        } else if (g_str_equal(node, local)) {
+            json_array_append(findings, finding);
         }
     }
 }
 
 /* Prints the findings for all `nodes`, and returns the exit status. */
-static int evaluate(const json_t *nodes, enum kmr_ctl_format format)
+static int evaluate(const json_t *nodes, const char *local,
+                    enum kmr_ctl_format format)
 {
-    json_auto_t *findings = json_array();
+    json_auto_t *findings = json_array(), *sorted = NULL;
     json_t *report, *finding;
     const char *name;
     unsigned errors, warnings;
     size_t i;
 
+    merge_report(findings, local, json_object_get(nodes, local), local);
     json_object_foreach((json_t *)nodes, name, report) {
         if (!json_is_object(report)) {
             kmr_ctl_diagnosis_add(
@@ -343,8 +377,8 @@ static int evaluate(const json_t *nodes, enum kmr_ctl_format format)
                 "%s did not answer; on that node, run: kemarictl doctor --here",
                 name);
         }
-        json_array_foreach(json_object_get(report, "findings"), i, finding) {
-            merge_finding(findings, name, finding);
+        if (!g_str_equal(name, local)) {
+            merge_report(findings, name, report, local);
         }
     }
     if (json_object_size(nodes) > 1) {
@@ -362,12 +396,15 @@ static int evaluate(const json_t *nodes, enum kmr_ctl_format format)
     }
     errors = count_severity(findings, "error");
     warnings = count_severity(findings, "warning");
+    sorted = sort_findings(findings);
     if (format == KMR_CTL_TEXT) {
-        print_findings(findings, json_object_size(nodes));
+        json_array_foreach(sorted, i, finding) {
+            print_finding(finding, json_object_size(nodes));
+        }
         printf("%u error%s, %u warning%s\n", errors, errors == 1 ? "" : "s",
                warnings, warnings == 1 ? "" : "s");
     } else {
-        json_auto_t *root = json_pack("{s:O}", "findings", findings);
+        json_auto_t *root = json_pack("{s:O}", "findings", sorted);
 
         kmr_ctl_output_print(root, format);
     }
@@ -393,6 +430,8 @@ static int doctor_main(const struct kmr_ctl_args *args)
 {
     bool here = kmr_ctl_command_flag(args, "--here");
     json_auto_t *nodes = here ? NULL : collect_reports();
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        nodes ? kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS) : NULL;
 
     if (!nodes) {
         json_auto_t *report = kmr_ctl_doctor_node_report();
@@ -404,7 +443,7 @@ static int doctor_main(const struct kmr_ctl_args *args)
         }
         nodes = json_pack("{s:O}", "this node", report);
     }
-    return evaluate(nodes, args->format);
+    return evaluate(nodes, status ? status->node : "this node", args->format);
 }
 
 static const struct kmr_ctl_option doctor_options[] = {

@@ -230,15 +230,8 @@ static void check_paths(json_t *findings, const json_t *nodes,
 static void check_guest(json_t *findings, const struct kmr_info_pair *pair)
 {
     const char *name = pair->name;
-    const char *fault = pair->network.reason;
 
-    if (*fault) {
-        kmr_ctl_diagnosis_add(findings,
-                              kmr_ctl_pair_status_network_is(pair, "host-only")
-                                  ? KMR_DIAG_WARNING
-                                  : KMR_DIAG_ERROR,
-                              "network", "%s: %s", name, fault);
-    } else if (kmr_ctl_pair_status_network_is(pair, "ok")) {
+    if (kmr_ctl_pair_status_network_is(pair, "ok")) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "network",
                               "%s: both nodes are on its network", name);
     } else if (kmr_ctl_pair_status_network_is(pair, "unchecked") &&

@@ -26,6 +26,7 @@
 #include "common/proc.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/diagnosis.h"
+#include "kemarictl/doctor/doctor_conditions.h"
 #include "kemarictl/doctor/doctor_memory.h"
 #include "kemarictl/doctor/doctor_network.h"
 #include "kemarictl/doctor/doctor_quorum.h"
@@ -64,16 +65,9 @@ static bool file_contains(const char *path, const char *text)
     return g_file_get_contents(path, &all, NULL, NULL) && strstr(all, text);
 }
 
-/* `health` is kemarid's reply, or NULL. `problems` has one problem per line. */
-static void check_kemarid(json_t *findings, const json_t *health,
-                          const char *problems)
+/* `problems` has one of kemarid's problems per line. */
+static void check_kemarid(json_t *findings, const char *problems)
 {
-    if (!health) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_ERROR, "kemarid",
-            "kemarid does not respond; run: systemctl start kemarid");
-        return;
-    }
     if (!*problems) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "kemarid",
                               "running, with no problems");
@@ -125,14 +119,8 @@ static void check_fencing(json_t *findings)
     long watchdog_s = kmr_ctl_precondition_watchdog_s();
     unsigned active;
 
-    /* A new cluster with watchdog fencing has no resources at all. */
-    if (!options && !resources) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_ERROR, "pacemaker",
-            "Pacemaker does not respond; run: pcs cluster start");
-        return;
-    }
-    if (kmr_ctl_diagnosis_has_error(findings, "fencing")) {
+    if ((!options && !resources) ||
+        kmr_ctl_diagnosis_has_error(findings, "fencing")) {
         return;
     }
     active = resources ? kmr_ctl_pacemaker_fence_devices(resources) : 0;
@@ -397,8 +385,9 @@ json_t *kmr_ctl_doctor_node_report(void)
 
     read_config(&config);
     is_host = !config.vote_only;
-    check_kemarid(findings, health, problems ? problems : "");
-    kmr_ctl_precondition_diagnose(findings);
+    if (kmr_ctl_doctor_conditions_add_needs(findings) && health) {
+        check_kemarid(findings, problems ? problems : "");
+    }
     if (health) {
         g_auto(GStrv) links =
             kmr_links_split(kmr_ctl_json_str(health, "replication_address"));
@@ -433,6 +422,11 @@ json_t *kmr_ctl_doctor_node_report(void)
      */
     kmr_ctl_doctor_network_check(json_object_get(report, "findings"), health,
                                  &config, start_ms);
+    if (health) {
+        kmr_ctl_doctor_conditions_add_incidents(json_object_get(report,
+                                                                "findings"),
+                                                health);
+    }
     /* The time is read last, because the receiver compares it to its own. */
     json_object_set_new(report, "time_s", json_integer(time(NULL)));
     json_decref(health);

@@ -19,7 +19,6 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/unfinished.h"
 #include "storage/image.h"
 
 #define TEXT_MAX 128
@@ -222,18 +221,8 @@ static void check_primitive(json_t *findings, const xmlNode *primitive)
 
 void kmr_ctl_doctor_resources_check(json_t *findings)
 {
-    const json_t *operations = kmr_ctl_unfinished_cached(), *operation;
     xmlDoc *doc;
-    size_t i;
 
-    json_array_foreach(operations, i, operation) {
-        kmr_ctl_diagnosis_add(findings,
-                              kmr_ctl_json_bool(operation, "running")
-                                  ? KMR_DIAG_OK
-                                  : KMR_DIAG_ERROR,
-                              "operations", "%s",
-                              kmr_ctl_json_str(operation, "text"));
-    }
     /* pcs is not in the PATH of an ordinary user. */
     if (access("/usr/sbin/pcs", F_OK) != 0) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "pcs",

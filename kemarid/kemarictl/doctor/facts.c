@@ -22,10 +22,12 @@ void kmr_ctl_facts_report(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_case *found)
 {
     json_auto_t *item =
-        json_pack("{s:o, s:o, s:o, s:o, s:o}", "node", valid_text(found->node),
-                  "vm", valid_text(found->vm), "name", valid_text(found->name),
-                  "value", valid_text(found->value), "wanted",
-                  valid_text(found->wanted));
+        json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "node",
+                  valid_text(found->node), "vm",
+                  valid_text(found->vm ? found->vm : facts->vm), "name",
+                  valid_text(found->name), "value", valid_text(found->value),
+                  "wanted", valid_text(found->wanted), "command",
+                  valid_text(found->command), "at", valid_text(found->at));
 
     if (!kmr_ctl_json_contains(facts->cases, item)) {
         json_array_append(facts->cases, item);

@@ -19,8 +19,12 @@
 struct kmr_ctl_facts {
     const xmlNode *config; /* the CIB's <configuration>, or NULL */
     const struct kmr_info_status *status; /* empty without kemarid */
-    const char *local;                    /* this node's name, or "" */
+    /* The status's, and a stopped one for each VM that kemarid lacks. */
+    struct kmr_info_pair **pairs;
+    const json_t *health;          /* kemarid's reply, or NULL */
+    const char *local;             /* this node's name, or "" */
     json_t *surveys;               /* by the name of their node; see survey.h */
+    const char *vm;                /* the one that is being checked, or NULL */
     json_t *cases;                 /* what the current check has reported */
     struct kmr_info_unmet **unmet; /* from earlier rows, in the status's pool */
 };
@@ -30,9 +34,14 @@ struct kmr_ctl_case {
     const char *node; /* The case is about this node alone. */
     const char *vm;   /* It concerns this VM alone. */
     const char *name, *value, *wanted;
+    const char *command, *at; /* for a row that has none of its own */
 };
 
 typedef void kmr_ctl_facts_check(struct kmr_ctl_facts *facts);
+
+/* This runs for each of the `pairs`, which the case then concerns. */
+typedef void kmr_ctl_facts_vm_check(struct kmr_ctl_facts *facts,
+                                    const struct kmr_info_pair *pair);
 
 /* Reports a case, as in KMR_CTL_UNMET(facts, .node = name). */
 #define KMR_CTL_UNMET(facts, ...) \

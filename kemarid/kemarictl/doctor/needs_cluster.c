@@ -14,6 +14,60 @@
 #define BOOTSTRAP "cib-bootstrap-options"
 #define UNCONDITIONAL "crm_config/cluster_property_set[@id][not(rule)]"
 
+/* ---- This node ---- */
+
+static bool is_outside(const struct kmr_info_status *status)
+{
+    return status->present && !status->corosync && !status->quorate;
+}
+
+void kmr_ctl_needs_cluster_unfenced(struct kmr_ctl_facts *facts)
+{
+    if (facts->status->fenced) {
+        KMR_CTL_UNMET(facts, .node = facts->local);
+    }
+}
+
+void kmr_ctl_needs_cluster_membership(struct kmr_ctl_facts *facts)
+{
+    if (is_outside(facts->status) && !facts->status->fenced) {
+        KMR_CTL_UNMET(facts, .node = facts->local);
+    }
+}
+
+/* kemarid knows only the nodes that it has seen since its start. */
+void kmr_ctl_needs_cluster_quorum(struct kmr_ctl_facts *facts)
+{
+    g_autoptr(GString) missing = g_string_new(NULL);
+    g_auto(GStrv) nodes = NULL;
+
+    if (!facts->status->corosync || facts->status->quorate) {
+        return;
+    }
+    nodes = kmr_ctl_facts_nodes(facts);
+    for (char **node = nodes; *node; node++) {
+        const struct kmr_info_member *member =
+            kmr_ctl_facts_member(facts, *node);
+
+        if (!g_str_equal(*node, facts->local) &&
+            (!member || !member->corosync)) {
+            g_string_append_printf(missing, "%s%s", missing->len ? " and " : "",
+                                   *node);
+        }
+    }
+    KMR_CTL_UNMET(facts, .value = facts->local,
+                  .name = missing->len ? missing->str : "the other nodes");
+}
+
+/* A new cluster with watchdog fencing has no resources at all. */
+void kmr_ctl_needs_cluster_pacemaker(struct kmr_ctl_facts *facts)
+{
+    if (!kmr_ctl_pacemaker_section("summary") &&
+        !kmr_ctl_pacemaker_section("resources") && !is_outside(facts->status)) {
+        KMR_CTL_UNMET(facts, .name = facts->local);
+    }
+}
+
 /* ---- The properties ---- */
 
 /* The default applies whenever no rule matches. */

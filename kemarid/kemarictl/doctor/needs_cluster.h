@@ -6,6 +6,10 @@
 
 #include "kemarictl/doctor/facts.h"
 
+kmr_ctl_facts_check kmr_ctl_needs_cluster_unfenced;
+kmr_ctl_facts_check kmr_ctl_needs_cluster_membership;
+kmr_ctl_facts_check kmr_ctl_needs_cluster_quorum;
+kmr_ctl_facts_check kmr_ctl_needs_cluster_pacemaker;
 kmr_ctl_facts_check kmr_ctl_needs_cluster_policy_set;
 kmr_ctl_facts_check kmr_ctl_needs_cluster_policy;
 kmr_ctl_facts_check kmr_ctl_needs_cluster_managed;

@@ -6,10 +6,12 @@
 
 #include "cluster/fence_devices.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/doctor/needs_guest.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
 
 /* Pacemaker 3.0.2 has added the first name of each pair. */
 #define ENABLED "fencing-enabled stonith-enabled"
@@ -113,25 +115,48 @@ void kmr_ctl_needs_fencing_working_device(struct kmr_ctl_facts *facts)
     require_device(facts, NULL, has_not_failed);
 }
 
+/* Pacemaker starts nothing without quorum, or while a node awaits fencing. */
 void kmr_ctl_needs_fencing_started_device(struct kmr_ctl_facts *facts)
 {
-    require_device(facts, has_not_failed, is_started);
+    if (!KMR_INFO_FIND(facts->unmet, id, "no-quorum") &&
+        !KMR_INFO_FIND(facts->unmet, id, "node-not-fenced")) {
+        require_device(facts, has_not_failed, is_started);
+    }
 }
 
-/* A guest that runs needs no fencing, and its status has a better reason. */
+/* With more voters, and disks of its own, a held guest waits only for votes. */
+static bool waits_for_fencing(const struct kmr_ctl_facts *facts,
+                              const struct kmr_info_pair *pair)
+{
+    return kmr_ctl_needs_guest_is_down(facts, pair) ||
+           (kmr_ctl_pair_status_is(pair, "holding") &&
+            (kmr_ctl_pair_status_has_shared_disks(pair) ||
+             kmr_info_count(pair->voters) == 2));
+}
+
+/*
+ * Until it has elected a DC, Pacemaker takes each node for unclean. Nobody must
+ * be asked to confirm that a member of Corosync is off.
+ */
 void kmr_ctl_needs_fencing_lost_nodes(struct kmr_ctl_facts *facts)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
     bool waits = false;
 
-    KMR_INFO_EACH(pair, facts->status->pairs) {
-        waits |= pair->stale || !pair->primary.present;
+    KMR_INFO_EACH(pair, facts->pairs) {
+        waits |= waits_for_fencing(facts, pair);
     }
-    for (char **node = nodes; waits && *node; node++) {
-        if (kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
+    for (char **node = nodes; waits && facts->status->quorate && *node;
+         node++) {
+        const struct kmr_info_member *member =
+            kmr_ctl_facts_member(facts, *node);
+
+        if ((!member || !member->corosync) &&
+            !g_str_equal(*node, facts->local) &&
+            kmr_xml_findf(kmr_ctl_pacemaker_section("nodes"),
                           "node[@name='%s'][@unclean='true'][@online='false']",
                           *node)) {
-            KMR_CTL_UNMET(facts, .name = *node);
+            KMR_CTL_UNMET(facts, .node = *node);
         }
     }
 }

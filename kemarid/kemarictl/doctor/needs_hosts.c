@@ -38,7 +38,57 @@ void kmr_ctl_needs_hosts_kemarid(struct kmr_ctl_facts *facts)
         g_autofree char *node = kmr_xml_text(name);
 
         if (!kmr_info_contains(facts->status->nodes, node)) {
-            KMR_CTL_UNMET(facts, .name = node);
+            KMR_CTL_UNMET(facts, .node = node);
+        }
+    }
+}
+
+static bool has_case(const struct kmr_ctl_facts *facts, const char *id,
+                     const char *node)
+{
+    KMR_INFO_EACH(unmet, facts->unmet) {
+        if (g_str_equal(unmet->id, id) && g_str_equal(unmet->node, node)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void kmr_ctl_needs_hosts_responsive(struct kmr_ctl_facts *facts)
+{
+    KMR_INFO_EACH(member, facts->status->members) {
+        if (member->corosync && !member->responsive && !member->refused &&
+            !has_case(facts, "kemarid-missing", member->name)) {
+            KMR_CTL_UNMET(facts, .node = member->name);
+        }
+    }
+}
+
+void kmr_ctl_needs_hosts_hardware(struct kmr_ctl_facts *facts)
+{
+    const json_t *node;
+    size_t i;
+
+    json_array_foreach(json_object_get(facts->health, "nodes"), i, node) {
+        if (kmr_ctl_json_is(node, "health", "yellow") ||
+            kmr_ctl_json_is(node, "health", "red")) {
+            KMR_CTL_UNMET(facts, .node = kmr_ctl_json_str(node, "node"),
+                          .name = kmr_ctl_json_str(node, "health"),
+                          .value = kmr_ctl_json_str(node, "reason"));
+        }
+    }
+}
+
+void kmr_ctl_needs_hosts_notifications(struct kmr_ctl_facts *facts)
+{
+    const json_t *survey;
+    const char *node;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        const char *error = kmr_ctl_json_str(survey, "notify_error");
+
+        if (*error) {
+            KMR_CTL_UNMET(facts, .node = node, .value = error);
         }
     }
 }

@@ -7,6 +7,9 @@
 #include "kemarictl/doctor/facts.h"
 
 kmr_ctl_facts_check kmr_ctl_needs_hosts_kemarid;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_responsive;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_hardware;
+kmr_ctl_facts_check kmr_ctl_needs_hosts_notifications;
 kmr_ctl_facts_check kmr_ctl_needs_hosts_known_protocol;
 kmr_ctl_facts_check kmr_ctl_needs_hosts_key;
 kmr_ctl_facts_check kmr_ctl_needs_hosts_same_key;

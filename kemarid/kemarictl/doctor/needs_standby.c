@@ -7,6 +7,7 @@
 
 #include "core/text.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/doctor/needs_guest.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
@@ -38,7 +39,8 @@ static bool is_host(const struct kmr_ctl_facts *facts, const char *node,
 static bool is_third_host(const struct kmr_ctl_facts *facts,
                           const struct kmr_info_pair *pair, const char *node)
 {
-    return kmr_ctl_pair_status_is_fresh(pair, "protected") &&
+    return (kmr_ctl_pair_status_is_fresh(pair, "protected") ||
+            kmr_ctl_needs_guest_seeks_standby(pair)) &&
            strcmp(pair->primary.node, node) != 0 &&
            strcmp(pair->standby.node, node) != 0 &&
            is_host(facts, node, resource_of(pair));
@@ -138,6 +140,12 @@ static void check_port(struct kmr_ctl_facts *facts,
 void kmr_ctl_needs_standby_port(struct kmr_ctl_facts *facts)
 {
     visit_third_hosts(facts, check_port);
+    /* Each attempt to synchronize would seem to be a recovery. */
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        if (pair->standby.present && kmr_ctl_needs_guest_seeks_standby(pair)) {
+            check_port(facts, pair, pair->standby.node);
+        }
+    }
 }
 
 /* Returns the value of clone-max for the primitive `id`, or NULL. */
@@ -180,7 +188,11 @@ static void check_replica(struct kmr_ctl_facts *facts,
 
     if (replica && (replica->unusable || replica->kept) &&
         !find_obstacle(facts, node, vm)) {
-        KMR_CTL_UNMET(facts, .node = node, .vm = vm, .value = replica->text);
+        KMR_CTL_UNMET(facts, .node = node, .vm = vm, .value = replica->text,
+                      .name = replica->kept ? "discard" : "provision",
+                      .wanted = replica->kept
+                                    ? "check that the guest has the right data"
+                                    : "repair its image, or move it aside");
     }
 }
 
@@ -220,7 +232,9 @@ static void report_obstacle(struct kmr_ctl_facts *facts, const char *vm,
 {
     if (obstacle) {
         KMR_CTL_UNMET(facts, .vm = vm, .name = obstacle->node,
-                      .value = obstacle->cause, .wanted = obstacle->action);
+                      .value = obstacle->cause, .wanted = obstacle->action,
+                      .command = obstacle->command,
+                      .at = obstacle->command_node);
     }
 }
 
@@ -251,6 +265,9 @@ void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
         const char *vm = pair->name;
         const struct kmr_info_unmet *obstacle = NULL;
 
+        if (!kmr_ctl_pair_status_is(pair, "protected")) {
+            continue;
+        }
         for (char **node = nodes; *node; node++) {
             if (is_third_host(facts, pair, *node) &&
                 !(obstacle = find_obstacle(facts, *node, vm))) {
@@ -259,6 +276,79 @@ void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
         }
         report_obstacle(facts, vm, obstacle);
     }
+}
+
+/*
+ * Reports an obstacle if each host that `matters` has one. The first in the
+ * table is the most basic.
+ */
+static void require_host(struct kmr_ctl_facts *facts,
+                         const struct kmr_info_pair *pair,
+                         bool (*matters)(const struct kmr_info_pair *pair,
+                                         const char *node))
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+    g_autoptr(GPtrArray) obstacles = g_ptr_array_new();
+
+    for (char **node = nodes; *node; node++) {
+        if (matters(pair, *node) && is_host(facts, *node, resource_of(pair))) {
+            const struct kmr_info_unmet *obstacle =
+                find_obstacle(facts, *node, pair->name);
+
+            if (!obstacle) {
+                return;
+            }
+            g_ptr_array_add(obstacles, (void *)obstacle);
+        }
+    }
+    KMR_INFO_EACH(unmet, facts->unmet) {
+        if (g_ptr_array_find(obstacles, unmet, NULL)) {
+            report_obstacle(facts, pair->name, unmet);
+            return;
+        }
+    }
+}
+
+static bool has_data(const struct kmr_info_pair *pair, const char *node)
+{
+    const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
+    const struct kmr_info_replica *replica =
+        KMR_INFO_FIND(disks->replicas, node, node);
+
+    return kmr_info_count(disks->current) == 0 ||
+           (kmr_info_contains(disks->current, node) &&
+            (!replica || !replica->unusable));
+}
+
+void kmr_ctl_needs_standby_boot_host(struct kmr_ctl_facts *facts,
+                                     const struct kmr_info_pair *pair)
+{
+    if (facts->status->quorate && kmr_ctl_needs_guest_is_down(facts, pair) &&
+        !kmr_ctl_needs_guest_is_in_transfer(pair)) {
+        require_host(facts, pair, has_data);
+    }
+}
+
+static bool lacks_the_guest(const struct kmr_info_pair *pair, const char *node)
+{
+    return !g_str_equal(pair->primary.node, node);
+}
+
+void kmr_ctl_needs_standby_host(struct kmr_ctl_facts *facts,
+                                const struct kmr_info_pair *pair)
+{
+    if (!facts->status->quorate || !kmr_ctl_needs_guest_seeks_standby(pair)) {
+        return;
+    }
+    /* The other hosts would only look unreachable. */
+    KMR_INFO_EACH(unmet, facts->unmet) {
+        if (g_str_equal(unmet->id, "host-link-down") &&
+            g_str_equal(unmet->node, pair->primary.node)) {
+            report_obstacle(facts, pair->name, unmet);
+            return;
+        }
+    }
+    require_host(facts, pair, lacks_the_guest);
 }
 
 /* ---- The resources ---- */

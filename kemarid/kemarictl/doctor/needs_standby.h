@@ -23,4 +23,8 @@ kmr_ctl_facts_check kmr_ctl_needs_standby_colocation;
 kmr_ctl_facts_check kmr_ctl_needs_standby_first;
 kmr_ctl_facts_check kmr_ctl_needs_standby_next;
 
+/* These do so for a VM that is down, and for one without a standby. */
+kmr_ctl_facts_vm_check kmr_ctl_needs_standby_boot_host;
+kmr_ctl_facts_vm_check kmr_ctl_needs_standby_host;
+
 #endif

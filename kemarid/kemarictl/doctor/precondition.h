@@ -42,18 +42,6 @@ int kmr_ctl_precondition_establish(char **ret_error);
  */
 int kmr_ctl_precondition_prepare_boot(const char *node, char **ret_error);
 
-/*
- * Gives each pair of kemarid's `status` the list `unmet`, and `unsafe_fencing`
- * where that applies.
- */
-void kmr_ctl_precondition_mark(struct kmr_info_status *status);
-
-/*
- * Appends the rows about the cluster and about this node to the doctor's
- * `findings` (diagnosis.h).
- */
-void kmr_ctl_precondition_diagnose(json_t *findings);
-
 /* Returns the seconds that Pacemaker allows SBD's watchdog, or 0. */
 long kmr_ctl_precondition_watchdog_s(void);
 

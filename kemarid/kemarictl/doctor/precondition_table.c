@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Lists what protection needs. docs/preconditions.md has each row. */
+/*
+ * Lists what protection needs. This is the middle part of the table of
+ * conditions; see condition_table.c, also for the comments.
+ */
 #include "kemarictl/doctor/precondition_table.h"
 
 #include "kemarictl/disk/reservation.h"
@@ -17,49 +20,61 @@
 
 const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
     /* ---- SBD's watchdog ---- */
+    /* With `stonith-watchdog-timeout`, each node has SBD's configuration. */
     {
         .id = "sbd-unconfigured",
         .topic = "fencing",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .refuses = ANY_BOOT,
+        .explains = KMR_CTL_PLIGHT_DOWN,
         .check = kmr_ctl_needs_fencing_sbd_config,
         .cause = "Pacemaker relies on SBD's watchdog, but there is no "
                  "/etc/default/sbd or /etc/sysconfig/sbd, so a guest could "
                  "run twice",
-        .action = "run: pcs stonith sbd enable",
+        .command = "pcs stonith sbd enable",
     },
+    /* SBD's watchdog is not used with `two_node`. */
     {
         .id = "sbd-two-nodes",
         .topic = "fencing",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .refuses = ANY_BOOT,
+        .explains = KMR_CTL_PLIGHT_DOWN,
         .check = kmr_ctl_needs_fencing_sbd_majority,
         .cause = "SBD's watchdog cannot choose between two nodes, so a guest "
                  "could run twice",
         .action = "add a vote-only node or a quorum device, or unset "
                   "stonith-watchdog-timeout",
     },
+    /* `SBD_WATCHDOG_TIMEOUT` is at least a quorum device's `sync_timeout`. */
     {
         .id = "sbd-quorum-device",
         .topic = "fencing",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .refuses = ANY_BOOT,
+        .explains = KMR_CTL_PLIGHT_DOWN,
         .check = kmr_ctl_needs_fencing_sbd_qdevice,
         .cause = "SBD ignores a quorum device whose sync_timeout ({wanted} s) "
                  "exceeds SBD_WATCHDOG_TIMEOUT ({value} s), so a guest could "
                  "run twice",
         .action = "raise the latter in SBD's configuration file",
     },
+    /*
+     * `stonith-watchdog-timeout` exceeds `SBD_WATCHDOG_TIMEOUT` plus any
+     * `sync_timeout` by more than 4 s.
+     */
     {
         .id = "sbd-timeout",
         .topic = "fencing",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .refuses = ANY_BOOT,
+        .explains = KMR_CTL_PLIGHT_DOWN,
         .check = kmr_ctl_needs_fencing_sbd_timeout,
         .cause = "an isolated node can run for {value}, so a guest could run "
                  "twice",
-        .action = "run: {wanted}",
+        .command = "{wanted}",
     },
+    /* `stonith-timeout` outlasts the watchdog. */
     {
         .id = "sbd-fencer-timeout",
         .topic = "fencing",
@@ -69,8 +84,9 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_fencing_sbd_patience,
         .cause = "SBD's watchdog fences a node in {value} s, but Pacemaker "
                  "gives up earlier",
-        .action = "run: {wanted}",
+        .command = "{wanted}",
     },
+    /* Four nodes use fence devices instead of SBD's watchdog. */
     {
         .id = "sbd-four-nodes",
         .topic = "quorum",
@@ -82,6 +98,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
     },
 
     /* ---- Fence devices ---- */
+    /* `stonith-enabled` is not false. */
     {
         .id = "fencing-disabled",
         .topic = "fencing",
@@ -90,8 +107,11 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_STALLS_FENCING,
         .check = kmr_ctl_needs_fencing_enabled,
         .cause = "a lost node needs fencing, but {name} is {value}",
-        .action = "run: {wanted}",
+        .command = "{wanted}",
     },
+    /*
+     * An enabled device or the watchdog can fence each node after it has died.
+     */
     {
         .id = "fence-device-missing",
         .topic = "fencing",
@@ -103,6 +123,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "enable one with `pcs stonith enable`, or run: pcs stonith "
                   "create ID AGENT pcmk_host_list={name} OPTIONS",
     },
+    /* That device has not failed to start. */
     {
         .id = "fence-device-failed",
         .topic = "fencing",
@@ -111,18 +132,22 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_STALLS_FENCING,
         .check = kmr_ctl_needs_fencing_working_device,
         .cause = "the fence device for {name} has failed to start",
-        .action = "correct its address and password, and run: pcs stonith "
-                  "cleanup",
+        .action = "correct its address and password, and run: {command}",
+        .command = "pcs stonith cleanup",
     },
+    /* While a guest is down or waits for it, each lost node is fenced. */
     {
         .id = "node-not-fenced",
         .topic = "fencing",
         .severity = KMR_CTL_PRECONDITION_ERROR,
+        .flags = KMR_CTL_PRECONDITION_REPLACES_ADVICE,
+        .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD,
         .check = kmr_ctl_needs_fencing_lost_nodes,
-        .cause = "{name} is lost and not fenced, so no VM boots",
-        .action = "if its fencing fails, cut its power, and then run: pcs "
-                  "stonith confirm {name}",
+        .cause = "{node} is lost and not fenced",
+        .action = "boot it; or, if it is certainly off, run: {command}",
+        .command = "pcs stonith confirm {node}",
     },
+    /* That device is started. */
     {
         .id = "fence-device-stopped",
         .topic = "fencing",
@@ -131,6 +156,10 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "no fence device for {name} is started",
         .action = "see why with: pcs stonith status",
     },
+    /*
+     * With shared disks, no fencing can succeed by [fabric
+     * devices](install.md#fencing) alone.
+     */
     {
         .id = "fabric-fencing",
         .topic = "fencing",
@@ -147,6 +176,10 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
     },
 
     /* ---- Pacemaker's properties, and the quorum ---- */
+    /*
+     * `no-quorum-policy` is set. **Kemari sets it** to `freeze` at an adoption,
+     * a start or a boot.
+     */
     {
         .id = "quorum-policy-unset",
         .topic = "quorum",
@@ -154,10 +187,11 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_policy_set,
         .cause = "no-quorum-policy is not set, so Pacemaker stops the "
                  "resources of a node without quorum",
-        .action = "run: pcs property set no-quorum-policy=freeze",
+        .command = "pcs property set no-quorum-policy=freeze",
         .set = kmr_ctl_needs_cluster_set_policy,
         .setting = "no-quorum-policy=freeze",
     },
+    /* `no-quorum-policy` has no other value than `freeze`. */
     {
         .id = "quorum-policy",
         .topic = "quorum",
@@ -166,28 +200,33 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_policy,
         .cause = "with no-quorum-policy={value}, a partition without quorum "
                  "stops or fences what a guest needs",
-        .action = "run: {wanted}",
+        .command = "{wanted}",
     },
+    /* The cluster is not in maintenance mode. */
     {
         .id = "maintenance-mode",
         .topic = "pacemaker",
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .refuses = KMR_CTL_OCCASION_ADOPT | KMR_CTL_OCCASION_FIRST_START,
+        .explains = KMR_CTL_PLIGHT_DOWN,
         .check = kmr_ctl_needs_cluster_managed,
         .cause = "with maintenance-mode=true, Pacemaker neither starts a VM "
                  "nor recovers a node",
-        .action = "run: pcs property set maintenance-mode=false",
+        .command = "pcs property set maintenance-mode=false",
     },
+    /* That property is false. */
     {
         .id = "stop-all-resources",
         .topic = "pacemaker",
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .refuses = KMR_CTL_OCCASION_ADOPT | KMR_CTL_OCCASION_FIRST_START |
                    KMR_CTL_OCCASION_START,
+        .explains = KMR_CTL_PLIGHT_DOWN,
         .check = kmr_ctl_needs_cluster_running,
         .cause = "with stop-all-resources=true, Pacemaker runs no VM",
-        .action = "run: pcs property set stop-all-resources=false",
+        .command = "pcs property set stop-all-resources=false",
     },
+    /* Pacemaker monitors each VM where it runs. */
     {
         .id = "guest-unmonitored",
         .topic = "pacemaker",
@@ -195,16 +234,23 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_cluster_monitored,
         .cause = "Pacemaker does not monitor {vm}, which runs on {value}",
         .action = "see why with `pcs status` and `crm_simulate -Ls`, and then "
-                  "run: pcs resource refresh {name}",
+                  "run: {command}",
+        .command = "pcs resource refresh {name}",
     },
+    /* That option is at most 1. Otherwise each promote fails. */
     {
         .id = "promoted-max",
         .topic = "resources",
         .severity = KMR_CTL_PRECONDITION_ERROR,
+        .explains = KMR_CTL_PLIGHT_DOWN,
         .check = kmr_ctl_needs_cluster_one_promoted,
         .cause = "promoted-max exceeds 1, so {vm} cannot be promoted",
-        .action = "run: pcs resource meta {name} promoted-max=1",
+        .command = "pcs resource meta {name} promoted-max=1",
     },
+    /*
+     * Pacemaker promotes each
+     * [colocated](maintenance.md#constraints-between-vms) guest.
+     */
     {
         .id = "colocation-broken",
         .topic = "pacemaker",
@@ -212,8 +258,12 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_standby_colocation,
         .cause = "Pacemaker does not promote {vm}, which has the colocation "
                  "{name}",
-        .action = "run: kemarictl rebalance",
+        .command = "kemarictl rebalance",
     },
+    /*
+     * With replicated or reserved disks, `clone-max` is not below the number of
+     * hosts.
+     */
     {
         .id = "clone-max",
         .topic = "resources",
@@ -221,8 +271,9 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_standby_clone_max,
         .cause = "clone-max={value} can keep {vm} off the host that it needs "
                  "for a boot or a new standby",
-        .action = "run: pcs resource meta {name} clone-max=",
+        .command = "pcs resource meta {name} clone-max=",
     },
+    /* One of two nodes can keep the quorum. */
     {
         .id = "two-nodes",
         .topic = "quorum",
@@ -233,6 +284,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                  "would lose quorum",
         .action = "add a vote-only node or a quorum device",
     },
+    /* The quorum device of two nodes votes. */
     {
         .id = "quorum-device",
         .topic = "quorum",
@@ -242,6 +294,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                  "quorum device does not vote",
         .action = "run: pcs quorum device status",
     },
+    /* A [vote-only node](two-hosts.md#a-vote-only-node) has its constraint. */
     {
         .id = "voter-not-banned",
         .topic = "quorum",
@@ -249,42 +302,52 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .refuses = KMR_CTL_OCCASION_ADOPT,
         .check = kmr_ctl_needs_cluster_voter_ban,
         .cause = "only votes, but Pacemaker takes it for a host",
-        .action = "run: pcs constraint location add vote-only-{node} "
-                  "'regexp%.*' {node} -- -INFINITY resource-discovery=never",
+        .command = "pcs constraint location add vote-only-{node} "
+                   "'regexp%.*' {node} -- -INFINITY resource-discovery=never",
     },
 
     /* ---- Each node ---- */
+    /* Each online node has a kemarid with the cluster's key. */
     {
         .id = "kemarid-missing",
         .topic = "nodes",
         .severity = KMR_CTL_PRECONDITION_ERROR,
+        .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD |
+                    KMR_CTL_PLIGHT_UNREPORTED,
         .check = kmr_ctl_needs_hosts_kemarid,
-        .cause = "{name} has no kemarid, or one with another "
+        .cause = "{node} has no kemarid, or one with another "
                  "/etc/corosync/authkey",
-        .action = "compare that file, and run there: systemctl enable --now "
-                  "kemarid",
+        .action = "compare that file, and run there: {command}",
+        .command = "systemctl enable --now kemarid",
+        .at = "{node}",
     },
+    /* No node runs Kemari 0.1. */
     {
         .id = "kemarid-too-old",
         .topic = "nodes",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .refuses = ANY_BOOT,
+        .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD |
+                    KMR_CTL_PLIGHT_NO_STANDBY,
         .check = kmr_ctl_needs_hosts_known_protocol,
         .cause = "{name} runs Kemari 0.1, so its messages are refused, and no "
                  "VM boots",
         .action = "upgrade it to 0.2 first",
     },
+    /* Corosync has a key file, unless `tls` is not `auto`. */
     {
         .id = "key-missing",
         .topic = "encryption",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .refuses = NEW_VM,
+        .explains = KMR_CTL_PLIGHT_NO_STANDBY,
         .check = kmr_ctl_needs_hosts_key,
         .cause = "Corosync has no key file, from which tls = auto would "
                  "encrypt a guest's memory, so no VM gets a standby",
         .action = "run corosync-keygen and copy /etc/corosync/authkey to all "
                   "nodes, or allow clear text with tls = no in kemari.conf",
     },
+    /* That file is the same on all nodes. */
     {
         .id = "key-differs",
         .topic = "encryption",
@@ -294,17 +357,20 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                  "it could not rejoin the cluster",
         .action = "copy one key to all nodes",
     },
+    /* All hosts have the same `tls`. */
     {
         .id = "tls-differs",
         .topic = "encryption",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .refuses = NEW_VM,
+        .explains = KMR_CTL_PLIGHT_NO_STANDBY,
         .check = kmr_ctl_needs_hosts_same_tls,
         .cause = "the hosts differ in tls ({value}), so they cannot all "
                  "replicate to each other",
-        .action = "make it equal in kemari.conf, and run: systemctl reload "
-                  "kemarid",
+        .action = "make it equal in kemari.conf, and run: {command}",
+        .command = "systemctl reload kemarid",
     },
+    /* All nodes have the same `[cluster]` settings. */
     {
         .id = "heartbeat-differs",
         .topic = "nodes",
@@ -313,19 +379,25 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .check = kmr_ctl_needs_hosts_same_heartbeat,
         .cause = "the nodes differ in their heartbeats ({value}), so a "
                  "takeover can be late or needless",
-        .action = "make [cluster] equal in kemari.conf, and run: systemctl "
-                  "restart kemarid",
+        .action = "make [cluster] equal in kemari.conf, and run: {command}",
+        .command = "systemctl restart kemarid",
     },
+    /* `/var/lib/kemari` is writable, and has 256 KiB free. */
     {
         .id = "state-directory-full",
         .topic = "storage",
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .refuses = KMR_CTL_OCCASION_ADOPT,
+        .explains = KMR_CTL_PLIGHT_HELD,
         .check = kmr_ctl_needs_hosts_state_space,
         .cause = KMR_LOCALSTATEDIR "/lib/kemari is full or read-only, but a "
                                    "takeover needs the votes there",
         .action = "free some space",
     },
+    /*
+     * Each node gets a copy of a running guest's [UEFI
+     * variables](design/disks.md#uefi-variables).
+     */
     {
         .id = "uefi-not-copied",
         .topic = "storage",
@@ -335,6 +407,19 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                  "host could get old ones",
         .action = "see why with: journalctl -u kemarid -g UEFI",
     },
+    /* `notify_command` succeeds. */
+    {
+        .id = "notification-failing",
+        .topic = "nodes",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .check = kmr_ctl_needs_hosts_notifications,
+        .impact = "The guest runs, but nobody is told of a failure.",
+        .cause = "the notification command fails: {value}",
+        .action = "repair it, and run there: {command}",
+        .command = "kemarictl notify",
+        .at = "{node}",
+    },
+    /* libvirt uses neither virtlockd nor sanlock. */
     {
         .id = "lock-manager",
         .topic = "libvirt",
@@ -344,8 +429,10 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "libvirt has a lock_manager, which does not lock a guest's "
                  "disks after a takeover",
         .action = "remove that setting from /etc/libvirt/qemu.conf, and run: "
-                  "systemctl restart libvirtd",
+                  "{command}",
+        .command = "systemctl restart libvirtd",
     },
+    /* Only root can write `kemari.conf`. */
     {
         .id = "settings-exposed",
         .topic = "nodes",
@@ -356,6 +443,10 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                  "programs that root runs",
         .action = "check that file, and use `chown root` and `chmod go-w`",
     },
+    /*
+     * multipathd has no `reservation_key` for a reserved disk. Otherwise
+     * `adopt` and `define` fail on that node.
+     */
     {
         .id = "multipath-key",
         .topic = "storage",
@@ -364,14 +455,17 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "multipathd could undo the fencing of {name}",
         .action = KMR_CTL_RESERVATION_KEY_ADVICE,
     },
+    /* The names of replication addresses and disk servers resolve. */
     {
         .id = "name-unresolved",
         .topic = "names",
         .severity = KMR_CTL_PRECONDITION_WARNING,
+        .explains = KMR_CTL_PLIGHT_NO_STANDBY,
         .check = kmr_ctl_needs_hosts_resolved_names,
         .cause = "cannot resolve {name}, which replication or a disk needs",
         .action = "add it to /etc/hosts",
     },
+    /* They are in `/etc/hosts`. */
     {
         .id = "name-needs-dns",
         .topic = "names",
@@ -383,6 +477,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
     },
 
     /* ---- What keeps a QEMU off a host ---- */
+    /* The host and its kemarid answer. */
     {
         .id = "host-offline",
         .topic = "nodes",
@@ -390,9 +485,11 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_online,
         .cause = "it is offline, or its kemarid does not answer",
-        .action = "start it, or run there: pcs cluster start; systemctl "
-                  "restart kemarid",
+        .action = "start it, or run there: {command}",
+        .command = "pcs cluster start; systemctl restart kemarid",
+        .at = "{node}",
     },
+    /* It is neither drained nor in maintenance mode. */
     {
         .id = "host-out-of-service",
         .topic = "nodes",
@@ -400,8 +497,9 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_in_service,
         .cause = "it is in {value} mode",
-        .action = "run: {wanted}",
+        .command = "{wanted}",
     },
+    /* Its libvirtd answers. */
     {
         .id = "host-without-libvirt",
         .topic = "libvirt",
@@ -409,8 +507,11 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_libvirt,
         .cause = "libvirtd does not respond",
-        .action = "run there: systemctl restart libvirtd",
+        .action = "run there: {command}",
+        .command = "systemctl restart libvirtd",
+        .at = "{node}",
     },
+    /* One of its replication addresses is on a link with carrier. */
     {
         .id = "host-link-down",
         .topic = "replication",
@@ -420,6 +521,10 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "no replication address is on a working link",
         .action = "check its cable, and replication_address in kemari.conf",
     },
+    /*
+     * The primary's and the standby's nodes reach its highest free replication
+     * port. A firewall that answers with a TCP reset is not noticed.
+     */
     {
         .id = "host-port-blocked",
         .topic = "replication",
@@ -429,6 +534,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "{name} cannot reach its replication ports",
         .action = "check the link, and open replication_ports in the firewall",
     },
+    /* The storage of the VMs' files answers. */
     {
         .id = "host-storage-hangs",
         .topic = "storage",
@@ -438,6 +544,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "the storage of a VM's files does not answer",
         .action = "check its mounts",
     },
+    /* It has the images that `kemarictl provision` creates. */
     {
         .id = "image-missing",
         .topic = "storage",
@@ -445,8 +552,11 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_hosts_images,
         .cause = "{vm} cannot run here without {name}",
-        .action = "run: kemarictl provision {vm}",
+        .command = "kemarictl provision {vm}",
     },
+    /*
+     * It has the VM's other files and devices, and what `kemari-reserve` needs.
+     */
     {
         .id = "file-missing",
         .topic = "storage",
@@ -456,6 +566,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "{vm} cannot run here without {name}",
         .action = "provide it on this node",
     },
+    /* It has a valid `config` file, if the resource uses one. */
     {
         .id = "config-missing",
         .topic = "resources",
@@ -465,6 +576,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "{vm} cannot boot here",
         .action = "provide a valid {name} that only root can write",
     },
+    /* It has the guest's bridges, and they are up. */
     {
         .id = "bridge-missing",
         .topic = "network",
@@ -474,6 +586,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "it has no bridge {name}, which {vm} uses, or it is down",
         .action = "create it, or bring it up",
     },
+    /* Pacemaker runs an instance of the resource there. */
     {
         .id = "instance-missing",
         .topic = "resources",
@@ -484,6 +597,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "see in `pcs status` whether it is starting, unmanaged or "
                   "banned; a lasting ban needs resource-discovery=never",
     },
+    /* Its replica can be opened, and may be overwritten. */
     {
         .id = "replica-unusable",
         .topic = "storage",
@@ -491,8 +605,11 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_replica,
         .cause = "{value}",
-        .action = "see: kemarictl status {vm}",
+        .action = "{wanted}; then run there: {command}",
+        .command = "kemarictl {name} {vm}",
+        .at = "{node}",
     },
+    /* It has the memory for a standby. */
     {
         .id = "memory-short",
         .topic = "memory",
@@ -502,6 +619,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "it lacks {value} MiB for a standby of {vm}",
         .action = "add memory or a host, or stop a VM",
     },
+    /* For `adopt`, this host and another one meet these rows. */
     {
         .id = "no-first-standby",
         .topic = "nodes",
@@ -512,6 +630,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .cause = "a VM needs this host and another one; {name}: {value}",
         .action = "{wanted}",
     },
+    /* A third host meets them, so that a new standby follows a takeover. */
     {
         .id = "no-next-standby",
         .topic = "nodes",

@@ -29,6 +29,8 @@
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "kemarictl/disk/swtpm.h"
+#include "kemarictl/doctor/root_cause.h"
+#include "kemarictl/doctor/survey.h"
 #include "kemarictl/helper/verdict.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -415,6 +417,30 @@ static int complete(const struct kmr_ctl_args *args)
     return KMR_OCF_SUCCESS;
 }
 
+/*
+ * Prints the root cause of the VM's plight. Without one, kemarid's own reason
+ * is the diagnosis. A failed boot would only repeat an earlier exit reason.
+ */
+static int explain(const char *vm)
+{
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+    const struct kmr_info_pair *pair = KMR_INFO_FIND(status->pairs, name, vm);
+    const struct kmr_info_unmet *cause;
+
+    if (!pair) {
+        return KMR_OCF_ERR_GENERIC;
+    }
+    kmr_ctl_root_cause_diagnose(status, NULL, kmr_ctl_survey_settings());
+    cause = kmr_ctl_root_cause_of(pair);
+    if (!cause || g_str_equal(cause->id, "boot-failed") ||
+        g_str_equal(cause->id, "operation-running")) {
+        return KMR_OCF_ERR_GENERIC;
+    }
+    puts(cause->text);
+    return KMR_OCF_SUCCESS;
+}
+
 static int resource_main(const struct kmr_ctl_args *args)
 {
     const char *action = args->operands[0], *vm = args->operands[1];
@@ -426,6 +452,9 @@ static int resource_main(const struct kmr_ctl_args *args)
     }
     if (strcmp(action, "complete") == 0) {
         return complete(args);
+    }
+    if (strcmp(action, "explain") == 0) {
+        return explain(vm);
     }
     result = run_action(args);
     /* A QEMU that has outlived the stop still needs its swtpm. */

@@ -3,74 +3,18 @@
 #include "kemarictl/monitor/hosts.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include <glib.h>
 
 #include "core/ownership_record.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/doctor/doctor_quorum.h"
-#include "kemarictl/doctor/precondition.h"
-#include "kemarictl/monitor/host_loss.h"
-#include "kemarictl/monitor/summary.h"
+#include "kemarictl/doctor/critical_nodes.h"
+#include "kemarictl/doctor/root_cause.h"
+#include "kemarictl/doctor/survey.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
-
-#define VOTES_TIMEOUT_MS 2000u
-
-/* libvotequorum has no timeout, and would wait forever for a hung Corosync. */
-char *kmr_ctl_hosts_query_votes(void)
-{
-    char *out = NULL;
-
-    kmr_ctl_program_run(KMR_ARGV("corosync-quorumtool", "-s", "-i"), NULL,
-                        VOTES_TIMEOUT_MS, &out, NULL);
-    return out;
-}
-
-/* Returns the number behind `label`, which begins a line, or -1. */
-static long number_after(const char *votes, const char *label)
-{
-    g_autofree char *pattern = g_strdup_printf("^ *%s +(\\d+)", label);
-    g_auto(GStrv) parts =
-        g_regex_split_simple(pattern, votes, G_REGEX_MULTILINE, 0);
-
-    return g_strv_length(parts) > 1 ? atol(parts[1]) : -1;
-}
-
-static long votes_of(const char *votes, const struct kmr_info_member *member)
-{
-    g_autofree char *id = member ? g_strdup_printf("%lld", member->id) : NULL;
-
-    return id ? number_after(votes, id) : -1;
-}
-
-/* `off` is a further member that is supposed to be off already, or NULL. */
-static enum kmr_ctl_quorum quorum_without(const char *votes,
-                                          const struct kmr_info_member *member,
-                                          const struct kmr_info_member *off)
-{
-    long total =
-        number_after(votes, "Total votes:") - MAX(votes_of(votes, off), 0);
-    long needed = number_after(votes, "Quorum:");
-    long own = votes_of(votes, member);
-
-    if (total < 0 || needed < 0 || own < 0) {
-        return KMR_CTL_QUORUM_UNKNOWN;
-    }
-    if (total - own >= needed) {
-        return KMR_CTL_QUORUM_KEPT;
-    }
-    /* With these options, fewer votes may be enough. */
-    if (strstr(votes, "AutoTieBreaker") || strstr(votes, "LastManStanding")) {
-        return KMR_CTL_QUORUM_UNKNOWN;
-    }
-    return kmr_ctl_doctor_quorum_loss_is_fatal() ? KMR_CTL_QUORUM_FATAL
-                                                 : KMR_CTL_QUORUM_LOST;
-}
 
 /* Either argument may be NULL. kemarid's view counts, because it is newer. */
 static const char *state_of(const struct kmr_info_member *member,
@@ -145,7 +89,7 @@ json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
             .node = name,
             .status = status,
             .hosts = hosts,
-            .quorum = quorum_without(votes ? votes : "", member, NULL),
+            .quorum = kmr_ctl_critical_nodes_quorum(votes, member, NULL),
         };
 
         if (hardware && member && member->responsive) {
@@ -158,36 +102,16 @@ json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
     return hosts;
 }
 
-/* ---- Critical nodes ---- */
-
-static void mark_critical(struct kmr_info_status *status, const char *votes,
-                          const struct kmr_info_member *off)
+struct kmr_info_unmet **kmr_ctl_hosts_diagnose(struct kmr_info_status *status,
+                                               const json_t *health,
+                                               const char *votes)
 {
-    KMR_INFO_EACH(pair, status->pairs) {
-        KMR_INFO_SET(pair, critical_nodes, NULL);
-    }
-    KMR_INFO_EACH(member, status->members) {
-        struct kmr_ctl_host_loss loss = { .node = member->name,
-                                          .status = status };
-
-        if (member == off || !member->corosync) {
-            continue;
-        }
-        loss.quorum = quorum_without(votes ? votes : "", member, off);
-        KMR_INFO_EACH(pair, status->pairs) {
-            if (kmr_ctl_host_loss_defeats(&loss, pair)) {
-                KMR_INFO_APPEND(status->pool, pair->critical_nodes, loss.node);
-            }
-        }
-    }
+    kmr_ctl_critical_nodes_mark(status, votes, NULL);
+    return kmr_ctl_root_cause_diagnose(status, health,
+                                       kmr_ctl_survey_settings());
 }
 
-void kmr_ctl_hosts_mark_critical(struct kmr_info_status *status,
-                                 const char *votes)
-{
-    kmr_ctl_precondition_mark(status);
-    mark_critical(status, votes, NULL);
-}
+/* ---- A planned shutdown ---- */
 
 /* Returns the name of a host that has no QEMU of `pair`, or NULL. */
 static const char *find_third_host(struct kmr_info_member **members,
@@ -234,7 +158,7 @@ static void suppose_shutdown(const struct kmr_info_status *status,
 
 void kmr_ctl_hosts_warn_of_shutdown(const char *node)
 {
-    g_autofree char *votes = kmr_ctl_hosts_query_votes();
+    g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
     KMR_INFO_AUTO struct kmr_info_status *status =
         kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     struct kmr_info_member *off = KMR_INFO_FIND(status->members, name, node);
@@ -245,7 +169,7 @@ void kmr_ctl_hosts_warn_of_shutdown(const char *node)
     KMR_INFO_EACH(pair, status->pairs) {
         suppose_shutdown(status, pair, node);
     }
-    mark_critical(status, votes, off);
+    kmr_ctl_critical_nodes_mark(status, votes, off);
     KMR_INFO_EACH(pair, status->pairs) {
         if (kmr_info_count(pair->critical_nodes) > 0) {
             printf("WARNING: while %s is off, one more failure would stop %s\n",

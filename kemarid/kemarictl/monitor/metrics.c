@@ -9,8 +9,9 @@
  */
 #include <stdio.h>
 
+#include "kemarictl/doctor/critical_nodes.h"
+#include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/monitor/hosts.h"
-#include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -152,7 +153,7 @@ static void print_vms(struct kmr_info_pair **pairs)
                  "3 unknown.");
     KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_verdict", pair, NULL, NULL,
-                     kmr_ctl_pair_status_verdict(pair));
+                     kmr_ctl_root_cause_guest_verdict(pair));
     }
     print_family(
         "kemari_vm_critical_nodes", "gauge",
@@ -286,6 +287,28 @@ static void print_operations(const json_t *operations)
     }
 }
 
+/* A row can have several cases for one VM and node, but a series is unique. */
+static void print_conditions(struct kmr_info_unmet **diagnosis)
+{
+    const char *name = "kemari_condition";
+    g_autoptr(GHashTable) seen =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+
+    print_family(name, "gauge",
+                 "A condition that `kemarictl status` shows; always 1.");
+    KMR_INFO_EACH(unmet, diagnosis) {
+        if (g_hash_table_add(seen, g_strjoin("\n", unmet->id, unmet->vm,
+                                             unmet->node, NULL))) {
+            printf("%s{id=\"%s\",verdict=\"%s\",", name, unmet->id,
+                   unmet->verdict);
+            print_label("vm", unmet->vm);
+            putchar(',');
+            print_label("node", unmet->node);
+            puts("} 1");
+        }
+    }
+}
+
 static void print_nodes(const json_t *nodes)
 {
     static const char *const colors[] = { "unknown", "green", "yellow", "red" };
@@ -331,18 +354,23 @@ static void print_state_usage(void)
 
 static int metrics_main(const struct kmr_ctl_args *args)
 {
-    KMR_INFO_AUTO struct kmr_info_status *status =
-        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
+    int err = kmr_ctl_client_get_status(NULL, &status, NULL);
     json_auto_t *health =
         kmr_ctl_client_query("health", KMR_CTL_CLIENT_WAIT_MS, NULL);
 
     (void)args;
+    if (err) {
+        status = kmr_info_status_new(NULL);
+        KMR_INFO_APPEND(status->pool, status->diagnosis,
+                        kmr_ctl_condition_of_error(status->pool, err));
+    }
     print_family("kemari_up", "gauge",
                  "Whether kemarid responds on this node.");
     printf("kemari_up %d\n", status->present);
     if (status->present) {
         struct kmr_info_pair **pairs = NULL;
-        g_autofree char *votes = kmr_ctl_hosts_query_votes();
+        g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
 
         KMR_INFO_EACH(pair, status->pairs) {
             if (!kmr_ctl_pair_status_is_deleted(pair)) {
@@ -357,11 +385,12 @@ static int metrics_main(const struct kmr_ctl_args *args)
                        "Whether libvirtd responds on this node.");
         }
         print_state_usage();
-        kmr_ctl_hosts_mark_critical(status, votes);
+        kmr_ctl_hosts_diagnose(status, health, votes);
         print_vms(pairs);
         print_sites(kmr_ctl_site_record_cached());
         print_operations(kmr_ctl_unfinished_cached());
     }
+    print_conditions(status->diagnosis);
     if (health) {
         print_nodes(json_object_get(health, "nodes"));
     }

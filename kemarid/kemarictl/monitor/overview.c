@@ -17,6 +17,9 @@
 
 #include "common/clock.h"
 #include "common/ipc.h"
+#include "kemarictl/doctor/critical_nodes.h"
+#include "kemarictl/doctor/root_cause.h"
+#include "kemarictl/monitor/diagnosis_text.h"
 #include "kemarictl/monitor/hosts.h"
 #include "kemarictl/monitor/incident.h"
 #include "kemarictl/monitor/summary.h"
@@ -45,12 +48,31 @@ static json_t *new_overview(const char *problem, const char *summary)
     g_autofree char *now = kmr_ctl_timestamp_rfc3339((double)time(NULL));
 
     return json_pack("{s:s, s:I, s:s, s:s, s:s, s:s?, s:b,"
-                     " s:{s:i, s:i, s:i}, s:[], s:[], s:[], s:[]}",
+                     " s:{s:i, s:i, s:i}, s:[], s:[], s:[], s:[], s:[]}",
                      "time", now, "mono_ms", (json_int_t)kmr_now_ms(), "node",
                      "", "verdict", "unknown", "summary", summary, "problem",
                      problem, "pacemaker", false, "counts", "expected", 0,
                      "protected", 0, "down", 0, "hosts", "pairs", "operations",
-                     "incidents");
+                     "incidents", "diagnosis");
+}
+
+static void append_condition(json_t *object, const struct kmr_info_unmet *unmet)
+{
+    json_array_append_new(json_object_get(object, "diagnosis"),
+                          kmr_info_unmet_write(unmet));
+}
+
+/* The condition is the row `id`, or else that of kemarid's -errno `err`. */
+static json_t *new_failure(const char *problem, const char *id, int err)
+{
+    g_autoptr(GPtrArray) pool = g_ptr_array_new_with_free_func(g_free);
+    const struct kmr_info_unmet *unmet =
+        id ? kmr_ctl_condition_new(pool, id, &(struct kmr_ctl_case){ 0 })
+           : kmr_ctl_condition_of_error(pool, err);
+    json_t *overview = new_overview(problem, unmet->cause);
+
+    append_condition(overview, unmet);
+    return overview;
 }
 
 static uint64_t age_ms(const json_t *overview)
@@ -73,52 +95,73 @@ static void annotate_pair(const struct kmr_info_status *status,
         [KMR_CTL_TARGET_NONPROMOTABLE] = "non-promotable",
         [KMR_CTL_TARGET_PROMOTABLE] = "promotable",
     };
-    bool quorate = status->quorate;
     const char *note = kmr_info_keep(status->pool, kmr_ctl_summary_note(pair));
     time_t backup = kmr_ctl_last_backup_get(pair->name);
-    enum kmr_ctl_verdict verdict = kmr_ctl_summary_verdict(pair);
+    /* The other nodes may have quorum, and may have moved on. */
+    bool is_certain = status->quorate ||
+                      kmr_ctl_pair_status_is(pair, "holding") ||
+                      (g_str_equal(pair->primary.node, status->node) &&
+                       !kmr_ctl_pair_status_is(pair, "protected"));
 
-    if (!quorate || pair->stale) {
+    if (!is_certain || pair->stale) {
         pair->state = "unknown";
-        verdict = KMR_CTL_UNKNOWN;
     }
-    KMR_INFO_SET(pair, verdict, kmr_ctl_summary_verdict_text(verdict));
-    KMR_INFO_SET(pair, note, quorate ? note : "this node has no quorum");
+    KMR_INFO_SET(pair, note, note);
     KMR_INFO_SET(pair, target, targets[kmr_ctl_pacemaker_target(pair)]);
     KMR_INFO_SET(pair, last_backup, backup);
 }
 
-static bool tolerates_a_failure(const json_t *hosts)
+/* The VMs that are not protected explain any other outage. */
+static void diagnose_hosts(struct kmr_info_status *status, json_t *hosts,
+                           struct kmr_info_unmet **all)
 {
-    const json_t *host;
+    bool is_ok = !status->diagnosis;
+    json_t *host;
     size_t i;
 
     json_array_foreach(hosts, i, host) {
-        if (kmr_ctl_json_is(json_object_get(host, "loss"), "verdict",
-                            "critical")) {
-            return false;
+        const json_t *loss = json_object_get(host, "loss");
+        const struct kmr_ctl_case outage = {
+            .node = kmr_ctl_json_str(host, "name"),
+            .value = kmr_ctl_json_str(loss, "text"),
+        };
+
+        json_object_set_new(host, "diagnosis", json_array());
+        if (is_ok && kmr_ctl_json_is(loss, "verdict", "critical")) {
+            struct kmr_info_unmet *unmet =
+                kmr_ctl_condition_new(status->pool, "outage-on-failure",
+                                      &outage);
+
+            KMR_INFO_APPEND(status->pool, status->diagnosis, unmet);
+            append_condition(host, unmet);
+        }
+        KMR_INFO_EACH(unmet, all) {
+            if (g_str_equal(unmet->node, outage.node)) {
+                append_condition(host, unmet);
+            }
         }
     }
-    return true;
 }
 
-static json_t *describe(const struct kmr_info_status *status,
-                        const json_t *health, const char *votes)
+static json_t *describe(struct kmr_info_status *status, const json_t *health,
+                        const char *votes)
 {
     bool quorate = status->quorate;
     json_t *overview = new_overview(quorate ? NULL : "no-quorum", "");
+    struct kmr_info_unmet **all = kmr_ctl_hosts_diagnose(status, health, votes);
     json_t *hosts = kmr_ctl_hosts_list(status, health, votes);
     struct kmr_info_pair **pairs = kmr_ctl_summary_pairs(status, false);
     struct kmr_ctl_summary summary = kmr_ctl_summary_get(status, pairs);
     bool has_pacemaker = kmr_ctl_pacemaker_section("resources") != NULL;
 
-    if (summary.verdict == KMR_CTL_OK && !tolerates_a_failure(hosts)) {
+    diagnose_hosts(status, hosts, all);
+    if (summary.verdict == KMR_CTL_OK && status->diagnosis) {
         summary.verdict = KMR_CTL_WARNING;
         g_strlcat(summary.text, "; a node's failure would cause an outage",
                   sizeof(summary.text));
     }
-    if (!has_pacemaker) {
-        summary.verdict = MAX(summary.verdict, KMR_CTL_WARNING);
+    KMR_INFO_EACH(unmet, status->diagnosis) {
+        append_condition(overview, unmet);
     }
     KMR_INFO_EACH(pair, pairs) {
         annotate_pair(status, pair);
@@ -127,7 +170,7 @@ static json_t *describe(const struct kmr_info_status *status,
     }
     set_string(overview, "node", status->node);
     set_string(overview, "verdict",
-               kmr_ctl_summary_verdict_text(summary.verdict));
+               kmr_ctl_pair_status_verdict_text(summary.verdict));
     set_string(overview, "summary", summary.text);
     json_object_set_new(overview, "pacemaker", json_boolean(has_pacemaker));
     json_object_set_new(overview, "counts",
@@ -164,14 +207,13 @@ json_t *kmr_ctl_overview_collect(void)
     /* The status comes last, so that a slow source does not make it old. */
     kmr_ctl_pacemaker_refresh(PACEMAKER_AGE_MAX_S, TIMEOUT_S);
     kmr_ctl_unfinished_cached();
-    votes = kmr_ctl_hosts_query_votes();
+    votes = kmr_ctl_critical_nodes_query_votes();
     if ((err = query("events", &events)) || (err = query("health", &health)) ||
         (err = query("status", &reply))) {
-        return new_overview(err == -ENOTCONN ? "no-kemarid" : "no-answer",
-                            kmr_ctl_client_strerror(err));
+        return new_failure(err == -ENOTCONN ? "no-kemarid" : "no-answer", NULL,
+                           err);
     }
     status = kmr_info_status_new(reply);
-    kmr_ctl_hosts_mark_critical(status, votes);
     overview = describe(status, health, votes);
     incidents = kmr_ctl_incident_list(events);
     while (json_array_size(incidents) > INCIDENTS_MAX) {
@@ -179,7 +221,7 @@ json_t *kmr_ctl_overview_collect(void)
     }
     json_object_set_new(overview, "incidents", incidents);
     return age_ms(overview) > AGE_MAX_MS
-               ? new_overview("stale", "this node answers too slowly")
+               ? new_failure("stale", "overview-stale", 0)
                : json_incref(overview);
 }
 
@@ -208,14 +250,10 @@ static json_t *read_published(void)
     json_auto_t *overview = json_load_file(PUBLISHED_FILE, 0, NULL);
 
     if (!overview) {
-        return new_overview(
-            "not-published",
-            "only root may see the cluster; to let all users "
-            "look, run: systemctl enable --now kemari-overview");
+        return new_failure("not-published", "overview-not-published", 0);
     }
     if (age_ms(overview) > AGE_MAX_MS) {
-        return new_overview("stale", "the published overview is out of date; "
-                                     "run: systemctl status kemari-overview");
+        return new_failure("stale", "overview-stale", 0);
     }
     return json_incref(overview);
 }
@@ -225,6 +263,8 @@ static json_t *read_published(void)
 static void print_text(const json_t *overview)
 {
     const json_t *hosts = json_object_get(overview, "hosts"), *host;
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_info_status_new(overview);
     int width = (int)strlen("NODE");
     size_t i;
 
@@ -242,6 +282,8 @@ static void print_text(const json_t *overview)
                kmr_ctl_json_str(json_object_get(host, "hardware"), "health"),
                kmr_ctl_json_str(json_object_get(host, "loss"), "text"));
     }
+    /* The status has the same two members. */
+    kmr_ctl_diagnosis_text_print(status->diagnosis, status->pairs);
 }
 
 static int overview_main(const struct kmr_ctl_args *args)

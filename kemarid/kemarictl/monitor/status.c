@@ -16,10 +16,14 @@
 
 #include <glib.h>
 
+#include "kemarictl/doctor/critical_nodes.h"
+#include "kemarictl/doctor/root_cause.h"
+#include "kemarictl/monitor/diagnosis_text.h"
 #include "kemarictl/monitor/hosts.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/util/terminal.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/last_backup.h"
@@ -62,20 +66,6 @@ static void print_sites(const char *vm)
                    json_is_true(json_object_get(record, "unconfirmed"))
                        ? "; NO COPIES until you repeat `kemarictl site setup`"
                        : "");
-        }
-    }
-}
-
-/* Likewise prints the unfinished operations. */
-static void print_operations(const char *vm)
-{
-    const json_t *operations = kmr_ctl_unfinished_cached(), *operation;
-    size_t i;
-
-    json_array_foreach(operations, i, operation) {
-        if (!vm || kmr_ctl_json_is(operation, "vm", vm)) {
-            printf("%s: %s\n", kmr_ctl_json_str(operation, "vm"),
-                   kmr_ctl_json_str(operation, "text"));
         }
     }
 }
@@ -155,9 +145,6 @@ static void print_verify(const struct kmr_info_pair *pair)
                strftime(when, sizeof(when), "%F %R", &tm)) {
         printf("  %-9s %s\n", "verified", when);
     }
-    if (*pair->verify.mismatch) {
-        printf("  %-9s %s\n", "MISMATCH", pair->verify.mismatch);
-    }
 }
 
 static void print_disks(const struct kmr_info_replicated_disks *disks)
@@ -189,16 +176,11 @@ static void print_disks(const struct kmr_info_replicated_disks *disks)
     }
 }
 
-/* Prints the network state. A fault from the first line is not repeated. */
 static void print_network(const struct kmr_info_pair *pair)
 {
-    const char *state = pair->network.state;
-    const char *fault = pair->network.reason;
-
-    if (*fault && strcmp(fault, pair->reason) != 0) {
-        printf("  %-9s %s: %s\n", "network", state, fault);
-    } else if (*state && kmr_ctl_pair_status_is(pair, "protected")) {
-        printf("  %-9s %s\n", "network", state);
+    if (*pair->network.reason ||
+        (*pair->network.state && kmr_ctl_pair_status_is(pair, "protected"))) {
+        printf("  %-9s %s\n", "network", pair->network.state);
     }
 }
 
@@ -221,21 +203,12 @@ static void print_transport(const struct kmr_info_pair *pair)
     }
 }
 
-static void print_unmet(const struct kmr_info_pair *pair)
-{
-    KMR_INFO_EACH(unmet, pair->unmet) {
-        printf("  %-9s %s [%s]\n", "WARNING", unmet->text, unmet->id);
-    }
-}
-
 /* The first line is like "vm0: protected since 14:02:11 (node1 -> node2)". */
 static void print_details(const struct kmr_info_pair *pair)
 {
     const char *primary = pair->primary.node;
     const char *standby = pair->standby.node;
-    const char *reason = kmr_ctl_pair_status_reason(pair);
     const char *unmanaged = pair->unmanaged_on;
-    g_autofree char *risk = kmr_ctl_summary_risk(pair);
     char when[32];
 
     printf("%s: %s", pair->name, kmr_ctl_pair_status_state(pair));
@@ -256,7 +229,11 @@ static void print_details(const struct kmr_info_pair *pair)
     if (*primary) {
         printf(" (%s%s%s)", primary, *standby ? " -> " : "", standby);
     }
-    printf("%s%s\n", *reason ? ": " : "", reason);
+    /* A monitoring system may show only the first line. */
+    if (pair->diagnosis && kmr_ctl_terminal_columns() == 0) {
+        printf(": %s", pair->diagnosis[0]->cause);
+    }
+    putchar('\n');
     if (*unmanaged) {
         printf("  %-9s a domain of this name runs on %s, outside Kemari\n",
                "libvirt", unmanaged);
@@ -264,14 +241,6 @@ static void print_details(const struct kmr_info_pair *pair)
     print_instance("primary", &pair->primary);
     print_instance("standby", &pair->standby);
     print_spare(pair);
-    if (kmr_ctl_pair_status_is_outdated(pair)) {
-        printf("  %-9s a newer one is installed; run: kemarictl upgrade %s\n",
-               "emulator", pair->name);
-    }
-    print_unmet(pair);
-    if (risk) {
-        printf("  %-9s %s\n", "WARNING", risk);
-    }
     print_transport(pair);
     print_network(pair);
     print_disks(&pair->replicated_disks);
@@ -285,11 +254,6 @@ static void print_details(const struct kmr_info_pair *pair)
     if (pair->checkpoints > 0) {
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
                pair->checkpoints, pair->lag_ms);
-    }
-    if (pair->throttle > 0) {
-        printf("  %-9s throttled %lld %% of the time: the guest dirties memory "
-               "faster than it can be replicated\n",
-               "overload", pair->throttle);
     }
     /* Each checkpoint freezes the guest, and then awaits the standby's ack. */
     print_quantiles("freeze", &pair->freeze_us);
@@ -321,7 +285,11 @@ static void set_cell(char *ret_text, const char *format, ...)
 static void fill_row(const struct kmr_info_pair *pair,
                      char (*ret_cells)[CELL_MAX])
 {
-    g_autofree char *note = kmr_ctl_summary_note(pair);
+    /* What is not OK has more room below the table. */
+    g_autofree char *note =
+        kmr_ctl_root_cause_verdict(pair->diagnosis) == KMR_CTL_OK
+            ? kmr_ctl_summary_note(pair)
+            : g_strdup(pair->diagnosis[0]->id);
 
     set_cell(ret_cells[VM], "%s", pair->name);
     if (has_progress(pair)) {
@@ -356,19 +324,25 @@ static void widen_columns(int *widths, const struct kmr_info_pair *pair)
 static void print_row(const int *widths, const struct kmr_info_pair *pair)
 {
     char cells[COLUMNS][CELL_MAX], line[COLUMNS * (CELL_MAX + 2)];
+    const char *note = pair ? cells[NOTE] : titles[NOTE];
+    unsigned columns = kmr_ctl_terminal_columns();
     size_t used = 0;
 
     if (pair) {
         fill_row(pair, cells);
     }
-    for (int i = 0; i < COLUMNS; i++) {
-        used += (size_t)sprintf(line + used, "%-*s  ", i < NOTE ? widths[i] : 0,
+    for (int i = 0; i < NOTE; i++) {
+        used += (size_t)sprintf(line + used, "%-*s  ", widths[i],
                                 pair ? cells[i] : titles[i]);
     }
-    while (used > 0 && line[used - 1] == ' ') {
-        used--;
+    if (*note && (columns == 0 || used + strlen(note) <= columns)) {
+        printf("%s%s\n", line, note);
+        return;
     }
-    printf("%.*s\n", (int)used, line);
+    puts(g_strchomp(line));
+    if (pair && *note) {
+        printf("  %s\n", note);
+    }
 }
 
 static enum kmr_ctl_verdict print_table(const struct kmr_info_status *status,
@@ -380,7 +354,7 @@ static enum kmr_ctl_verdict print_table(const struct kmr_info_status *status,
     struct kmr_ctl_summary summary = kmr_ctl_summary_get(status, pairs);
     int widths[COLUMNS] = { 0 };
 
-    kmr_ctl_summary_print(kmr_ctl_summary_verdict_text(summary.verdict),
+    kmr_ctl_summary_print(kmr_ctl_pair_status_verdict_text(summary.verdict),
                           summary.text);
     KMR_INFO_EACH(pair, pairs) {
         widen_columns(widths, pair);
@@ -400,41 +374,35 @@ static enum kmr_ctl_verdict print_table(const struct kmr_info_status *status,
         printf("(%zu without a resource not shown; use --all)\n", deleted);
     }
     print_sites(NULL);
+    kmr_ctl_diagnosis_text_print(status->diagnosis, pairs);
     return summary.verdict;
 }
 
 /* ---- The commands ---- */
 
+static void diagnose(struct kmr_info_status *status)
+{
+    g_autofree char *votes = kmr_ctl_critical_nodes_query_votes();
+
+    kmr_ctl_hosts_diagnose(status, NULL, votes);
+}
+
 static int print_status(const json_t *reply, const struct kmr_ctl_args *args)
 {
     const char *vm = args->operands[0];
     KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(reply);
-    const struct kmr_info_pair *pair =
+    struct kmr_info_pair *pair =
         vm ? KMR_INFO_FIND(status->pairs, name, vm) : NULL;
-    enum kmr_ctl_verdict verdict;
 
+    diagnose(status);
     if (!pair) {
         return print_table(status, kmr_ctl_command_flag(args, "--all"));
     }
     print_details(pair);
-    verdict = kmr_ctl_summary_verdict(pair);
-    if (!status->quorate) {
-        printf("  %-9s this node has no quorum\n", "CRITICAL");
-        verdict = KMR_CTL_CRITICAL;
-    } else if (verdict == KMR_CTL_UNKNOWN) {
-        printf("  %-9s Pacemaker does not answer\n", "UNKNOWN");
-    }
     print_sites(vm);
-    return verdict;
-}
-
-static void add_critical_nodes(json_t *reply)
-{
-    KMR_INFO_AUTO struct kmr_info_status *status = kmr_info_status_new(reply);
-    g_autofree char *votes = kmr_ctl_hosts_query_votes();
-
-    kmr_ctl_hosts_mark_critical(status, votes);
-    json_object_update_new(reply, kmr_info_status_write(status));
+    kmr_ctl_diagnosis_text_print(pair->diagnosis,
+                                 (struct kmr_info_pair *[]){ pair, NULL });
+    return kmr_ctl_root_cause_verdict(pair->diagnosis);
 }
 
 /* This is optional, because JSON and XML otherwise never wait for Pacemaker. */
@@ -449,41 +417,61 @@ static void add_from_pacemaker(json_t *reply)
     status->has_sites = status->sites != NULL;
     status->operations = kmr_ctl_unfinished_cached();
     status->has_operations = status->operations != NULL;
+    diagnose(status);
     json_object_update_new(reply, kmr_info_status_write(status));
-    add_critical_nodes(reply);
 }
 
 static int request_status(const struct kmr_ctl_args *args,
                           kmr_ctl_client_printer print_text)
 {
-    return kmr_ctl_client_request_amended(
-        args, KMR_CTL_CLIENT_TIMEOUT_MS,
-        kmr_ctl_command_flag(args, "--full") ||
-                kmr_ctl_command_flag(args, "--backups")
-            ? add_from_pacemaker
-        : args->format == KMR_CTL_TEXT ? add_critical_nodes
-                                       : NULL,
-        print_text);
+    bool full = kmr_ctl_command_flag(args, "--full") ||
+                kmr_ctl_command_flag(args, "--backups");
+
+    return kmr_ctl_client_request_amended(args, KMR_CTL_CLIENT_TIMEOUT_MS,
+                                          full && args->format != KMR_CTL_TEXT
+                                              ? add_from_pacemaker
+                                              : NULL,
+                                          print_text);
 }
 
 /* kemarid answers "no such VM" until Pacemaker has told it of the VM. */
-static void explain_unknown(const char *name)
+static int explain_unknown(const char *name)
 {
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     KMR_CTL_VM_AUTO struct kmr_ctl_vm vm = { .name = name };
+    struct kmr_info_unmet **diagnosis = NULL;
 
-    if (kmr_ctl_vm_refresh(&vm, NULL) != 0 || vm.pair->present) {
-        return;
+    if (KMR_INFO_FIND(status->pairs, name, name)) {
+        return KMR_CTL_WARNING; /* That has the same number as a failure. */
     }
-    if (kmr_ctl_vm_resource_get(name, &vm.resource, NULL) == 0 &&
-        vm.resource.failure[0]) {
-        printf("Pacemaker has failed to start %s: %s\n"
-               "To try again, run: kemarictl start %s\n",
-               name, vm.resource.failure, name);
-    } else if (kmr_ctl_definition_load(name, &vm.definition, NULL) == 0) {
+    diagnose(status);
+    KMR_INFO_EACH(unmet, status->diagnosis) {
+        if (!*unmet->vm || g_str_equal(unmet->vm, name)) {
+            KMR_INFO_APPEND(status->pool, diagnosis, unmet);
+        }
+    }
+    if (KMR_INFO_FIND(diagnosis, vm, name)) {
+        kmr_ctl_diagnosis_text_print(diagnosis, NULL);
+        return kmr_ctl_root_cause_verdict(diagnosis);
+    }
+    if (kmr_ctl_definition_load(name, &vm.definition, NULL) == 0) {
         printf(
             "%s is only defined so far; to boot it, run: kemarictl start %s\n",
             name, name);
     }
+    return KMR_CTL_FAILED;
+}
+
+static void print_error(int err)
+{
+    g_autoptr(GPtrArray) pool = g_ptr_array_new_with_free_func(g_free);
+    struct kmr_info_unmet *diagnosis[] = {
+        kmr_ctl_condition_of_error(pool, err), NULL
+    };
+
+    kmr_ctl_summary_print(diagnosis[0]->verdict, diagnosis[0]->cause);
+    kmr_ctl_diagnosis_text_print(diagnosis, NULL);
 }
 
 static int status_main(const struct kmr_ctl_args *args)
@@ -491,25 +479,23 @@ static int status_main(const struct kmr_ctl_args *args)
     const char *vm = args->operands[0];
     int result = request_status(args, print_status);
 
-    /* kemarid may not know the VM yet, as early in an adoption. */
-    if (result >= 0 && args->format == KMR_CTL_TEXT) {
-        if (vm && result == KMR_CTL_FAILED) {
-            explain_unknown(vm);
-        }
-        print_operations(vm);
+    if (result >= 0) {
+        return vm && result == KMR_CTL_FAILED && args->format == KMR_CTL_TEXT
+                   ? explain_unknown(vm)
+                   : result;
     }
-    if (result < 0) {
+    if (args->format == KMR_CTL_TEXT) {
+        print_error(result);
+    } else {
         fprintf(stderr, "kemarictl: %s\n", kmr_ctl_client_strerror(result));
-        return KMR_CTL_UNKNOWN;
     }
-    return result;
+    return KMR_CTL_UNKNOWN;
 }
 
 /* `watch` continues whatever the verdict is. */
 static int print_watched(const json_t *reply, const struct kmr_ctl_args *args)
 {
     print_status(reply, args);
-    print_operations(args->operands[0]);
     return KMR_CTL_SUCCESS;
 }
 
@@ -537,7 +523,7 @@ static int watch_main(const struct kmr_ctl_args *args)
 
 static const struct kmr_ctl_option status_options[] = {
     { "--all", NULL, "Include VMs whose resource was deleted", false },
-    { "--full", NULL, "Add risks, backups, sites, operations to JSON or XML",
+    { "--full", NULL, "Add the diagnosis, backups and sites to JSON or XML",
       false },
     { "--backups", NULL, NULL, false },
     { 0 },

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Derives verdicts and notes from the status of the VMs. See summary.h. */
+/* Sums up the diagnosis of the VMs. See summary.h. */
 #include "kemarictl/monitor/summary.h"
 
 #include <stdio.h>
@@ -8,96 +8,11 @@
 
 #include <glib.h>
 
-#include "kemarictl/util/json.h"
+#include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pacemaker.h"
-#include "kemarictl/vm/unfinished.h"
 
 /* ---- One VM ---- */
-
-/*
- * A kept replica may hold data that the primary lacks, so it is not overwritten
- * until the administrator has decided.
- */
-static bool has_kept_replica(const struct kmr_info_pair *pair)
-{
-    return pair->replicated_disks.kept > 0;
-}
-
-/*
- * Returns true if `kemarictl verify` has found a mismatch, a replica is kept,
- * or the last resync could not read some sectors.
- */
-static bool replicas_differ(const struct kmr_info_pair *pair)
-{
-    return *pair->verify.mismatch || has_kept_replica(pair) ||
-           kmr_ctl_pair_status_unreadable_bytes(pair) > 0;
-}
-
-static const struct kmr_info_unmet *first_unmet(
-    const struct kmr_info_pair *pair)
-{
-    return pair->unmet ? pair->unmet[0] : NULL;
-}
-
-static void append_nodes(GString *text, const char *before, const char **nodes)
-{
-    KMR_INFO_EACH(node, nodes) {
-        g_string_append_printf(text, "%s%s", before, node);
-        before = " or ";
-    }
-}
-
-char *kmr_ctl_summary_risk(const struct kmr_info_pair *pair)
-{
-    const char **missing = pair->missing_voters;
-    GString *text = g_string_new(NULL);
-
-    if (kmr_info_count(pair->critical_nodes) > 0) {
-        append_nodes(text, "a failure of ", pair->critical_nodes);
-        g_string_append(text, " would stop the guest");
-        append_nodes(text, "; no vote from ", missing);
-    } else if (kmr_ctl_pair_status_is(pair, "holding")) {
-        append_nodes(text, "no vote from ", missing);
-    }
-    return g_string_free(text, text->len == 0);
-}
-
-static const json_t *operation_of(const struct kmr_info_pair *pair)
-{
-    return kmr_ctl_json_find(kmr_ctl_unfinished_cached(), "vm", pair->name);
-}
-
-/* An interrupted operation is an outage unless the guest is known to run. */
-static enum kmr_ctl_verdict judge_operation(const json_t *operation,
-                                            const struct kmr_info_pair *pair)
-{
-    if (!operation || kmr_ctl_json_bool(operation, "running")) {
-        return KMR_CTL_OK;
-    }
-    return pair && *pair->primary.node ? KMR_CTL_WARNING : KMR_CTL_CRITICAL;
-}
-
-enum kmr_ctl_verdict kmr_ctl_summary_verdict(const struct kmr_info_pair *pair)
-{
-    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
-    enum kmr_ctl_verdict operation = judge_operation(operation_of(pair), pair);
-
-    verdict = MAX(verdict, operation);
-    return verdict == KMR_CTL_OK &&
-                   (replicas_differ(pair) || first_unmet(pair) ||
-                    kmr_info_count(pair->critical_nodes) > 0)
-               ? KMR_CTL_WARNING
-               : verdict;
-}
-
-const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict)
-{
-    static const char *const texts[] = { "ok", "warning", "critical",
-                                         "unknown" };
-
-    return texts[verdict];
-}
 
 static char *spare_remark(const struct kmr_info_pair *pair)
 {
@@ -118,70 +33,22 @@ static char *spare_remark(const struct kmr_info_pair *pair)
                : NULL;
 }
 
-/* Returns the first remark that applies, to g_free(), or NULL. */
-static char *first_remark(const struct kmr_info_pair *pair)
-{
-    const char *vm = pair->name;
-    const char *reason = kmr_ctl_pair_status_reason(pair);
-    const char *fault = pair->network.reason;
-    long long throttle = pair->throttle;
-    bool protected = strcmp(kmr_ctl_pair_status_state(pair), "protected") == 0;
-    const json_t *operation = operation_of(pair);
-    g_autofree char *risk = kmr_ctl_summary_risk(pair);
-
-    if (operation && !kmr_ctl_json_bool(operation, "running")) {
-        return g_strdup_printf("unfinished %s%s%s",
-                               kmr_ctl_json_str(operation, "operation"),
-                               *reason ? "; " : "", reason);
-    }
-    if (!protected && kmr_ctl_pair_status_network_is(pair, "primary-down")) {
-        return g_strdup_printf("%s; %s", reason, fault);
-    }
-    if (*pair->unsafe_fencing) {
-        return g_strdup(pair->unsafe_fencing);
-    }
-    if (risk && !*reason) {
-        return g_strdup(risk);
-    }
-    if (risk && !protected && !g_str_equal(pair->reason_code, "blocked")) {
-        return g_strdup_printf("%s; %s", reason, risk);
-    }
-    if (protected && throttle > 0 && !*fault && !first_unmet(pair)) {
-        return g_strdup_printf("throttled %lld %% of the time", throttle);
-    }
-    if (*reason) {
-        return g_strdup(reason);
-    }
-    if (has_kept_replica(pair)) {
-        return g_strdup_printf(
-            "a diverged replica is kept; see kemarictl status %s", vm);
-    }
-    if (first_unmet(pair)) {
-        return g_strdup(first_unmet(pair)->text);
-    }
-    if (kmr_ctl_pair_status_is_outdated(pair)) {
-        return g_strdup_printf("old emulator; run: kemarictl upgrade %s", vm);
-    }
-    if (*pair->transport.fallback) {
-        return g_strdup_printf("tcp instead of smc-r; see kemarictl status %s",
-                               vm);
-    }
-    return spare_remark(pair);
-}
-
 char *kmr_ctl_summary_note(const struct kmr_info_pair *pair)
 {
-    const char *mismatch = pair->verify.mismatch;
-    g_autofree char *remark = first_remark(pair);
-    char age[32];
+    char age[32], *spare;
 
-    if (remark) {
-        return g_strconcat(remark, *mismatch ? "; " : "", mismatch, NULL);
+    if (pair->diagnosis) {
+        return g_strdup(pair->diagnosis[0]->text);
     }
-    if (!*mismatch && kmr_ctl_last_backup_age(pair->name, age, sizeof(age))) {
-        return g_strdup_printf("backed up %s", age);
+    if (*pair->transport.fallback) {
+        return g_strdup("tcp instead of smc-r");
     }
-    return g_strdup(mismatch);
+    if ((spare = spare_remark(pair))) {
+        return spare;
+    }
+    return kmr_ctl_last_backup_age(pair->name, age, sizeof(age))
+               ? g_strdup_printf("backed up %s", age)
+               : g_strdup("");
 }
 
 /* ---- All VMs ---- */
@@ -216,13 +83,13 @@ struct kmr_info_pair **kmr_ctl_summary_pairs(
 static void count_pair(struct kmr_ctl_summary *totals,
                        const struct kmr_info_pair *pair)
 {
-    enum kmr_ctl_verdict verdict = kmr_ctl_pair_status_verdict(pair);
+    enum kmr_ctl_verdict verdict = kmr_ctl_root_cause_guest_verdict(pair);
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
-    totals->unprotected += verdict == KMR_CTL_WARNING;
-    totals->mismatched += replicas_differ(pair);
+    totals->mismatched += KMR_INFO_FIND(pair->diagnosis, id, "replica-kept") ||
+                          KMR_INFO_FIND(pair->diagnosis, id, "replicas-differ");
     totals->at_risk += kmr_info_count(pair->critical_nodes) > 0;
-    totals->unmet += first_unmet(pair) != NULL;
+    totals->unmet += kmr_info_count(pair->unmet) > 0;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
     totals->down += verdict == KMR_CTL_CRITICAL;
     if (verdict == KMR_CTL_UNKNOWN) {
@@ -237,33 +104,14 @@ static void count_pair(struct kmr_ctl_summary *totals,
     }
 }
 
-/* Counts the resources that no kemarid knows yet. */
-static unsigned count_not_started(struct kmr_info_pair **pairs)
+/* Counts the cases of a condition. kemarid need not know their VMs. */
+static unsigned count_cases(const struct kmr_info_status *status,
+                            const char *id)
 {
-    unsigned count = kmr_ctl_pacemaker_count_promotable();
-
-    for (size_t i = 0; count > 0 && pairs && pairs[i]; i++) {
-        count -=
-            kmr_ctl_pacemaker_target(pairs[i]) == KMR_CTL_TARGET_PROMOTABLE;
-    }
-    return count;
-}
-
-/* Counts the interrupted operations, whose VMs kemarid need not know. */
-static unsigned count_unfinished(struct kmr_info_pair **pairs,
-                                 enum kmr_ctl_verdict *worst)
-{
-    const json_t *operations = kmr_ctl_unfinished_cached(), *operation;
     unsigned count = 0;
-    size_t i;
 
-    json_array_foreach(operations, i, operation) {
-        const char *vm = kmr_ctl_json_str(operation, "vm");
-        enum kmr_ctl_verdict verdict =
-            judge_operation(operation, KMR_INFO_FIND(pairs, name, vm));
-
-        count += verdict != KMR_CTL_OK;
-        *worst = MAX(*worst, verdict);
+    KMR_INFO_EACH(unmet, status->diagnosis) {
+        count += g_str_equal(unmet->id, id);
     }
     return count;
 }
@@ -281,9 +129,11 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
     size_t nodes = kmr_info_count(status->nodes);
     bool quorate = status->quorate;
     g_autoptr(GString) text = g_string_new(NULL);
-    unsigned not_started = count_not_started(pairs);
-    struct kmr_ctl_summary totals = { .expected = not_started,
-                                      .unprotected = not_started };
+    unsigned not_started = count_cases(status, "guest-not-started");
+    struct kmr_ctl_summary totals = {
+        .verdict = kmr_ctl_root_cause_verdict(status->diagnosis),
+        .expected = not_started,
+    };
 
     KMR_INFO_EACH(pair, pairs) {
         count_pair(&totals, pair);
@@ -291,19 +141,13 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
     if (!quorate) {
         totals.protected = 0; /* No standby can take over. */
     }
-    totals.verdict = !quorate || totals.down ? KMR_CTL_CRITICAL
-                     : totals.unknown        ? KMR_CTL_UNKNOWN
-                     : totals.unprotected || totals.mismatched ||
-                             totals.at_risk || totals.unmet
-                         ? KMR_CTL_WARNING
-                         : KMR_CTL_OK;
     g_string_printf(text, "%u of %u VMs protected", totals.protected,
                     totals.expected);
     append_count(text, totals.down, "down");
     append_count(text, totals.unknown, "stopped");
     append_count(text, totals.at_risk, "that one more failure would stop");
     append_count(text, totals.unmet, "with an unmet precondition");
-    append_count(text, count_unfinished(pairs, &totals.verdict),
+    append_count(text, count_cases(status, "operation-unfinished"),
                  "with an unfinished operation");
     append_count(text, not_started, "not started");
     append_count(text, totals.mismatched, "with replicas that differ");

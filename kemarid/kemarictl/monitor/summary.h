@@ -3,7 +3,7 @@
 #define KMR_KEMARICTL_MONITOR_SUMMARY_H
 
 /*
- * Judges kemarid's reply to `status`, for the commands `status` and `overview`.
+ * Sums up a status that has its diagnosis, for `status` and `overview`.
  * The functions may wait for Pacemaker; see pacemaker.h.
  */
 
@@ -13,7 +13,7 @@ struct kmr_ctl_summary {
     enum kmr_ctl_verdict verdict;
     char text[256];    /* such as "2 of 2 VMs protected; 3 nodes, quorate" */
     unsigned expected; /* VMs that should be protected */
-    unsigned protected, unprotected, down, nonpromotable, mismatched, outdated;
+    unsigned protected, down, nonpromotable, mismatched, outdated;
     unsigned at_risk; /* protected VMs that have a critical node */
     unsigned unmet;   /* running VMs with an unmet precondition */
     unsigned unknown; /* stopped VMs, if Pacemaker does not answer */
@@ -32,18 +32,6 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
 
 /* Prints the first line of a monitoring plugin, such as "OK: TEXT". */
 void kmr_ctl_summary_print(const char *verdict, const char *text);
-
-/* Returns the verdict on one VM, including its replicas and operations. */
-enum kmr_ctl_verdict kmr_ctl_summary_verdict(const struct kmr_info_pair *pair);
-
-/*
- * Returns a warning that names the `critical_nodes`, or the voters that a VM on
- * hold lacks, to g_free(). Returns NULL if there are none.
- */
-char *kmr_ctl_summary_risk(const struct kmr_info_pair *pair);
-
-/* Returns "ok", "warning", "critical" or "unknown". */
-const char *kmr_ctl_summary_verdict_text(enum kmr_ctl_verdict verdict);
 
 /* Returns the most important remark on a VM, or "", to g_free(). */
 char *kmr_ctl_summary_note(const struct kmr_info_pair *pair);

@@ -90,18 +90,28 @@ unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources)
     return count;
 }
 
-unsigned kmr_ctl_pacemaker_count_promotable(void)
+static void add_vms(GStrvBuilder *ids, const xmlNode *parent)
 {
-    const xmlNode *all = kmr_ctl_pacemaker_section("resources");
-    unsigned count = 0;
+    char id[256], agent[64];
 
-    for (const xmlNode *n = all ? all->children : NULL; n; n = n->next) {
-        count += kmr_xml_find(n, "self::clone[@multi_state='true']"
-                                 "[@disabled='false']/resource"
-                                 "[contains(@resource_agent, ':kemari:vm')]"
-                                 "[not(@target_role='Stopped')]") != NULL;
+    for (const xmlNode *n = parent ? parent->children : NULL; n; n = n->next) {
+        if (!kmr_xml_is(n, "resource")) {
+            add_vms(ids, n);
+        } else if (kmr_xml_prop(n, "id", id, sizeof(id)) &&
+                   kmr_xml_prop(n, "resource_agent", agent, sizeof(agent)) &&
+                   g_str_has_suffix(agent, ":kemari:vm") &&
+                   !kmr_xml_prop_is(n, "orphaned", "true")) {
+            g_strv_builder_add(ids, id);
+        }
     }
-    return count;
+}
+
+GStrv kmr_ctl_pacemaker_vms(void)
+{
+    g_autoptr(GStrvBuilder) ids = g_strv_builder_new();
+
+    add_vms(ids, kmr_ctl_pacemaker_section("resources"));
+    return g_strv_builder_end(ids);
 }
 
 enum kmr_ctl_target kmr_ctl_pacemaker_target(const struct kmr_info_pair *pair)

@@ -43,8 +43,8 @@ bool kmr_ctl_pacemaker_is_down_on(const char *node);
 /* Counts the working fence devices in `resources`. A clone counts once. */
 unsigned kmr_ctl_pacemaker_fence_devices(const xmlNode *resources);
 
-/* Counts the enabled, promotable resources of Kemari. */
-unsigned kmr_ctl_pacemaker_count_promotable(void);
+/* Returns the ID of each instance of a VM's resource, for g_strfreev(). */
+GStrv kmr_ctl_pacemaker_vms(void);
 
 /* Returns the intended state of `pair`, an entry of kemarid's status. */
 enum kmr_ctl_target kmr_ctl_pacemaker_target(const struct kmr_info_pair *pair);

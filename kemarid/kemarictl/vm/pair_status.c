@@ -113,49 +113,27 @@ bool kmr_ctl_pair_status_network_is_pending(const struct kmr_info_pair *pair)
            kmr_ctl_pair_status_network_is(pair, "blocked");
 }
 
-enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(
-    const struct kmr_info_pair *pair)
-{
-    enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
+static const char *const verdicts[] = { "ok", "warning", "critical",
+                                        "unknown" };
 
-    /* Clients cannot reach a guest that is stopped, or has no network. */
-    if (g_str_equal(pair->reason_code, "guest-fault") ||
-        kmr_ctl_pair_status_network_is(pair, "primary-down")) {
-        return KMR_CTL_CRITICAL;
+const char *kmr_ctl_pair_status_verdict_text(enum kmr_ctl_verdict verdict)
+{
+    return verdicts[verdict];
+}
+
+enum kmr_ctl_verdict kmr_ctl_pair_status_verdict_parse(const char *text)
+{
+    unsigned verdict = KMR_CTL_OK;
+
+    while (verdict < KMR_CTL_UNKNOWN && !g_str_equal(text, verdicts[verdict])) {
+        verdict++;
     }
-    if (g_str_equal(pair->reason_code, "storage")) {
-        return KMR_CTL_CRITICAL;
-    }
-    if (g_str_equal(pair->reason_code, "guest-paused")) {
-        return KMR_CTL_WARNING;
-    }
-    if (kmr_ctl_pair_status_is(pair, "protected")) {
-        return *pair->network.reason || *pair->standby_storage_fault ||
-                       *pair->unsafe_fencing || pair->stale
-                   ? KMR_CTL_WARNING
-                   : KMR_CTL_OK;
-    }
-    /* Nothing is expected of a disabled or deleted resource. */
-    if (target == KMR_CTL_TARGET_STOPPED ||
-        kmr_ctl_pair_status_is_deleted(pair)) {
-        return KMR_CTL_OK;
-    }
-    if (kmr_ctl_pair_status_is(pair, "stopped")) {
-        /* Only Pacemaker knows whether the VM should be running. */
-        return target == KMR_CTL_TARGET_UNKNOWN ? KMR_CTL_UNKNOWN
-                                                : KMR_CTL_CRITICAL;
-    }
-    /* A "holding" guest has lost its standby, and its output is blocked. */
-    if (kmr_ctl_pair_status_is(pair, "holding") ||
-        kmr_ctl_pair_status_is(pair, "failed")) {
-        return KMR_CTL_CRITICAL;
-    }
-    if (pair->stale || *pair->unsafe_fencing) {
-        return KMR_CTL_WARNING;
-    }
-    /* The guest runs without a standby, as a non-promotable VM always does. */
-    return target == KMR_CTL_TARGET_NONPROMOTABLE ? KMR_CTL_OK
-                                                  : KMR_CTL_WARNING;
+    return (enum kmr_ctl_verdict)verdict;
+}
+
+bool kmr_ctl_pair_status_has_shared_disks(const struct kmr_info_pair *pair)
+{
+    return !pair->replicated_disks.present && !pair->reserved;
 }
 
 bool kmr_ctl_pair_status_is_deleted(const struct kmr_info_pair *pair)

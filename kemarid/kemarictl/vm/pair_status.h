@@ -60,12 +60,12 @@ bool kmr_ctl_pair_status_lacks_spare(const struct kmr_info_pair *pair);
 /* Returns true during a copy to a standby or a spare, which may take hours. */
 bool kmr_ctl_pair_status_is_copying(const struct kmr_info_pair *pair);
 
-/*
- * Compares the pair's state with the one that Pacemaker intends. Differences
- * between replicas are ignored, because they have their own metrics.
- */
-enum kmr_ctl_verdict kmr_ctl_pair_status_verdict(
-    const struct kmr_info_pair *pair);
+/* These convert to and from "ok", "warning", "critical" and "unknown". */
+const char *kmr_ctl_pair_status_verdict_text(enum kmr_ctl_verdict verdict);
+enum kmr_ctl_verdict kmr_ctl_pair_status_verdict_parse(const char *text);
+
+/* Returns true if only fencing keeps an old primary from writing (R6). */
+bool kmr_ctl_pair_status_has_shared_disks(const struct kmr_info_pair *pair);
 
 /*
  * Returns true if the VM is down and its resource was deleted. kemarid keeps

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#ifndef KMR_KEMARICTL_MONITOR_HOST_LOSS_H
-#define KMR_KEMARICTL_MONITOR_HOST_LOSS_H
+#ifndef KMR_KEMARICTL_DOCTOR_HOST_LOSS_H
+#define KMR_KEMARICTL_DOCTOR_HOST_LOSS_H
 
 /* Predicts what would happen to the VMs if one node lost its power now. */
 

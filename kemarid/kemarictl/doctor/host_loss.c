@@ -4,13 +4,13 @@
  * result is only shown, and never decides anything. It assumes that fencing
  * works, and ignores Pacemaker's constraints.
  */
-#include "kemarictl/monitor/host_loss.h"
+#include "kemarictl/doctor/host_loss.h"
 
 #include <glib.h>
 
-#include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/pair_status.h"
 
 /* The worst effect comes first. */
 enum effect {
@@ -193,7 +193,7 @@ json_t *kmr_ctl_host_loss_predict(const struct kmr_ctl_host_loss *loss)
         }
     }
     return json_pack("{s:s, s:o, s:s, s:o}", "verdict",
-                     kmr_ctl_summary_verdict_text(effects[worst].verdict),
+                     kmr_ctl_pair_status_verdict_text(effects[worst].verdict),
                      "quorate",
                      loss->quorum == KMR_CTL_QUORUM_UNKNOWN
                          ? json_null()

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DOCTOR_CRITICAL_NODES_H
+#define KMR_KEMARICTL_DOCTOR_CRITICAL_NODES_H
+
+/*
+ * Finds the nodes whose failure would stop a guest although it is protected.
+ * `off` is a member that is supposed to be off already, or NULL.
+ */
+
+#include "kemarictl/doctor/host_loss.h"
+
+/* Returns Corosync's list of votes, to g_free(), or NULL. Blocks up to 2 s. */
+char *kmr_ctl_critical_nodes_query_votes(void);
+
+/* Predicts the quorum without `member`. Each argument may be NULL. */
+enum kmr_ctl_quorum kmr_ctl_critical_nodes_quorum(
+    const char *votes, const struct kmr_info_member *member,
+    const struct kmr_info_member *off);
+
+/* Gives each pair of `status` its `critical_nodes`. `votes` may be NULL. */
+void kmr_ctl_critical_nodes_mark(struct kmr_info_status *status,
+                                 const char *votes,
+                                 const struct kmr_info_member *off);
+
+#endif
