@@ -17,7 +17,7 @@ struct kmr_links {
     GStrv local, peer;
     int next;         /* atomic: the peer's address for the next thread */
     unsigned working; /* atomic: bit n is set if local[n] has got a reply. */
-    int mbit[KMR_LINKS_PER_NODE]; /* atomic: of each local one; may be -1 */
+    unsigned mbit[KMR_LINKS_PER_NODE]; /* atomic: of each local one */
 };
 
 GStrv kmr_links_split(const char *list)
@@ -62,10 +62,63 @@ static void *test_one(void *data)
     return NULL;
 }
 
-/* Bonds, VLANs and bridges report the speed of the NICs below them. */
+static bool is_nic(const char *net_dir, const char *device)
+{
+    g_autofree char *path = g_strdup_printf("%s/%s/device", net_dir, device);
+
+    return g_file_test(path, G_FILE_TEST_EXISTS);
+}
+
+static bool is_backup(const char *net_dir, const char *device)
+{
+    char state[16];
+
+    return kmr_file_line(state, sizeof(state), "%s/%s/bonding_slave/state",
+                         net_dir, device) &&
+           strcmp(state, "backup") == 0;
+}
+
+/*
+ * A stacked device's own speed misleads. A bridge reports its fastest port,
+ * which may be a guest's. A bond reports the sum of its ports, but a connection
+ * uses only one. The kernel limits the depth of a stack.
+ */
+static unsigned slowest_mbit(const char *net_dir, const char *device, bool top)
+{
+    g_auto(GStrv) files = kmr_file_list("%s/%s", net_dir, device);
+    bool nic = is_nic(net_dir, device), stacked = false;
+    unsigned slowest = 0;
+    char speed[16];
+
+    for (char **file = files; !nic && *file; file++) {
+        if (g_str_has_prefix(*file, "lower_")) {
+            const char *lower = *file + strlen("lower_");
+            unsigned mbit = is_backup(net_dir, lower)
+                                ? 0
+                                : slowest_mbit(net_dir, lower, false);
+
+            stacked = true;
+            slowest = mbit && slowest ? MIN(mbit, slowest) : MAX(mbit, slowest);
+        }
+    }
+    if ((nic || (top && !stacked)) &&
+        kmr_file_line(speed, sizeof(speed), "%s/%s/speed", net_dir, device)) {
+        return (unsigned)MAX(atoi(speed), 0);
+    }
+    return slowest;
+}
+
+unsigned kmr_links_interface_mbit(const char *net_dir, const char *interface)
+{
+    /* An address can have a label, such as "eth0:1". */
+    g_autofree char *device = g_strndup(interface, strcspn(interface, ":"));
+
+    return slowest_mbit(net_dir, device, true);
+}
+
 static void read_speed(struct kmr_links *links, const struct ifaddrs *nic)
 {
-    char address[NI_MAXHOST], speed[16];
+    char address[NI_MAXHOST];
 
     if (!nic->ifa_addr ||
         getnameinfo(nic->ifa_addr, sizeof(struct sockaddr_in6), address,
@@ -73,10 +126,10 @@ static void read_speed(struct kmr_links *links, const struct ifaddrs *nic)
         return;
     }
     for (unsigned i = 0; links->local[i]; i++) {
-        if (kmr_mtu_is_source(address, links->local[i]) &&
-            kmr_file_read(speed, sizeof(speed), "/sys/class/net/%s/speed",
-                          nic->ifa_name) > 0) {
-            g_atomic_int_set(&links->mbit[i], atoi(speed));
+        if (kmr_mtu_is_source(address, links->local[i])) {
+            g_atomic_int_set(&links->mbit[i],
+                             kmr_links_interface_mbit("/sys/class/net",
+                                                      nic->ifa_name));
         }
     }
 }
@@ -132,12 +185,12 @@ const char *kmr_links_choose(const struct kmr_links *links, unsigned attempt)
 
 unsigned kmr_links_mbit(const struct kmr_links *links, const char *address)
 {
-    int mbit = 0;
+    unsigned mbit = 0;
 
     for (unsigned i = 0; links->local[i]; i++) {
         if (strcmp(links->local[i], address) == 0) {
-            mbit = g_atomic_int_get(&links->mbit[i]);
+            mbit = (unsigned)g_atomic_int_get(&links->mbit[i]);
         }
     }
-    return (unsigned)MAX(mbit, 0);
+    return mbit;
 }

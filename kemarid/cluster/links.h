@@ -5,7 +5,7 @@
 /*
  * Chooses among several replication links. A node's links are a list of its
  * addresses or names, in the order of preference, separated by spaces or
- * commas. Nothing here blocks.
+ * commas. Nothing here blocks, unless it says so.
  */
 
 #include <glib.h>
@@ -32,8 +32,15 @@ struct kmr_links *kmr_links_test(const char *local, const char *peer);
 const char *kmr_links_choose(const struct kmr_links *links, unsigned attempt);
 
 /*
- * Returns the speed in Mbit/s of the NIC with the local `address`, or 0 if that
- * is not known yet, or if its driver reports none.
+ * Returns the speed in Mbit/s of `interface`, or 0 if it is unknown. That of a
+ * bridge, a bond or a VLAN is the speed of the slowest active NIC below it.
+ * `net_dir` is /sys/class/net, except in tests. This may block.
+ */
+unsigned kmr_links_interface_mbit(const char *net_dir, const char *interface);
+
+/*
+ * Returns that speed for the interface with the local `address`, or 0 if it is
+ * not known yet.
  */
 unsigned kmr_links_mbit(const struct kmr_links *links, const char *address);
 

@@ -55,6 +55,7 @@ unit_tests = \
 	tests/unit/test_image \
 	tests/unit/test_info \
 	tests/unit/test_process \
+	tests/unit/test_links \
 	tests/unit/test_loop \
 	tests/unit/test_mismatch \
 	tests/unit/test_move_history \
@@ -138,6 +139,7 @@ tests_unit_test_events_LDADD = $(io_test_libs)
 tests_unit_test_fencewatch_LDADD = $(io_test_libs)
 tests_unit_test_image_LDADD = $(io_test_libs)
 tests_unit_test_info_LDADD = $(io_test_libs)
+tests_unit_test_links_LDADD = $(io_test_libs)
 tests_unit_test_loop_LDADD = $(io_test_libs)
 tests_unit_test_mismatch_LDADD = $(io_test_libs)
 tests_unit_test_qmp_client_LDADD = $(io_test_libs)
