@@ -4,16 +4,21 @@
  *
  * It receives the expiry of a synthetic timer as a SynIC message, which Linux
  * does only with VMBus. A lost timer, message or interrupt makes it hang.
+ * Any further vCPU only enables the pages of its SynIC.
  */
 
 #define MSR_APIC_BASE 0x1b
 #define X2APIC_ENABLE 0xc00
 #define MSR_X2APIC_SPURIOUS 0x80f
+#define MSR_X2APIC_ICR 0x830
+#define INIT_ALL_OTHERS 0xc4500
+#define START_ALL_OTHERS 0xc4600
 #define MSR_KVM_WALL_CLOCK 0x4b564d00
 
 /* These are from the Hypervisor Top-Level Functional Specification. */
 #define MSR_GUEST_OS_ID 0x40000000
 #define MSR_HYPERCALL 0x40000001
+#define MSR_VP_INDEX 0x40000002
 #define MSR_TIME_REF_COUNT 0x40000020
 #define MSR_REFERENCE_TSC 0x40000021
 #define MSR_EOI 0x40000070
@@ -29,6 +34,8 @@
 #define TIMER_EXPIRED 0x80000010
 
 #define ROM_SEGMENT 0xf000
+#define OTHERS_PAGE 0xf1                /* where the other vCPUs start */
+#define OTHERS_SYNICS 0x100000
 #define VECTOR 0x40
 #define DELAY 200000                    /* 20 ms */
 
@@ -73,6 +80,9 @@ rom:
     SET_MSR(MSR_SINT1, VECTOR)
     SET_MSR(MSR_SCONTROL, ENABLE)
     SET_MSR(MSR_STIMER0_CONFIG, AUTO_ENABLE_ON_SINT1)
+
+    SET_MSR(MSR_X2APIC_ICR, INIT_ALL_OTHERS)
+    SET_MSR(MSR_X2APIC_ICR, START_ALL_OTHERS + OTHERS_PAGE)
 
     /* Each load of the MSRs makes KVM write to these two places again. */
     SET_MSR(MSR_KVM_WALL_CLOCK, WALL_CLOCK)
@@ -130,6 +140,18 @@ read_clock:
 
 fail:
     movw %bp, ERROR
+    hlt
+
+    .org (OTHERS_PAGE << 12) - (ROM_SEGMENT << 4)
+    movl $MSR_VP_INDEX, %ecx
+    rdmsr
+    shll $14, %eax                      /* RAM follows each of the two pages. */
+    addl $OTHERS_SYNICS + ENABLE, %eax
+    movl $MSR_SIEFP, %ecx
+    wrmsr
+    addl $0x2000, %eax
+    movl $MSR_SIMP, %ecx
+    wrmsr
     hlt
 
     .org 0xfff0

@@ -58,6 +58,39 @@ def test_trial_loads_under_kvm(qemu, arguments):
     assert_ticks(guest)
 
 
+def synic_pages(machine):
+    tree = machine.command("human-monitor-command", command_line="info mtree")
+    return set(re.findall(r"(\w+)-\w+ .*: (synic-\d+-\w+-page)", tree))
+
+
+def test_many_vcpus_do_not_rebuild_the_slots(qemu, arguments, record_property):
+    def deleted_slots():
+        return len(re.findall(r"kvm_set_user_memory .* size=0x0 ",
+                              standby.stderr_text()))
+
+    vcpus = 32
+    guest = Chain(qemu, *arguments, "-smp", str(vcpus),
+                  "-trace", "kvm_set_user_memory")
+    wait_for("the pages of each SynIC",
+             lambda: len(synic_pages(guest.primary)) == 2 * vcpus, 300, 1)
+    pages = synic_pages(guest.primary)
+    guest.protect(trial_ms=trial.TRIAL_MS, interval_ms=INTERVAL_MS)
+    standby = guest.standby
+    trial.wait_trials(standby, 3)
+    guest.kill()
+    trials = standby.kemari()["trial-us"]
+    in_trials = deleted_slots()
+    guest.take_over()
+    per_trial = in_trials / trials["count"]
+    in_takeover = deleted_slots() - in_trials
+    record_property("trial_ms", trials["p50"] // 1000)
+    record_property("deleted_slots_per_trial", round(per_trial))
+    record_property("deleted_slots_in_takeover", in_takeover)
+    assert per_trial < vcpus and in_takeover < vcpus
+    assert synic_pages(guest.primary) == pages
+    assert_ticks(guest)
+
+
 def test_reset_clears_the_synic_of_the_standby(qemu, arguments):
     guest = Chain(qemu, *arguments)
     guest.protect()

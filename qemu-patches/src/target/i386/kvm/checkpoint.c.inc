@@ -12,6 +12,7 @@
 
 #include "migration/kemari.h"
 #include "migration/kemari/base/compat.h"
+#include "migration/ram-undo.h"
 #include "migration/vmstate.h"
 
 #define MSR_MISC_FEATURES_ENABLES         0x140
@@ -256,6 +257,26 @@ static void kvm_extra_write_msr(X86CPU *cpu, uint32_t index, uint64_t data)
     }
 }
 
+/*
+ * The SynIC of each vCPU lays two pages over guest RAM, and each change of the
+ * memory map rebuilds a memory slot.  So a checkpoint's pages are mapped in one
+ * transaction, when all vCPUs are loaded.  A trial load runs no guest, and
+ * leaves them unmapped.
+ */
+static void kvm_extra_map_synics(void)
+{
+    CPUState *cs;
+
+    if (!migration_in_checkpoint() || ram_undo_active) {
+        return;
+    }
+    memory_region_transaction_begin();
+    CPU_FOREACH(cs) {
+        hyperv_x86_synic_update(X86_CPU(cs));
+    }
+    memory_region_transaction_commit();
+}
+
 /* Writes only what differs, because KVM logs writes to some of these MSRs. */
 static int kvm_extra_put_msrs(X86CPU *cpu)
 {
@@ -276,6 +297,9 @@ static int kvm_extra_put_msrs(X86CPU *cpu)
     }
     for (int i = 0; i < state->n_msrs; i++) {
         kvm_extra_write_msr(cpu, state->msr_index[i], state->msr_data[i]);
+    }
+    if (CPU(cpu) == first_cpu) {
+        kvm_extra_map_synics();
     }
     return 0;
 }
