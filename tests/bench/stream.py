@@ -8,14 +8,17 @@ import contextlib
 import random
 import statistics
 import tempfile
+import time
 
 from bench.common import argument_parser, use_tls
 from kmrtest import build
 from kmrtest.engine.qtest import Launcher
-from kmrtest.engine.replicated import (BLOCK, GIB, IN, MIB, OUT, BitmapNode, Vm,
-                                       fill)
+from kmrtest.engine.random_writer import BATCH, RandomWriter
+from kmrtest.engine.replicated import (BLOCK, GIB, IN, MIB, OUT, TIB,
+                                       BitmapNode, Vm, fill)
 
 DATA_MIB = 193  # No buffer gets the same data twice in a row.
+HOLD = "blk_output_commit_hold"  # a trace event
 
 
 def protect(qemu, size):
@@ -43,7 +46,31 @@ def held(offsets):
         for offset in offsets:
             vm.complete((OUT, offset, BLOCK))
             holds.add(vm.primary.machine.kemari()["hold-us"]["count"])
-        return len(holds - {0})
+        return {"": len(holds - {0})}
+    return measure
+
+
+def paced(per_s, seconds=45):
+    """Writes at random on 2 TiB, through four passes that clear idle regions.
+
+    The count begins with an empty bitmap, and has every wait of each write.
+    The standby's bitmap is what a resync compares if the primary fails.
+    """
+    def measure(qemu):
+        vm = protect(qemu, 2 * TIB)
+        primary = vm.primary.machine
+        primary.command("trace-event-set-state", name=HOLD, enable=True)
+        writer = RandomWriter(vm, 2 * TIB)
+        count, began = 0, time.monotonic()
+        while (elapsed_s := time.monotonic() - began) < seconds:
+            time.sleep(max(count / per_s - elapsed_s, 0))
+            writer.write(BATCH)
+            count += BATCH
+        return {", waits per 100 writes":
+                100 * primary.stderr_text().count(HOLD) / count,
+                ", writes per second": count / seconds,
+                ", GiB in the standby's bitmap":
+                vm.standby.disk()["dirty"] / GIB}
     return measure
 
 
@@ -62,7 +89,7 @@ def cpu_s_per_gib(burst_mib):
 
         vm = protect(qemu, DATA_MIB * MIB)
         before, after = read(0, 96), read(96, 480)
-        return (after[1] - before[1]) / (after[0] - before[0]) * GIB
+        return {"": (after[1] - before[1]) / (after[0] - before[0]) * GIB}
     return measure
 
 
@@ -70,6 +97,8 @@ FIGURES = {
     "held writes of 2,000 at random on 64 GiB":
     held(random.Random(0).sample(range(0, 64 * GIB, BLOCK), 2000)),
     "held writes of 400, 1 MiB apart": held(range(0, 400 * MIB, MIB)),
+    "5,000 random writes per second on 2 TiB": paced(5000),
+    "100 random writes per second on 2 TiB": paced(100),
     "CPU seconds per GiB, in bursts of 8 MiB": cpu_s_per_gib(8),
     "CPU seconds per GiB, in bursts of 96 MiB": cpu_s_per_gib(96)}
 
@@ -85,12 +114,15 @@ def main():
         samples = [], []
         for _ in range(arguments.runs):
             for emulator, values in zip(emulators, samples):
-                with tempfile.TemporaryDirectory() as work, \
+                # A slow disk would fill the journal, which also holds writes.
+                with tempfile.TemporaryDirectory(dir="/dev/shm") as work, \
                         contextlib.closing(Launcher(emulator, work)) as qemu:
                     values.append(FIGURES[title](qemu))
-        new, old = map(statistics.median, samples)
-        print(f"{title}: {new:.4g}; {build.RELEASE}: {old:.4g}; "
-              f"ratio {new / old:.2f}")
+        for name in samples[0][0]:
+            new, old = (statistics.median(run[name] for run in runs)
+                        for runs in samples)
+            print(f"{title}{name}: {new:.4g}; {build.RELEASE}: {old:.4g}; "
+                  f"ratio {new / old:.2f}")
 
 
 if __name__ == "__main__":

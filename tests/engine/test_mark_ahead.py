@@ -6,7 +6,9 @@ import random
 import pytest
 
 from kmrtest.engine.qtest import poll
-from kmrtest.engine.replicated import BLOCK, GIB, OUT, REGION, Vm, two_nodes
+from kmrtest.engine.random_writer import RandomWriter
+from kmrtest.engine.replicated import (BLOCK, GIB, OUT, REGION, TIB, Vm,
+                                       two_nodes)
 
 pytestmark = [pytest.mark.parallel, pytest.mark.ci]
 
@@ -37,6 +39,34 @@ def test_random_writer_is_rarely_held(qemu):
     vm, held = write(qemu, scattered(300))
     assert held < 200  # A full journal may hold some, too.
     assert vm.primary.disk()["dirty"] == 300 * REGION
+
+
+def random_writer(qemu, size):
+    a, b = two_nodes(qemu, size)
+    a.memory_mib = b.memory_mib = 32
+    vm = Vm(a)
+    vm.protect(b, clean_ms=600000)
+    return vm, RandomWriter(vm, size)
+
+
+def test_marks_cover_a_large_disk(qemu):
+    vm, writer = random_writer(qemu, 256 * GIB)
+    writer.write(6400)
+    vm.wait_committed()
+    assert vm.standby.disk()["dirty"] > 0.95 * 256 * GIB
+
+
+def test_marks_are_bounded_by_the_writes(qemu):
+    """They lengthen the resync after a failure of the primary."""
+    vm, writer = random_writer(qemu, 2 * TIB)
+    writer.write(1600)
+    vm.wait_committed()
+    assert 64 * GIB < vm.standby.disk()["dirty"] <= 17 * 1600 * REGION
+
+
+def test_marks_are_renewed_before_they_run_out(qemu):
+    vm, _ = write(qemu, range(12))
+    assert vm.standby.disk()["dirty"] == (12 + 11) * REGION
 
 
 def test_handover_clears_the_unused_marks(qemu):

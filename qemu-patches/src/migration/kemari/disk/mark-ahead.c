@@ -6,6 +6,7 @@
 
 #include "qemu/osdep.h"
 #include "qemu/cutils.h"
+#include "migration/kemari/stream/records.h"
 #include "mark-ahead.h"
 
 /* One write marks at most so many regions: an extent of the bitmap file. */
@@ -23,6 +24,14 @@
 #define DOUBLING_WRITES 4
 #define WRITES_MAX (4 * (BUSY_WRITES + DOUBLING_WRITES * SPAN_MAX_SHIFT))
 
+/*
+ * After a failure of the primary, the resync reads each marked region.  So a
+ * writer gets MARKS_FREE marks, or MARKS_PER_WRITE for each region that it has
+ * recently made dirty.  Only a fast one can thus cover a large disk.
+ */
+#define MARKS_FREE (64 * GiB / KEMARI_REGION_SIZE)
+#define MARKS_PER_WRITE 16
+
 /* The states of a clean region in KemariMarkAhead.marks */
 enum { UNMARKED, REQUESTED, MARKED };
 
@@ -30,14 +39,16 @@ void kemari_mark_ahead_reset(KemariMarkAhead *m)
 {
     g_free(m->marks);
     m->marks = g_malloc0(m->n_regions);
-    m->n_marks = m->first_writes = 0;
+    m->n_marks = m->earned_marks = m->first_writes = 0;
 }
 
 static void request(KemariMarkAhead *m, size_t first, size_t end)
 {
+    size_t max_marks = MAX(MARKS_FREE, m->earned_marks);
+
     for (size_t r = first; r < MIN(end, m->n_regions); r++) {
         if (m->regions[r] == KEMARI_REGION_CLEAN &&
-            m->marks[r] == UNMARKED && m->n_marks < m->max_marks) {
+            m->marks[r] == UNMARKED && m->n_marks < max_marks) {
             m->marks[r] = REQUESTED;
             m->n_marks++;
             m->queue(m->opaque, r, true);
@@ -75,9 +86,9 @@ KemariRegion kemari_mark_ahead_first_write(KemariMarkAhead *m, size_t region)
     uint8_t state;
 
     m->first_writes += m->first_writes < WRITES_MAX;
-    if (m->marks[region] == UNMARKED) {
-        request_neighbors(m, region);
-    }
+    m->earned_marks += MARKS_PER_WRITE;
+    /* Even if @region has a mark, a pass may have cleared its neighbors. */
+    request_neighbors(m, region);
     state = m->marks[region];
     if (state == UNMARKED) {
         return KEMARI_REGION_CLEAN;
@@ -119,6 +130,7 @@ void kemari_mark_ahead_age(KemariMarkAhead *m)
         }
     }
     m->first_writes /= 4;
+    m->earned_marks /= 2;
 }
 
 void kemari_mark_ahead_clear_all(KemariMarkAhead *m)

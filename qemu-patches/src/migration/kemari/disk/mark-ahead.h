@@ -23,12 +23,12 @@ typedef struct KemariMarkAhead {
     /* The owner sets these fields before kemari_mark_ahead_reset(). */
     const uint8_t *regions;     /* the primary's bitmap of KemariRegion */
     size_t n_regions;
-    size_t max_marks;
     KemariMarkFunc *queue;
     void *opaque;
 
     uint8_t *marks;             /* the state of each region's mark */
     size_t n_marks;
+    size_t earned_marks;        /* The recent writes justify so many. */
     unsigned first_writes;      /* recent writes to clean regions */
 } KemariMarkAhead;
 

@@ -35,9 +35,6 @@
 #include "mark-ahead.h"
 #include "write-intent.h"
 
-/* This bounds what marks ahead of the writer add to a resync. */
-#define AHEAD_MAX (64 * GiB / KEMARI_REGION_SIZE)
-
 static void queue_mark(void *disk, size_t region, bool set)
 {
     kemari_journal_queue_region(disk,
@@ -52,7 +49,6 @@ void kemari_write_intent_begin(KemariDisk *disk)
     disk->clear_after = 0;
     m->regions = disk->regions;
     m->n_regions = disk->n_regions;
-    m->max_marks = AHEAD_MAX;
     m->queue = queue_mark;
     m->opaque = disk;
     kemari_mark_ahead_reset(m);
