@@ -23,6 +23,7 @@ qualifymoduledir = $(pkgdatadir)/kemari_qualify
 dist_qualifymodule_DATA = qualify/kemari_qualify/__init__.py \
 	qualify/kemari_qualify/arp.py qualify/kemari_qualify/checks.py \
 	qualify/kemari_qualify/cleanup.py qualify/kemari_qualify/cluster.py \
+	qualify/kemari_qualify/costs.py \
 	qualify/kemari_qualify/image.py qualify/kemari_qualify/ledger.py \
 	qualify/kemari_qualify/main.py qualify/kemari_qualify/network.py \
 	qualify/kemari_qualify/node.py qualify/kemari_qualify/overhead.py \

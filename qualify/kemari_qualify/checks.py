@@ -18,10 +18,10 @@ TIMELINE_STEP_S = 0.5
 class Checks:
     """Adds its findings to `result`, which becomes the JSON report."""
 
-    def __init__(self, vm, result):
+    def __init__(self, vm, result, began):
         self.vm = vm
         self.result = result
-        self._began = time.monotonic()
+        self._began = began
 
     def run(self):
         vm = self.vm
@@ -41,14 +41,17 @@ class Checks:
             # A reboot would hide any damage that the moves have done.
             self.verify_memory()
             self.reboot()
-            if number == 1:
-                with self.step("overhead", f"Measure the overhead on {host}"):
-                    self.result["overhead"] = overhead.measure(vm)
         if vm.options.fence:
             self.fence(vm.options.fence)
         with self.step("replicas", f"Compare the replicas on {vm.primary} and "
                        f"{vm.standby}"):
             cluster.run("kemarictl", "verify", vm.name)
+
+    def measure(self):
+        vm = self.vm
+        self.boot()
+        with self.step("overhead", f"Measure the overhead on {vm.primary}"):
+            self.result["overhead"] += overhead.measure(vm)
 
     @contextlib.contextmanager
     def step(self, kind, text):

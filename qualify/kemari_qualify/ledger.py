@@ -33,19 +33,20 @@ def connect(vm):
     return sock
 
 
-def exchange(sock, dirty_mib_s=0, compute=False):
+def exchange(sock, datagram=b"ping"):
     """Sends one datagram to workload_meter.c. Returns the reply, or None."""
     with contextlib.suppress(OSError):
-        sock.send(b"%d %d" % (dirty_mib_s * PAGES_PER_MIB, compute))
+        sock.send(datagram)
         return sock.recv(64)
     return None
 
 
-def meter(vm, dirty_mib_s=0, compute=False):
+def meter(vm, dirty_mib_s=0, threads=0, hot=False):
     """Sets the guest's load. Returns its rewritten pages and computed loops."""
+    load = b"%d %d %d" % (dirty_mib_s * PAGES_PER_MIB, threads, hot)
     with connect(vm) as sock:
         for _ in cluster.poll(REPLY_TIMEOUT_S):
-            if reply := exchange(sock, dirty_mib_s, compute):
+            if reply := exchange(sock, load):
                 return [int(word) for word in reply.split()[:2]]
             vm.status()
     raise Failure(f"the guest has not answered for {REPLY_TIMEOUT_S} s")
@@ -54,8 +55,10 @@ def meter(vm, dirty_mib_s=0, compute=False):
 class Client(contextlib.AbstractContextManager):
     """Sends writes until finish(), which looks each acknowledged one up."""
 
-    def __init__(self, vm, interval_ms=20, reboot=False):
+    def __init__(self, vm, interval_ms=20, reboot=False,
+                 connections=CONNECTIONS):
         self._vm = vm
+        self._connections = connections
         self._reboot = reboot
         self._log = tempfile.TemporaryFile("r")
         self._unparsed = ""
@@ -65,7 +68,7 @@ class Client(contextlib.AbstractContextManager):
             subprocess.Popen,
             [*cluster.DIE_WITH_PARENT, f"{vm.options.programs}/workload-client",
              f"--host={vm.network.guest}", f"--port={PORT}", "--default-tcp",
-             f"--connections={CONNECTIONS}", f"--interval-ms={interval_ms}",
+             f"--connections={connections}", f"--interval-ms={interval_ms}",
              "--payload=512", f"--connect-ms={2 * timeout_ms}", "--quiet",
              f"--drain-ms={REPLY_TIMEOUT_S * 1000}",
              f"--log=/proc/{os.getpid()}/fd/{self._log.fileno()}",
@@ -86,12 +89,17 @@ class Client(contextlib.AbstractContextManager):
 
     def wait_for_replies(self, booted_after=float("-inf")):
         """Waits for a new reply on each connection."""
-        since = time.monotonic()
-        self._vm.wait(
-            f"the guest's replies on {self._vm.network.bridge}",
-            lambda _: CONNECTIONS == len({
+        def has_replies(_):
+            if self._process.poll() is not None:
+                self.judge(self.finish())
+                raise Failure("the client has ended early")
+            return self._connections == len({
                 connection for at, connection, uptime in self.replies()
-                if at > since and at - uptime > booted_after}))
+                if at > since and at - uptime > booted_after})
+
+        since = time.monotonic()
+        self._vm.wait(f"the guest's replies on {self._vm.network.bridge}",
+                      has_replies)
 
     def finish(self):
         """Returns the client's report."""

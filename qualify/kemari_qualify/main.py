@@ -14,7 +14,7 @@ from pathlib import Path
 from . import Aborted, Failure, cleanup, cluster, image, plan, report
 from .checks import Checks
 from .network import Network
-from .vm import VM
+from .vm import DIRTY_LOGS, VM
 
 EXIT_STATUS = {"passed": 0, "failed": 1, "incomplete": 3}
 
@@ -42,7 +42,8 @@ def parse_options(version):
         type=os.path.abspath, help="local storage for the disk (%(default)s)")
     add("--memory", metavar="MIB", type=between(192, 16384), default=1024,
         help="the guest's memory (%(default)s)")
-    add("--vcpus", metavar="N", type=between(1, 64), help="its vCPUs (2 or 4)")
+    add("--vcpus", metavar="N", type=between(1, 64),
+        help="its vCPUs (2 or 4; for the overhead, half of a host's CPUs)")
     add("--cpu", metavar="MODEL", help="its CPU model (host-model)")
     add("--kernel", metavar="RELEASE", default=os.uname().release,
         help="its kernel, from /boot (%(default)s)")
@@ -71,11 +72,18 @@ def defer_signals():
     return received
 
 
-def test(vm, initramfs, result):
+def test(vm, checks, initramfs, result, began):
     """Runs the checks, sets the verdict, and removes the VM in any case."""
+    options = vm.options
+    cluster.say(f"Creating {vm.name}: {vm.vcpus} vCPUs, "
+                f"{'emulated' if options.emulate else 'KVM'}"
+                f"{f' with the dirty {vm.dirty_log}' if vm.dirty_log else ''}, "
+                f"{options.memory} MiB, {vm.network.guest} on "
+                f"{vm.network.bridge}")
+    result["verdict"] = "incomplete"
     try:
         vm.copy_files(initramfs)
-        Checks(vm, result).run()
+        checks(Checks(vm, result, began))
         result["verdict"] = "passed"
     except (Aborted, Failure, OSError) as error:
         result["reason"] = f"{error}."
@@ -84,18 +92,19 @@ def test(vm, initramfs, result):
         cluster.say(f"Stopping: {error}")
     finally:
         with contextlib.suppress(Failure):
-            result["events"] = cluster.run("kemarictl", "events", vm.name,
-                                           "--verbose", check=False)
-            result["logs"] = cluster.on(cleanup.online_hosts(), "logs",
-                                        vm=vm.name)
+            result["events"] += cluster.run("kemarictl", "events", vm.name,
+                                            "--verbose", check=False)
+            for node, logs in cluster.on(cleanup.online_hosts(), "logs",
+                                         vm=vm.name).items():
+                result["logs"].setdefault(node, {}).update(logs)
         try:
             cleanup.remove(vm.name)
         except Failure as error:
             result["notes"].append(
                 f"{error}. Then run: kemari-qualify --cleanup")
             if result["verdict"] == "passed":
-                result.update(verdict="incomplete", reason="all steps have "
-                              "passed, but the VM could not be removed.")
+                result.update(verdict="incomplete", reason="no step has "
+                              "failed, but the VM could not be removed.")
 
 
 def qualify(options, version):
@@ -118,11 +127,12 @@ def qualify(options, version):
             "name": vm.name, "vcpus": options.vcpus, "cpu": options.cpu,
             "memory_mib": options.memory, "used_mib": vm.used_mib,
             "kernel": options.kernel, "bridge": options.bridge}
-        cluster.say(f"Creating {vm.name}: {options.vcpus} vCPUs, "
-                    f"{'emulated' if options.emulate else 'KVM'}, "
-                    f"{options.memory} MiB, {network.guest} on "
-                    f"{network.bridge}")
-        test(vm, initramfs, result)
+        test(vm, Checks.run, initramfs, result, began)
+        # A guest cannot change its vCPUs or its dirty log, so each gets a VM.
+        for dirty_log in [None] if options.emulate else DIRTY_LOGS:
+            if result["verdict"] == "passed":
+                test(vm.successor(options.many_vcpus, dirty_log),
+                     Checks.measure, initramfs, result, began)
     if not options.fence:
         result["notes"].append("The loss of a whole host was not tested; see "
                                "the option --fence.")

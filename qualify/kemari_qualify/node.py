@@ -13,6 +13,7 @@ import random
 import re
 import shutil
 import signal
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -108,6 +109,35 @@ class Steps:
     def kill(self):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             signal.pidfd_send_signal(self._qemu()[1], signal.SIGKILL)
+
+    def _query(self, command, **arguments):
+        request = json.dumps({"execute": command, "arguments": arguments})
+        done = subprocess.run(
+            ["virsh", "--connect=qemu:///system", "qemu-monitor-command",
+             self._vm, request], capture_output=True, text=True)
+        reply = json.loads(done.stdout.strip() or "{}")
+        if "return" not in reply:
+            raise Failure(f"{command}: {reply.get('error', done.stderr)}")
+        return reply["return"]
+
+    def cpu_time(self):
+        """Returns the CPU time of QEMU, which includes the guest's."""
+        ticks = process_stat(f"/proc/{self._qemu()[0]}")[11:13]
+        return {"at_s": time.monotonic(),
+                "cpu_s": sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")}
+
+    def counters(self):
+        """Returns the totals of the primary. Only KVM counts page faults."""
+        faults = [stat["value"] for vcpu in self._query(
+            "query-stats", target="vcpu",
+            providers=[{"provider": "kvm", "names": ["pf_taken"]}])
+            for stat in vcpu["stats"]]
+        engine = self._query("query-kemari")
+        return {**self.cpu_time(), "faults": sum(faults) if faults else None,
+                "bytes": engine["bytes"],
+                "frozen_us": engine["freeze-us"]["sum"],
+                "held_us": engine["hold-us"]["sum"],
+                "holds": engine["hold-us"]["count"]}
 
     def pause_standby(self, guest, pause_s, count):
         return {"probes": [self._probe(guest, pause_s) for _ in range(count)]}

@@ -9,6 +9,7 @@ from . import Failure, cleanup, cluster
 DISK_MIB = 256
 # This covers the checkpoint buffer, QEMU itself, and a margin.
 EXTRA_MIB = 512
+MANY_VCPUS = 32
 
 
 def choose_hosts(options, status):
@@ -91,6 +92,7 @@ def choose_cpu(options, hosts, notes):
                       "enable virtualization in the firmware")
     options.emulate |= bool(without_kvm)
     cpus = min(host["cpus"] for host in hosts.values())
+    options.many_vcpus = options.vcpus or max(2, min(cpus // 2, MANY_VCPUS))
     options.vcpus = options.vcpus or (4 if cpus >= 8 else 2)
     if options.emulate:
         notes.append("The guest was emulated, without KVM. The result says "

@@ -18,6 +18,10 @@ header { padding: .1em 1em; border-left: 8px solid #e69f00;
 header.passed { border-color: #3e8635; background: #f3faf2 }
 header.failed { border-color: #c9190b; background: #faeae8 }
 """
+COSTS = {"per_s": "Operations per s", "primary_cpu_us": "Primary's CPU (µs)",
+         "standby_cpu_us": "Standby's CPU (µs)", "faults": "Page faults",
+         "bytes": "Bytes sent", "frozen_percent": "Frozen (%)",
+         "hold_us": "Mean hold time (µs)"}
 
 
 def duration(ms):
@@ -60,20 +64,49 @@ def fault_rows(result, key):
     return rows
 
 
+def by_guest(result):
+    """Returns the measured loads by a description of their guest."""
+    guests = {}
+    for row in result["overhead"]:
+        log = f" and the dirty {row['dirty_log']}" if row["dirty_log"] else ""
+        guests.setdefault(f"{row['vcpus']} vCPUs{log}", []).append(row)
+    return guests
+
+
+def speed_rows(rows):
+    return [(row["load"], row["ratio"],
+             f"{row['ratio']:.0%} ({row['protected']['per_s']:.0f} of "
+             f"{row['unprotected']['per_s']:.0f} per s)", plots.GRAY)
+            for row in rows if row["ratio"] is not None]
+
+
+def cost_rows(result):
+    """The dirty logs of a load are neighbors, which makes them comparable."""
+    def number(value):
+        if value is None:
+            return "-"
+        return f"{value:.0f}" if value >= 100 else f"{value:.3g}"
+
+    loads = [row["load"] for row in result["overhead"]]
+    for row in sorted(result["overhead"],
+                      key=lambda row: loads.index(row["load"])):
+        yield [row["load"], row["dirty_log"] or "-", *(
+            number(row["protected"][key]) +
+            (f" ({number(row['unprotected'][key])})"
+             if key in row["unprotected"] else "") for key in COSTS)]
+
+
 def figures(result):
     """Returns (title, explanation, rows) for each kind of measurement."""
-    speeds = [(row["load"], row["ratio"],
-               f"{row['ratio']:.0%} ({row['protected']:.0f} of "
-               f"{row['unprotected']:.0f} per s)", plots.GRAY)
-              for row in result["overhead"] if row["ratio"] is not None]
     return [figure for figure in [
         ("Longest blackout", "The time without a reply on any connection, from "
          "the fault until the VM is protected again. TCP has its default "
          "timers.", fault_rows(result, "blackout_ms")),
         ("Longest time without protection", "This time grows with the memory "
          "that a guest uses.", fault_rows(result, "unprotected_ms")),
-        ("Speed with protection", "100% is the same guest on the same host, "
-         "without protection.", speeds)] if figure[2]]
+        *((f"Speed with protection, {guest}", "100% is the same guest on the "
+           "same host, without protection.", speed_rows(rows))
+          for guest, rows in by_guest(result).items())] if figure[2]]
 
 
 def summary(result):
@@ -122,6 +155,14 @@ def sections(result):
         yield plots.timeline(loaded)
     for title, text, rows in figures(result):
         yield tag("h2", title) + tag("p", text) + plots.bars(rows, 1)
+    if result["overhead"]:
+        yield tag("h2", "Costs of protection")
+        yield tag("p", "CPU time, page faults and bytes are those of one "
+                  "operation. The primary's CPU time includes the guest's. "
+                  "The values in parentheses are without protection; the "
+                  "further page faults are write faults of the dirty log. "
+                  "The setting dirty_ring in kemari.conf(5) selects that log.")
+        yield table(["Load", "Dirty log", *COSTS.values()], cost_rows(result))
     yield tag("h2", "Steps") + table(
         ["Time", "Step", "Writes", "Blackout", "Unprotected", "Result"],
         [("%d:%02d" % divmod(step["at_s"], 60), step["text"],

@@ -2,6 +2,7 @@
 """Creates the throwaway VM, and follows its state."""
 
 import base64
+import copy
 import hashlib
 import random
 import tempfile
@@ -14,6 +15,9 @@ from .plan import DISK_MIB
 # A node task has at most 256 KiB, and base64 adds a third.
 CHUNK_BYTES = 160 * 1024
 PROGRESS_S = 20
+# This element takes precedence over the setting dirty_ring.
+DIRTY_LOGS = {"bitmap": "<kvm><dirty-ring state='off'/></kvm>",
+              "ring": "<kvm><dirty-ring state='on' size='4096'/></kvm>"}
 
 DOMAIN = """<domain type='{type}'>
   <name>{name}</name>
@@ -29,7 +33,7 @@ DOMAIN = """<domain type='{type}'>
 ipv6.disable=1 workload.ip={network.guest}/30 workload.default_tcp=1 \
 workload.fixed_slots=1 workload.clocks=1 workload.meter={used_mib}</cmdline>
   </os>
-  <features><acpi/><apic/></features>
+  <features><acpi/><apic/>{kvm}</features>
   <devices>
     <disk type='file' device='disk'>
       <driver name='qemu' type='raw' cache='none'/>
@@ -83,17 +87,28 @@ class VM:
     """`primary` and `standby` are the nodes that settle() has last found."""
 
     def __init__(self, options, network, signals):
-        self.name = f"kemari-qualify-{random.randrange(10**8):08}"
         self.options = options
         self.network = network
         # The guest's kernel needs the rest.
         self.used_mib = (options.memory - 160) * 3 // 4
-        self.primary = options.hosts[0]
-        self.standby = self.standby_instance = None
         self._signals = signals
         self._others = {pair["name"] for pair
                         in cluster.request("status")["pairs"]
                         if pair["state"] == "protected"}
+        self._begin(options.vcpus, None)
+
+    def _begin(self, vcpus, dirty_log):
+        self.name = f"kemari-qualify-{random.randrange(10**8):08}"
+        self.vcpus = vcpus
+        self.dirty_log = dirty_log
+        self.primary = self.options.hosts[0]
+        self.standby = self.standby_instance = None
+
+    def successor(self, vcpus, dirty_log):
+        """Returns another VM, which watches over the same other VMs."""
+        vm = copy.copy(self)
+        vm._begin(vcpus, dirty_log)
+        return vm
 
     def on(self, nodes, step, **arguments):
         self.status()  # No fault is injected after a reason to abort.
@@ -124,7 +139,8 @@ class VM:
                 name=self.name, uuid=domain_uuid(self.name),
                 type="qemu" if options.emulate else "kvm",
                 memory=options.memory, used_mib=self.used_mib,
-                vcpus=options.vcpus, cpu=cpu_xml(options.cpu),
+                vcpus=self.vcpus, cpu=cpu_xml(options.cpu),
+                kvm=DIRTY_LOGS.get(self.dirty_log, ""),
                 files=escape(f"{options.directory}/{self.name}"),
                 network=self.network), file=file, flush=True)
             cluster.run("kemarictl", "define", file.name, "--disks=replicated",

@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * The metered load shows how much work a guest does while it migrates. One
- * thread rewrites pages at a given rate. Another computes, and needs no memory.
+ * thread rewrites pages at a given rate. Others compute, up to one per CPU.
  *
- * The datagram "PAGES_PER_SECOND COMPUTE" sets the rate, and switches the
- * computation on (1) or off (0). The reply is "PAGES LOOPS ASYNC_FAULTS", which
- * are totals since the boot.
+ * The datagram "PAGES_PER_SECOND THREADS [HOT]" sets the rate, and the number
+ * of threads that compute. They need no memory, unless HOT is 1: each loop then
+ * writes to all pages of the same 8 MiB. The reply is "PAGES LOOPS
+ * ASYNC_FAULTS", which are totals since the boot. "ping" is only echoed, which
+ * is much cheaper.
  */
 #include "workload.h"
 
 #include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/timerfd.h>
@@ -19,6 +22,7 @@
 
 #define PAGE 4096
 #define STEPS_PER_S 100
+#define HOT_PAGES 2048
 /* This prime scatters the accesses, or post-copy would send pages ahead. */
 #define STRIDE 2654435761u
 
@@ -26,7 +30,9 @@ static uint64_t *memory;
 static uint64_t page_count;
 static int timer, server;
 static _Atomic uint64_t pages_per_s, pages, loops;
-static atomic_bool computes;
+static atomic_uint computing_threads;
+static atomic_bool writes_hot_pages;
+static volatile uint8_t hot_pages[HOT_PAGES][PAGE];
 
 /* A missed step is not made up for, so a pause of the guest is lost work. */
 static void *rewrite_main(void *arg)
@@ -43,16 +49,22 @@ static void *rewrite_main(void *arg)
     return arg;
 }
 
-static void *compute_main(void *arg)
+static void *compute_main(void *number)
 {
     for (;; loops++) {
-        while (!computes) {
+        while ((uintptr_t)number >= computing_threads) {
             sleep(1);
         }
-        for (volatile unsigned i = 0; i < 10000; i++) {
+        if (writes_hot_pages) {
+            for (unsigned i = 0; i < HOT_PAGES; i++) {
+                hot_pages[i][0]++;
+            }
+        } else {
+            for (volatile unsigned i = 0; i < 10000; i++) {
+            }
         }
     }
-    return arg;
+    return NULL;
 }
 
 /* KVM raises this interrupt when a page has arrived. Only CPU 0 is counted. */
@@ -77,16 +89,19 @@ static void *control_main(void *arg)
         struct sockaddr peer;
         socklen_t size = sizeof(peer);
         char text[64] = "";
-        unsigned rate, compute;
+        unsigned rate, threads, hot = 0;
 
-        if (recvfrom(server, text, sizeof(text) - 1, 0, &peer, &size) > 0 &&
-            sscanf(text, "%u %u", &rate, &compute) == 2) {
+        recvfrom(server, text, sizeof(text) - 1, 0, &peer, &size);
+        if (strcmp(text, "ping") == 0) {
+            sendto(server, text, strlen(text), 0, &peer, size);
+        } else if (sscanf(text, "%u %u %u", &rate, &threads, &hot) >= 2) {
             int length =
                 snprintf(text, sizeof(text), "%lu %lu %lu", atomic_load(&pages),
                          atomic_load(&loops), count_async_faults());
 
             pages_per_s = rate;
-            computes = compute;
+            writes_hot_pages = hot;
+            computing_threads = threads;
             sendto(server, text, (size_t)length, 0, &peer, size);
         }
     }
@@ -117,7 +132,9 @@ int workload_meter_start(unsigned mib, unsigned port)
         workload_load_rewrite(memory, pages, 0);
     }
     error = pthread_create(&thread, NULL, rewrite_main, NULL);
-    error = error ? error : pthread_create(&thread, NULL, compute_main, NULL);
+    for (long i = 0; !error && i < sysconf(_SC_NPROCESSORS_ONLN); i++) {
+        error = pthread_create(&thread, NULL, compute_main, (void *)i);
+    }
     error = error ? error : pthread_create(&thread, NULL, control_main, NULL);
     return -error;
 }

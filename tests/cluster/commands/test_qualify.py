@@ -130,7 +130,8 @@ def test_passes(qualify, vm, record_property):
                 if step["kind"] == kind} == set(base.nodes())
     assert all(step["unprotected_ms"] > 0 for step in report["steps"]
                if step["kind"] in ("kill-primary", "fence"))
-    assert len([row for row in report["overhead"] if row["ratio"] > 0]) == 4
+    assert len([row for row in report["overhead"] if row["ratio"] > 0
+                and row["protected"]["frozen_percent"] > 0]) == 6
     faults.wait_fenced(vm.third, vm.since_us)
 
 
