@@ -22,8 +22,8 @@
 #include "cluster/links.h"
 #include "common/clock.h"
 #include "common/config.h"
-#include "common/file.h"
 #include "common/proc.h"
+#include "hypervisor/bridge.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/doctor/doctor_conditions.h"
@@ -285,23 +285,6 @@ static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
     return found;
 }
 
-/*
- * Returns the link speed in Mbit/s, or 0 if it is unknown, as for a virtual
- * NIC. The speed of a bridge is ignored, because its TAP ports report 10
- * Mbit/s.
- */
-static long link_speed_mbit_s(const char *interface)
-{
-    char path[128], text[32];
-
-    snprintf(path, sizeof(path), "/sys/class/net/%s/bridge", interface);
-    if (access(path, F_OK) == 0) {
-        return 0;
-    }
-    kmr_file_line(text, sizeof(text), "/sys/class/net/%s/speed", interface);
-    return MAX(atol(text), 0);
-}
-
 static void check_link(json_t *findings, const char *address)
 {
     char name[IF_NAMESIZE];
@@ -320,7 +303,7 @@ static void check_link(json_t *findings, const char *address)
             address);
         return;
     }
-    mbit_s = link_speed_mbit_s(name);
+    mbit_s = kmr_links_interface_mbit(KMR_SYS_NET, name);
     if (mbit_s == 0) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "replication", "%s", name);
     } else if (mbit_s < LINK_MIN_MBIT_S) {
