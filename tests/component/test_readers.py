@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.ci, pytest.mark.parallel]
 
 GID = 64123
 MEMBER = dict(user="nobody", group="nogroup", extra_groups=[GID])
-STRANGER = dict(MEMBER, extra_groups=[])
+OUTSIDER = dict(MEMBER, extra_groups=[])
 SOCKET = "/run/kemari/readers.socket"
 KEMARICTL = "/run/kemarictl"  # The build directory may be closed to others.
 READING = {"doctor", "domains", "events", "health", "metrics", "overview",
@@ -101,15 +101,15 @@ def test_member_gets_the_answers_of_root(kemarid):
     assert answer("domains", **MEMBER)[1] == "plain\nplain\n"
 
 
-def test_stranger_gets_no_answer(kemarid):
+def test_outsider_gets_no_answer(kemarid):
     for command in sorted(READING):
-        assert answer(command, **STRANGER) != answer(command, **MEMBER)
-    assert answer("watch", **STRANGER)[0] != 0
-    assert "join the group kemari-readers" in answer("events", **STRANGER)[2]
+        assert answer(command, **OUTSIDER) != answer(command, **MEMBER)
+    assert answer("watch", **OUTSIDER)[0] != 0
+    assert "join the group kemari-readers" in answer("events", **OUTSIDER)[2]
     assert "Permission denied" in run(
         "/usr/bin/python3", "-c", "import socket; "
         f"socket.socket(socket.AF_UNIX).connect('{SOCKET}')", status=1,
-        **STRANGER)
+        **OUTSIDER)
 
 
 def test_member_can_watch(kemarid):
@@ -127,9 +127,9 @@ def test_each_other_command_is_refused(kemarid):
     for command in set(commands("--help-all")) - READING:
         words, _ = synopsis(command)
         assert send_command(*words) == (1, f"kemarictl: {REFUSAL}\n"), words
-        # Its own kemarictl runs it with no more rights than a stranger's.
+        # Its own kemarictl runs it with no more rights than an outsider's.
         if command in public:
-            assert answer(*words, **MEMBER) == answer(*words, **STRANGER)
+            assert answer(*words, **MEMBER) == answer(*words, **OUTSIDER)
 
 
 def test_each_option_either_reads_or_is_refused(kemarid):
@@ -161,7 +161,7 @@ def test_child_may_send_only_the_reading_requests(kemarid, fake_command):
             print(json.dumps(request), file=stream, flush=True)
             assert int(stream.readline()) == (request not in allowed), request
     for request in requests:
-        for user in MEMBER, STRANGER:
+        for user in MEMBER, OUTSIDER:
             assert "permission denied" in run(
                 KEMARICTL, "request", input=json.dumps(request), status=1,
                 **user)

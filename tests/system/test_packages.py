@@ -115,6 +115,10 @@ def test_install(root):
     assert root.run(STATUS) == "installed"
 
 
+def test_group_of_readers_is_created_empty(root):
+    assert root.run("getent group kemari-readers").endswith(":")
+
+
 def test_lintian_has_no_warning(package, voter, page):
     subprocess.run(["lintian", "--fail-on", "error,warning", package, voter,
                     page], check=True)

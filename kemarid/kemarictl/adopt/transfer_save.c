@@ -20,6 +20,7 @@
 #include <glib.h>
 
 #include "common/file.h"
+#include "common/loop.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
@@ -30,6 +31,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/progress.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/undo_space.h"
 #include "state/replicajson.h"
@@ -37,8 +39,9 @@
 
 #define LIBVIRT_LOG "/var/log/libvirt/qemu/%s.log"
 #define COMPLETE_MAGIC "LibvirtQemudSave" /* libvirt writes this header last. */
-#define START_S 3u       /* from the end of the save to the restore */
-#define DISK_MIB_S 300u  /* a cautious rate for a saved state */
+#define START_S 3u      /* from the end of the save to the restore */
+#define DISK_MIB_S 300u /* a cautious rate for a saved state */
+#define PROGRESS_MS 1000u
 #define DEVICES_MIB 112u /* Most of the devices' state is video memory. */
 #define PAGE_BYTES_PER_HEADER_BYTE 256u /* A page's header has 8 bytes. */
 
@@ -237,17 +240,42 @@ int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
 
 /* ---- Saving and resuming ---- */
 
+struct growing_file {
+    const char *path;
+    uint64_t bytes_max;
+    struct kmr_timer timer;
+};
+
+/* The timer fires while virsh is awaited. Zero pages make the end earlier. */
+static void show_size(void *data)
+{
+    struct growing_file *file = data;
+    struct stat status;
+
+    if (stat(file->path, &status) == 0) {
+        kmr_ctl_progress_bytes("  memory saved", (uint64_t)status.st_size,
+                               file->bytes_max);
+    }
+    kmr_timer_start(&file->timer, PROGRESS_MS, show_size, file);
+}
+
 static int save_paused(const struct kmr_ctl_transfer *transfer, const char *xml,
                        uint64_t bytes, char **ret_error)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm);
+    struct growing_file growing = { .path = file, .bytes_max = bytes };
     int err = kmr_ctl_transfer_store(transfer, ret_error);
 
-    return err ? err
-               : kmr_ctl_local_domain_run_sized(
-                     KMR_ARGV("save", transfer->vm, file,
-                              xml ? "--xml=/dev/stdin" : NULL),
-                     xml, bytes, ret_error);
+    if (err) {
+        return err;
+    }
+    kmr_timer_start(&growing.timer, PROGRESS_MS, show_size, &growing);
+    err = kmr_ctl_local_domain_run_sized(KMR_ARGV("save", transfer->vm, file,
+                                                  xml ? "--xml=/dev/stdin"
+                                                      : NULL),
+                                         xml, bytes, ret_error);
+    kmr_timer_stop(&growing.timer);
+    return err;
 }
 
 /* With `cb`, the save is a live migration. */
