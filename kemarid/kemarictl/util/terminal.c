@@ -15,6 +15,8 @@
 #define COLUMNS_DEFAULT 80 /* A serial console reports no size. */
 #define COLUMNS_MIN 20
 #define COLUMNS_MAX 10000
+/* stdio passes a longer text on in blocks, which may end within a line. */
+#define BUFFER_BYTES (16u << 20)
 #define ERASE_LINE "\r\033[K"
 #define ELLIPSIS "..."
 
@@ -71,7 +73,7 @@ static FILE *wrap_stream(FILE *file)
     if (!wrapped) {
         return file;
     }
-    setlinebuf(wrapped);
+    setvbuf(wrapped, g_malloc(BUFFER_BYTES), _IOLBF, BUFFER_BYTES);
     return wrapped;
 }
 

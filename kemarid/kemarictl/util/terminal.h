@@ -21,8 +21,8 @@ void kmr_ctl_terminal_start(bool data);
 size_t kmr_ctl_terminal_columns(void);
 
 /*
- * Shows a line that the next output replaces. Its beginning is cut off to fit.
- * Returns false if the terminal cannot do that, or if there is none.
+ * Shows a line that the next output replaces. If it is too long, only its end
+ * is shown. Returns false if the terminal cannot do that, or if there is none.
  */
 bool kmr_ctl_terminal_show(const char *text);
 
