@@ -75,7 +75,7 @@ def parse_arguments():
 
 def has_workers(path):
     """--build may name an engine that captures in one thread."""
-    return b"max-workers" in Path(path).read_bytes()
+    return b"compare-cpu-us" in Path(path).read_bytes()
 
 
 def contenders(name, trace, options, emulators):

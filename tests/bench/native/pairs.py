@@ -34,6 +34,13 @@ def numbers(value, name=""):
     return {name[1:]: value} if type(value) is int else {}
 
 
+def machine_busy_s():
+    """Returns the time in which this machine's CPUs were busy or stolen."""
+    with open("/proc/stat") as file:
+        user, nice, system, _, _, *more = map(int, file.readline().split()[1:9])
+    return (user + nice + system + sum(more)) / os.sysconf("SC_CLK_TCK")
+
+
 def disk_digest(path):
     """Returns a checksum for each block that has more than zeros."""
     digests, zeros = {}, bytes(traces.PAGE)
@@ -118,6 +125,7 @@ class Unprotected:
         main_loop = Path(f"/proc/{pid}/task/{pid}/schedstat").read_text()
         return {**self.engine_counters(), "link-bytes": link_bytes,
                 "guest-s": guest_s, "primary-s": self.primary.cpu_s() - guest_s,
+                "machine-s": machine_busy_s(), "clock-s": time.monotonic(),
                 "main-loop-s": int(main_loop.split()[0]) / 1e9,
                 "standby-s": sum(each.cpu_s() for each in self.machines[1:])}
 
@@ -165,6 +173,9 @@ class Unprotected:
         after = self.counters()
         gains = {name: after[name] - before.get(name, 0) for name in after}
         self.assert_equal()
+        if not trace.replies or len(self.machines) == 1:
+            results = {name: value for name, value in results.items()
+                       if not name.startswith("hold-")}
         return {**gains, **results, **self.peaks,
                 "operations": trace.count_operations(results)}
 

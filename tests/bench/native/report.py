@@ -6,8 +6,8 @@ import statistics
 # A figure that needs a missing counter, or divides by zero, is left out.
 FIGURES = {
     "{unit}s per second": lambda c: c["operations"] / c["wall-ns"] * 1e9,
-    "hold time, median, ms": lambda c: c["hold-p50-ns"] // 1000 / 1e3,
-    "hold time, 99th percentile, ms": lambda c: c["hold-p99-ns"] // 1000 / 1e3,
+    "hold time, median, ms": lambda c: c["hold-p50-ns"] / 1e6,
+    "hold time, 99th percentile, ms": lambda c: c["hold-p99-ns"] / 1e6,
     "frozen, % of the time": lambda c: 100 * c["frozen-ns"] / c["wall-ns"],
     "frozen, us per {unit}": lambda c: c["frozen-ns"] / 1e3 / c["operations"],
     "replies per checkpoint": lambda c: c["replies"] / checkpoints(c),
@@ -19,8 +19,8 @@ FIGURES = {
     "guest's CPU, us per {unit}": lambda c: per_operation(c, "guest"),
     "primary's CPU, us per {unit}": lambda c: per_operation(c, "primary"),
     "standby's CPU, us per {unit}": lambda c: per_operation(c, "standby"),
-    "primary's CPU, us per examined page":
-        lambda c: c["primary-s"] * 1e6 / examined(c),
+    "primary without main loop, us per examined page":
+        lambda c: (c["primary-s"] - c["main-loop-s"]) * 1e6 / examined(c),
     "standby's CPU, us per examined page":
         lambda c: c["standby-s"] * 1e6 / examined(c),
     "comparing, us per {unit}":
@@ -30,7 +30,14 @@ FIGURES = {
         (c["shadows.serial-cpu-us"] + c["shadows.compare-cpu-us"]),
     "primary's peak memory without RAM, MiB": lambda c: c["primary-mib"],
     "standby's peak memory without RAM, MiB": lambda c: c["standby-mib"],
+    "other load during the run, cores": lambda c: round(other_load(c), 1),
 }
+MAX_OTHER_LOAD = 0.2
+
+
+def other_load(counters):
+    ours = sum(counters[f"{who}-s"] for who in ("guest", "primary", "standby"))
+    return max(counters["machine-s"] - ours, 0) / counters["clock-s"]
 
 
 def per_operation(counters, who):
@@ -76,11 +83,15 @@ def table(title, unit, runs):
                   for each in medians[1:])])
     rates = [values(FIGURES["{unit}s per second"], each)
              for each in runs.values()]
-    rows.insert(2, ["  slowest and fastest run", *(
-        f"{number(min(each))}-{number(max(each))}" if each else "failed"
-        for each in rates), *[""] * len(others)])
+    if any(len(each) != 1 for each in rates):
+        rows.insert(2, ["  slowest and fastest run", *(
+            f"{number(min(each))}-{number(max(each))}" if each else "failed"
+            for each in rates), *[""] * len(others)])
     widths = [max(map(len, column)) for column in zip(*rows)]
-    return "\n".join(
-        "  ".join([row[0].ljust(widths[0]),
-                   *map(str.rjust, row[1:], widths[1:])]).rstrip()
-        for row in rows)
+    lines = ["  ".join([row[0].ljust(widths[0]),
+                        *map(str.rjust, row[1:], widths[1:])]).rstrip()
+             for row in rows]
+    if any(load > MAX_OTHER_LOAD for each in runs.values()
+           for load in values(other_load, each)):
+        lines.append("The machine was not idle, so trust only the counts.")
+    return "\n".join(lines)
