@@ -17,7 +17,7 @@ CHUNK_BYTES = 160 * 1024
 PROGRESS_S = 20
 # This element takes precedence over the setting dirty_ring.
 DIRTY_LOGS = {"bitmap": "<kvm><dirty-ring state='off'/></kvm>",
-              "ring": "<kvm><dirty-ring state='on' size='4096'/></kvm>"}
+              "ring": "<kvm><dirty-ring state='on' size='16384'/></kvm>"}
 
 DOMAIN = """<domain type='{type}'>
   <name>{name}</name>
