@@ -103,6 +103,16 @@ def test_progress_is_one_line_that_the_result_replaces(pacemaker):
         "vm1 is protected: it runs on node1, its standby is on node2"]
 
 
+def test_protect_says_what_a_stopped_vm_waits_for(pacemaker):
+    set_vm1("stopped", reason="started by Pacemaker", reason_code="other")
+    terminal = Terminal("protect", "vm1")
+    try:
+        terminal.read_until("\n")
+    finally:
+        set_vm1("protected")
+    assert "waiting for Pacemaker to boot it" in terminal.screen()[0]
+
+
 def test_all_says_that_it_did_nothing(pacemaker):
     STATUS.write_text('{"quorate": true, "pairs": []}')
     assert "Nothing was done" in Terminal("verify", "--all").screen()[0]

@@ -142,13 +142,20 @@ static void append_line(struct page *page, const char *line)
     for (const char *gap = line; *gap; gap = end) {
         const char *word = gap + strspn(gap, " ");
         bool is_command = begins_command(line, word);
+        size_t indent = page->hang;
 
-        end = is_command ? skip_command(word) : word + strcspn(word, " ");
+        end = is_command      ? skip_command(word)
+              : *word == '\'' ? skip_argument(word)
+                              : word + strcspn(word, " ");
+        /* A long path or quotation begins further left, if it then fits. */
+        if (!is_command && width_of(word, end) + HANG <= page->columns) {
+            indent = MIN(indent, page->columns - width_of(word, end));
+        }
         if (page->column + width_of(gap, end) <= page->columns ||
-            page->column + width_of(gap, word) <= page->hang) {
+            page->column + width_of(gap, word) <= indent) {
             append(page, gap, word);
         } else if (*word) {
-            break_line(page, "", page->hang);
+            break_line(page, "", indent);
         }
         if (is_command) {
             append_command(page, word, end);

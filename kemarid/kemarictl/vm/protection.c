@@ -144,6 +144,13 @@ static void print_progress(struct kmr_ctl_wait *wait,
                               resource.failure[0]
                                   ? resource.failure
                                   : "Pacemaker has not started it yet");
+    } else if (strcmp(state, "stopped") == 0 &&
+               g_str_equal(vm->pair->reason_code, "other")) {
+        /* Such a reason tells how the instance got here, but not its wait. */
+        kmr_ctl_wait_progress(wait,
+                              "  waiting for Pacemaker to boot it; if that "
+                              "lasts, see: kemarictl status %s",
+                              vm->name);
     } else if (strcmp(state, "syncing") == 0 && percent > 0) {
         kmr_ctl_progress_percent("  syncing", (uint64_t)percent,
                                  (uint64_t)vm->pair->left_s);
