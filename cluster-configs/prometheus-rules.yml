@@ -20,6 +20,18 @@ groups:
           summary: "{{ $labels.vm }} is down, or its output is blocked"
           description: "For details, run on a cluster node: kemarictl status {{ $labels.vm }}"
 
+      # KemariVmDown is blind while no node has quorum.
+      - alert: KemariEmergency
+        expr: >-
+          max by (id) (kemari_condition{id="guest-duplicated"}
+          or (kemari_condition{id="no-quorum"} unless on () kemari_quorate == 1))
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the cluster has the condition {{ $labels.id }}"
+          description: "For the next command, run on a cluster node: kemarictl status"
+
       - alert: KemariVmUnprotected
         expr: kemari:vm_verdict == 1
         for: 5m

@@ -163,7 +163,12 @@ static char *describe(const struct kmr_pair *pair, const struct entry *entry)
     /* The states from EXTENDED on have details, which only their node knows. */
     if (replica == &pair->disks.replica &&
         replica->images >= KMR_IMAGES_EXTENDED) {
-        g_string_append_printf(text, " (%s)", pair->disks.problem);
+        /* What helps depends on the other replicas, so the advice is cut. */
+        const char *problem = pair->disks.problem;
+        const char *advice = strstr(problem, "; ");
+
+        g_string_append_printf(text, " (%.*s)",
+                               advice ? (int)(advice - problem) : -1, problem);
     }
     if (replica->meta.open) {
         g_string_append(text, "; it is being written now");

@@ -122,7 +122,9 @@ static struct kmr_info_instance instance_info(
     info.instance = kmr_info_keep(pool, g_strdup(report->instance));
     info.replaced = info.outdated = binary->replaced;
     info.health = kmr_side_fault_text(report->side.fault);
-    info.run_state = kmr_info_keep(pool, g_strdup(report->run_state));
+    info.run_state = report->phase == KMR_PHASE_BOOTING
+                         ? "prelaunch"
+                         : kmr_info_keep(pool, g_strdup(report->run_state));
     if (binary->release != 0) {
         info.qemu =
             kmr_info_keep(pool,
@@ -336,6 +338,26 @@ static const char *format_since(GPtrArray *pool,
     return kmr_info_keep(pool, g_strdup(since));
 }
 
+/* Only the node that Pacemaker promotes finds out what a boot waits for. */
+static void show_blocked_boot(GPtrArray *pool, const struct kmr_vm *vm,
+                              struct kmr_info_pair *info)
+{
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_pair_status *report = kmr_status_of_member(vm, i);
+        const struct kmr_member *member = &vm->daemon->group.members[i];
+
+        if (report && is_responsive(vm->daemon, member) &&
+            member->nodeid != vm->daemon->group.nodeid &&
+            report->want == KMR_WANT_PROMOTED &&
+            report->reason_code == KMR_REASON_BLOCKED) {
+            info->reason =
+                kmr_info_keep(pool, g_strconcat(member->name, " ",
+                                                report->reason, NULL));
+            info->reason_code = kmr_reason_code_text(KMR_REASON_BLOCKED);
+        }
+    }
+}
+
 static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
 {
     /* The result points into the view. */
@@ -440,6 +462,9 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
         if (!vm || strcmp(vm, daemon->vms[i]->pair.vm) == 0) {
             struct kmr_info_pair pair = pair_info(status->pool, daemon->vms[i]);
 
+            if (!pair.primary.present && !pair.standby.present) {
+                show_blocked_boot(status->pool, daemon->vms[i], &pair);
+            }
             KMR_INFO_APPEND_COPY(status->pool, status->pairs, pair);
         }
     }

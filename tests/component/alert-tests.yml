@@ -82,6 +82,27 @@ tests:
         alertname: KemariReplicasDiffer
         exp_alerts: []
 
+  - name: one node is isolated, and then the others lose their quorum
+    interval: 1m
+    input_series:
+      - series: 'kemari_quorate{instance="node1"}'
+        values: '1x5 0x5'
+      - series: 'kemari_condition{instance="node2",id="no-quorum"}'
+        values: '1x11'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KemariEmergency
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: KemariEmergency
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              id: no-quorum
+            exp_annotations:
+              summary: "the cluster has the condition no-quorum"
+              description: "For the next command, run on a cluster node: kemarictl status"
+
   - name: one of three nodes is off for ten minutes
     interval: 1m
     input_series:

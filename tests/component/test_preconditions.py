@@ -312,5 +312,56 @@ def test_node_of_release_0_1_is_named(cluster, workdir):
         assert "node3 runs" not in text
 
 
+def replicas(**facts):
+    return {"current": NODES[:2], "replicas": [
+        {"node": node, **facts} for node in NODES[:2]]}
+
+
+DOWN = dict(state="stopped", primary=None, standby=None)
+HOSTILE = 'a "b" \\ {vm} <i> %s'
+
+
+@cases("surveys, changes, row, verdict, text",
+       duplicate=({}, dict(unmanaged_on="node3"), "guest-duplicated",
+                  "critical", "on node3: virsh destroy vm0"),
+       lost_owner=({}, dict(DOWN, state="unprotected", stale=True, owner="n"),
+                   "guest-down", "critical", "kemarictl start vm0"),
+       changed=({}, dict(DOWN, replicated_disks=replicas()),
+                "replicas-changed", "critical", "kemarictl force-boot vm0"),
+       no_vote=({"node2": {"state_full": True}}, dict(state="holding"),
+                "state-directory-full", "critical", "free some space"),
+       panic=({}, dict(reason_code="guest-fault", reason=HOSTILE),
+              "guest-fault", "critical", HOSTILE),
+       no_uplink=({}, dict(network=dict(state="primary-down", reason="br0")),
+                  "guest-network-down", "critical", "br0; repair that bridge"),
+       asleep=({}, dict(reason_code="guest-paused", primary=dict(
+           node="node1", run_state="suspended")), "guest-paused", "warning",
+           "on node1: virsh dompmwakeup vm0"),
+       nat=({}, dict(network=dict(state="host-only", reason="ends; use a LAN")),
+            "network-host-only", "warning", "ends; use a LAN"),
+       kept=({}, dict(replicated_disks=replicas(kept=True)), "replica-kept",
+             "warning", "kemarictl discard vm0"),
+       copy_stalls=({"node1": {"unreachable": NODES[1:]}},
+                    dict(state="syncing"), "no-standby-host", "warning",
+                    "node1 cannot reach its replication ports"),
+       notification=({"node2": {"notify_error": HOSTILE}}, {},
+                     "notification-failing", "warning", HOSTILE))
+def test_all_interfaces_have_the_root_cause(cluster, surveys, changes, row,
+                                            verdict, text):
+    cluster()
+    run("crm_resource", "--resource=vm0-clone", "--meta",
+        "--set-parameter=promotable", "--parameter-value=true")
+    set_status(surveys, **changes)
+    overview = json.loads(kemarictl("overview", "--output-as=json"))
+    first = overview["diagnosis"][0]
+    assert (first["id"], overview["verdict"]) == (row, verdict)
+    assert text in first["text"]
+    assert overview["pairs"][0]["diagnosis"][0] == first
+    for command in ["status"], ["status", "vm0"]:
+        assert f"[{row}] {first['text']}" in kemarictl(
+            *command, status=1 + (verdict == "critical"))
+    assert f'{{id="{row}",verdict="{verdict}"' in kemarictl("metrics")
+
+
 def test_manual_has_each_row():
     run(build.TOP / "docs/tools/conditions.py", "--check")

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Tests ocf:kemari:vm with the real kemarictl, while no kemarid runs."""
 
+import json
 import os
 import re
 import shutil
@@ -103,6 +104,20 @@ def without_kemarictl(agent, monkeypatch):
     monkeypatch.setenv("PATH", os.defpath)
     if Path("/usr/bin/kemarictl").exists():
         run("mount", "--bind", "/dev/null", "/usr/bin/kemarictl")
+
+
+def test_failed_promote_has_the_root_cause(agent, kemarid_stub, fake_command):
+    def promote(**pair):
+        Path("/run/stub-status.json").write_text(json.dumps(dict(
+            quorate=True, pairs=[dict(name="vm0", state="failed", **pair)])))
+        return agent("promote", ERR_GENERIC, CRM_meta_timeout=90000)
+
+    fake_command("crm_mon", "echo '<a><resources><resource id=\"vm0\"/>"
+                 "</resources></a>'")
+    fake_command("kemarictl", '[ "$2" != promote ] || { echo own; exit 1; }\n'
+                 f'exec {program("kemarictl")} "$@"')
+    assert promote() == "own"
+    assert promote(unmanaged_on="node2").endswith("node2: virsh shutdown vm0")
 
 
 def test_second_promoted_instance_is_refused(agent):

@@ -169,6 +169,7 @@ def test_it_is_shown_with_its_advice(state, cib):
                      kemarictl("metrics"))
     overview = json.loads(kemarictl("overview", "--output-as=json"))
     assert overview["verdict"] == "critical"
+    assert overview["diagnosis"][0]["command"].startswith(advice)
     undo = overview["operations"][0]["undo"]
     assert not undo or re.match("kemarictl (.*) vm0", undo)[1] in state.admits
 

@@ -201,6 +201,20 @@ static const struct kmr_ctl_precondition incidents[] = {
         .action = "mount its storage, or put the image back; if it is lost, "
                   "use `kemarictl restore` or `kemarictl force-boot`",
     },
+    /* Each current one was emptied, or changed outside Kemari. */
+    {
+        .id = "replicas-changed",
+        .topic = "storage",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .flags = KMR_CTL_PRECONDITION_REPLACES_ADVICE,
+        .explains = KMR_CTL_PLIGHT_DOWN,
+        .check_vm = kmr_ctl_needs_boot_intact_replica,
+        .cause = "the only current data is on {name}, where it was emptied or "
+                 "changed outside Kemari",
+        .action = "choose a replica from `kemarictl status {vm}`, and run on "
+                  "its node: {command}",
+        .command = "kemarictl force-boot {vm}",
+    },
     /* Each host with the VM's data is excluded. */
     {
         .id = "no-boot-host",

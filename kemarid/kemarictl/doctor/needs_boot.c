@@ -78,35 +78,78 @@ void kmr_ctl_needs_boot_managed(struct kmr_ctl_facts *facts,
     }
 }
 
-/* `kemarictl provision` would have no source for these images. */
-void kmr_ctl_needs_boot_images(struct kmr_ctl_facts *facts,
-                               const struct kmr_info_pair *pair)
+/* Reports if no current replica is intact. `unusable` says if all must be. */
+static void require_replica(struct kmr_ctl_facts *facts,
+                            const struct kmr_info_pair *pair, bool unusable)
 {
     const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
     g_autofree char *nodes = NULL;
+    bool all_unusable = true;
 
-    if (kmr_info_count(disks->current) == 0 || *pair->primary.node) {
+    if (kmr_info_count(disks->current) == 0 ||
+        !kmr_ctl_needs_guest_is_down(facts, pair) ||
+        kmr_ctl_needs_guest_operation(pair)) {
         return;
     }
     KMR_INFO_EACH(node, disks->current) {
         const struct kmr_info_replica *replica =
             KMR_INFO_FIND(disks->replicas, node, node);
 
-        if (!replica || !replica->unusable) {
+        if (!replica || replica->intact || replica->open) {
             return;
         }
+        all_unusable &= replica->unusable;
     }
     nodes = g_strjoinv(" and ", (char **)disks->current);
-    KMR_CTL_UNMET(facts, .name = nodes);
+    if (all_unusable == unusable) {
+        KMR_CTL_UNMET(facts, .name = nodes);
+    }
 }
 
-/* A boot that waits has a newer reason than the last failure. */
+/* `kemarictl provision` would have no source for these images. */
+void kmr_ctl_needs_boot_images(struct kmr_ctl_facts *facts,
+                               const struct kmr_info_pair *pair)
+{
+    require_replica(facts, pair, true);
+}
+
+void kmr_ctl_needs_boot_intact_replica(struct kmr_ctl_facts *facts,
+                                       const struct kmr_info_pair *pair)
+{
+    require_replica(facts, pair, false);
+}
+
+/*
+ * A boot that waits has a newer reason than the last failure. But a node with a
+ * stale replica always waits.
+ */
 static bool is_unexplained(const struct kmr_ctl_facts *facts,
                            const struct kmr_info_pair *pair)
 {
+    const struct kmr_info_replicated_disks *disks = &pair->replicated_disks;
+
     return kmr_ctl_needs_guest_is_down(facts, pair) &&
            !kmr_ctl_needs_guest_operation(pair) &&
-           !g_str_equal(pair->reason_code, "blocked");
+           (!g_str_equal(pair->reason_code, "blocked") ||
+            (disks->present &&
+             !kmr_info_contains(disks->current, facts->local)));
+}
+
+/* crm_mon escapes this attribute twice. Returns a text to g_free(), or NULL. */
+static char *exit_reason(const xmlNode *failure)
+{
+    static const char *const entities[][2] = {
+        { "&apos;", "'" }, { "&quot;", "\"" }, { "&lt;", "<" },
+        { "&gt;", ">" },   { "&amp;", "&" },
+    };
+    g_autofree char *escaped =
+        kmr_xml_text(kmr_xml_find(failure, "@exitreason"));
+    GString *text = g_string_new(escaped);
+
+    for (size_t i = 0; i < G_N_ELEMENTS(entities); i++) {
+        g_string_replace(text, entities[i][0], entities[i][1], 0);
+    }
+    return g_string_free(text, text->len == 0);
 }
 
 void kmr_ctl_needs_boot_no_failure(struct kmr_ctl_facts *facts,
@@ -122,11 +165,11 @@ void kmr_ctl_needs_boot_no_failure(struct kmr_ctl_facts *facts,
     }
     failure = kmr_xml_findf(kmr_ctl_pacemaker_section("failures"),
                             "failure[@op_key='%s_start_0' or "
-                            "@op_key='%s_promote_0'][last()]",
+                            "@op_key='%s_promote_0']",
                             id, id);
     if (failure) {
         node = kmr_xml_text(kmr_xml_find(failure, "@node"));
-        reason = kmr_xml_text(kmr_xml_find(failure, "@exitreason"));
+        reason = exit_reason(failure);
         KMR_CTL_UNMET(facts, .name = node,
                       .value = reason ? reason : "see `pcs status`");
     }
@@ -148,7 +191,6 @@ void kmr_ctl_needs_boot_no_constraint(struct kmr_ctl_facts *facts)
         const char *id = resource_of(pair);
         g_autofree char *constraint = NULL;
 
-        /* A node without current data is blocked, whatever the others do. */
         if (!kmr_ctl_needs_guest_is_down(facts, pair) ||
             kmr_ctl_needs_guest_operation(pair)) {
             continue;

@@ -11,6 +11,7 @@ kmr_ctl_facts_vm_check kmr_ctl_needs_boot_idle;
 kmr_ctl_facts_vm_check kmr_ctl_needs_boot_no_unmanaged_domain;
 kmr_ctl_facts_vm_check kmr_ctl_needs_boot_managed;
 kmr_ctl_facts_vm_check kmr_ctl_needs_boot_images;
+kmr_ctl_facts_vm_check kmr_ctl_needs_boot_intact_replica;
 kmr_ctl_facts_vm_check kmr_ctl_needs_boot_no_failure;
 kmr_ctl_facts_check kmr_ctl_needs_boot_no_constraint;
 

@@ -12,9 +12,14 @@ static bool has_code(const struct kmr_info_pair *pair, const char *code)
     return g_str_equal(pair->reason_code, code);
 }
 
-static bool has_no_qemu(const struct kmr_info_pair *pair)
+static bool is_booting(const struct kmr_info_pair *pair)
 {
-    return kmr_ctl_pair_status_is(pair, "stopped") ||
+    return !pair->stale && g_str_equal(pair->primary.run_state, "prelaunch");
+}
+
+static bool has_no_guest(const struct kmr_info_pair *pair)
+{
+    return is_booting(pair) || kmr_ctl_pair_status_is(pair, "stopped") ||
            kmr_ctl_pair_status_is(pair, "failed");
 }
 
@@ -75,19 +80,19 @@ bool kmr_ctl_needs_guest_is_down(const struct kmr_ctl_facts *facts,
 {
     const json_t *operation = kmr_ctl_needs_guest_operation(pair);
 
-    if (*pair->primary.node) {
+    if (*pair->primary.node && !is_booting(pair)) {
         return false;
     }
     /* The operation may have disabled the resource. */
     if (operation && !kmr_ctl_json_bool(operation, "running") &&
-        has_no_qemu(pair)) {
+        has_no_guest(pair)) {
         return true;
     }
     if (kmr_ctl_pair_status_is(pair, "stopped") &&
         kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_UNKNOWN) {
         return false;
     }
-    return (has_no_qemu(pair) || has_lost_its_node(facts, pair)) &&
+    return (has_no_guest(pair) || has_lost_its_node(facts, pair)) &&
            is_wanted(pair);
 }
 
@@ -128,7 +133,8 @@ void kmr_ctl_needs_guest_up(struct kmr_ctl_facts *facts,
 {
     if (kmr_ctl_needs_guest_is_down(facts, pair) && !is_new(pair) &&
         !kmr_ctl_needs_guest_is_in_transfer(pair)) {
-        relay(facts, has_code(pair, "blocked") ? pair->reason : "",
+        relay(facts,
+              is_booting(pair) || has_code(pair, "blocked") ? pair->reason : "",
               "Pacemaker has not booted it");
     }
 }
@@ -240,7 +246,7 @@ static bool lacks_standby(const struct kmr_info_pair *pair)
 {
     enum kmr_ctl_target target;
 
-    if (pair->stale || has_no_qemu(pair) ||
+    if (pair->stale || has_no_guest(pair) ||
         kmr_ctl_pair_status_is(pair, "protected") ||
         kmr_ctl_pair_status_is(pair, "holding")) {
         return false;
@@ -365,7 +371,7 @@ void kmr_ctl_needs_guest_no_critical_node(struct kmr_ctl_facts *facts,
 void kmr_ctl_needs_guest_enabled(struct kmr_ctl_facts *facts,
                                  const struct kmr_info_pair *pair)
 {
-    if (has_no_qemu(pair) && !kmr_ctl_needs_guest_operation(pair) &&
+    if (has_no_guest(pair) && !kmr_ctl_needs_guest_operation(pair) &&
         kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_STOPPED) {
         KMR_CTL_UNMET(facts, .name = pair->name);
     }

@@ -388,7 +388,8 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .topic = "storage",
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .refuses = KMR_CTL_OCCASION_ADOPT,
-        .explains = KMR_CTL_PLIGHT_HELD,
+        .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD |
+                    KMR_CTL_PLIGHT_NO_STANDBY,
         .check = kmr_ctl_needs_hosts_state_space,
         .cause = KMR_LOCALSTATEDIR "/lib/kemari is full or read-only, but a "
                                    "takeover needs the votes there",

@@ -8,7 +8,7 @@
 #include "kemarictl/vm/unfinished.h"
 
 /* Within one verdict, the lower rank comes first. */
-enum rank { CAUSE, PLIGHT, OTHER };
+enum rank { CAUSE, LOCAL, PLIGHT, OTHER };
 
 struct entry {
     struct kmr_info_unmet *unmet; /* NULL if the case does not count */
@@ -25,6 +25,16 @@ static int badness(const struct kmr_info_unmet *unmet)
                                  [KMR_CTL_CRITICAL] = 3 };
 
     return order[kmr_ctl_pair_status_verdict_parse(unmet->verdict)];
+}
+
+/* A node without quorum has a poor view of the guests' plights. */
+static enum rank rank_of(const struct entry *entry)
+{
+    if (entry->part == KMR_CTL_CONDITION_LOCAL &&
+        entry->row->severity == KMR_CTL_PRECONDITION_CRITICAL) {
+        return LOCAL;
+    }
+    return entry->row->is ? PLIGHT : OTHER;
 }
 
 static int compare(const void *a, const void *b)
@@ -204,11 +214,7 @@ struct kmr_info_unmet **kmr_ctl_root_cause_diagnose(
         all[i].unmet = facts.unmet[i];
         all[i].row =
             kmr_ctl_condition_table_find(facts.unmet[i]->id, &all[i].part);
-        all[i].rank = all[i].row->is ? PLIGHT : OTHER;
-        if (all[i].part == KMR_CTL_CONDITION_LOCAL) {
-            worst[i] = all[i];
-            worst[i].rank = CAUSE;
-        }
+        all[i].rank = rank_of(&all[i]);
     }
     KMR_INFO_EACH(pair, facts.pairs) {
         g_autofree struct entry *own =
@@ -220,6 +226,11 @@ struct kmr_info_unmet **kmr_ctl_root_cause_diagnose(
                 (!worst[i].unmet || compare(&own[i], &worst[i]) < 0)) {
                 worst[i] = own[i];
             }
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (all[i].part == KMR_CTL_CONDITION_LOCAL && !worst[i].unmet) {
+            worst[i] = all[i];
         }
     }
     KMR_INFO_SET(status, diagnosis, sorted(status->pool, worst, count));

@@ -13,7 +13,8 @@ static bool is_equal(const struct kmr_info_unmet *a,
                      const struct kmr_info_unmet *b)
 {
     return g_str_equal(a->id, b->id) && g_str_equal(a->text, b->text) &&
-           g_str_equal(a->verdict, b->verdict);
+           g_str_equal(a->verdict, b->verdict) &&
+           g_str_equal(a->impact, b->impact);
 }
 
 static const struct kmr_info_unmet *find(struct kmr_info_unmet **list,

@@ -62,9 +62,11 @@ def test_guest_boots_unattended_after_power_cut(guest):
 
 def test_force_boot_after_most_state_files_are_lost(guest):
     """The promote that waits for a majority must succeed, and not time out."""
-    def advising_nodes():
-        return [node for node in ledger.NODES
-                if "lost its state file" in guest.output(node, "status")]
+    def promoted_nodes():
+        """All nodes have the advice. The others say whose boot waits."""
+        texts = {node: guest.output(node, "status") for node in ledger.NODES}
+        return all("lost its state file" in each for each in texts.values()) \
+            and [node for node in texts if "] waits to boot" in texts[node]]
 
     guest.deploy()
     guest.stop()
@@ -75,7 +77,7 @@ def test_force_boot_after_most_state_files_are_lost(guest):
     for node in reversed(ledger.NODES):
         faults.systemctl(node, "start", "kemarid")
     guest.start()
-    node = guest.wait("to advise force-boot", advising_nodes)[0]
+    node = guest.wait("to advise force-boot", promoted_nodes)[0]
 
     guest.kemarictl(node, "force-boot", "--accept-data-loss")
 
