@@ -60,7 +60,8 @@ static const struct kmr_ctl_precondition local[] = {
         .severity = KMR_CTL_PRECONDITION_UNKNOWN,
         .impact = NO_STATE,
         .cause = "you may not see the cluster",
-        .action = "to let all users look, run: {command}",
+        .action = "join the group kemari-readers, or to let all users look, "
+                  "run: {command}",
         .command = "systemctl enable --now kemari-overview",
     },
     /* It is over ten seconds old. */
