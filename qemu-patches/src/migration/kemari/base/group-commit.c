@@ -21,12 +21,19 @@
 #define CONCURRENT_US 100000
 #define MAX_FLOWS 64
 
-/* The guest may run this many times as long as the capture has taken. */
-#define COST_FACTOR 16
+/*
+ * A busy guest runs BUSY_FACTOR times as long as it was frozen, multiplied by
+ * the ratio of its vCPUs' busy time to their idle time.  That is at least as
+ * long as the freeze, and at most one of the other two factors.
+ */
+#define BUSY_FACTOR 3
+#define CONCURRENT_FACTOR 16
+#define LONE_FACTOR 2
 #define MAX_WAIT_US 15000
 
-/* vCPUs are saturated if together they idle for less than 1/4 of the time. */
-#define IDLE_PART 4
+/* The vCPUs are sampled this often, depending on the length of the freeze. */
+#define MIN_STEP_US 50
+#define MAX_STEP_US 1000
 
 typedef struct KemariFlow {
     uint32_t ports;
@@ -37,7 +44,7 @@ static KemariFlow flows[MAX_FLOWS]; /* the newest first; protected by the BQL */
 static Stat64 concurrent_us;        /* when clients were last concurrent */
 
 /* Private to the stream thread */
-static int64_t deadline_us, sampled_us, vcpus_us;
+static int64_t freeze_us, thawed_us, deadline_us, sampled_us, vcpus_us;
 
 int64_t kemari_vcpus_time_us(void)
 {
@@ -88,25 +95,44 @@ void kemari_group_commit_note_packet(const struct iovec *iov, int iovcnt,
     flows[0] = flow;
 }
 
-void kemari_group_commit_begin(int64_t cost_us)
-{
-    deadline_us = sampled_us = g_get_monotonic_time();
-    if (sampled_us < stat64_get(&concurrent_us) + CONCURRENT_US) {
-        deadline_us += MIN(COST_FACTOR * cost_us, MAX_WAIT_US);
-        vcpus_us = kemari_vcpus_time_us();
-    }
-}
-
-bool kemari_group_commit_should_wait(void)
+void kemari_group_commit_begin(int64_t us)
 {
     int64_t now_us = g_get_monotonic_time();
-    int64_t passed_us = now_us - sampled_us, before_us = vcpus_us;
+    bool concurrent = now_us < stat64_get(&concurrent_us) + CONCURRENT_US;
+    int64_t run_us = us * (concurrent ? CONCURRENT_FACTOR : LONE_FACTOR);
 
-    if (now_us >= deadline_us) {
-        return false;
-    }
-    sampled_us = now_us;
+    freeze_us = us;
+    thawed_us = sampled_us = now_us;
+    deadline_us = now_us + MAX(MIN(run_us, MAX_WAIT_US), us);
     vcpus_us = kemari_vcpus_time_us();
-    return current_machine->smp.cpus * passed_us - (vcpus_us - before_us) <
-           passed_us / IDLE_PART;
+}
+
+int64_t kemari_group_commit_freeze_us(void)
+{
+    return freeze_us;
+}
+
+int64_t kemari_group_commit_delay_us(void)
+{
+    int64_t now_us = g_get_monotonic_time(), passed_us = now_us - sampled_us;
+    int64_t step_us = CLAMP(freeze_us / 4, MIN_STEP_US, MAX_STEP_US);
+    int64_t busy_us = -vcpus_us, idle_us, end_us = deadline_us;
+
+    if (now_us >= end_us) {
+        return 0;
+    }
+    /* A shorter sample would not show whether the vCPUs have resumed. */
+    if (passed_us >= step_us / 2) {
+        sampled_us = now_us;
+        vcpus_us = kemari_vcpus_time_us();
+        busy_us += vcpus_us;
+        idle_us = MAX(current_machine->smp.cpus * passed_us - busy_us, 1);
+        if (busy_us < passed_us / 2) {
+            return 0; /* The guest has nothing else to do. */
+        }
+        end_us = MIN(end_us, thawed_us +
+                     MAX(freeze_us * BUSY_FACTOR * busy_us / idle_us,
+                         freeze_us));
+    }
+    return CLAMP(end_us - now_us, 0, step_us);
 }

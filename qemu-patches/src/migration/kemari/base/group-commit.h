@@ -1,10 +1,11 @@
 /*
  * Kemari: one checkpoint for the replies to several clients
  *
- * Each checkpoint costs the guest time.  If its vCPUs are saturated by several
- * clients, then a checkpoint for each reply delays all later replies.  So a
- * reply waits for others, as with PostgreSQL's commit_delay and
- * commit_siblings.  The wait ends as soon as a vCPU has time to spare.
+ * Each checkpoint freezes all vCPUs, and takes longer with more of them.  If
+ * the guest is busy, then a checkpoint for each reply delays all later replies.
+ * So after a freeze, a reply waits for others, as with PostgreSQL's
+ * commit_delay and commit_siblings.  That wait is longer if the vCPUs are
+ * busier, or serve several clients.  It ends as soon as they are idle.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -24,17 +25,24 @@ void kemari_group_commit_note_packet(const struct iovec *iov, int iovcnt,
 /**
  * kemari_group_commit_begin:
  *
- * Note that the guest runs again, after a capture that has taken @cost_us.
- * This function and the next are called in the stream thread.
+ * Note that the guest runs again, after a freeze of @us.  This function and the
+ * next two are called in the stream thread.
  */
-void kemari_group_commit_begin(int64_t cost_us);
+void kemari_group_commit_begin(int64_t us);
 
 /**
- * kemari_group_commit_should_wait:
+ * kemari_group_commit_freeze_us:
  *
- * Returns true if held output should wait for another millisecond.
+ * Returns that time.
  */
-bool kemari_group_commit_should_wait(void);
+int64_t kemari_group_commit_freeze_us(void);
+
+/**
+ * kemari_group_commit_delay_us:
+ *
+ * Returns how long held output should wait before the next call, or 0.
+ */
+int64_t kemari_group_commit_delay_us(void);
 
 /**
  * kemari_vcpus_time_us:

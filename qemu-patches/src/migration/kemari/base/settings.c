@@ -55,6 +55,7 @@ static bool check_numbers(const KemariSettings *s, Error **errp)
                        errp) &&
            check_range("max-in-flight", s->max_in_flight, 1,
                        KEMARI_MAX_IN_FLIGHT, errp) &&
+           check_range("max-workers", s->max_workers, 1, UINT32_MAX, errp) &&
            check_range("sync-channels", s->sync_channels, 1,
                        KEMARI_SYNC_CHANNELS_MAX, errp) &&
            check_range("trial-ms", s->trial_ms, KEMARI_TRIAL_MIN_MS, UINT32_MAX,
@@ -74,7 +75,8 @@ bool kemari_settings_parse(const KemariPrepareOptions *options,
         .busy_timeout_ms = OPTION(busy_timeout_ms, KEMARI_BUSY_DEFAULT_MS),
         .interval_ms = OPTION(interval_ms, KEMARI_INTERVAL_DEFAULT_MS),
         .min_interval_ms = OPTION(min_interval_ms, 0),
-        .max_in_flight = OPTION(max_in_flight, 1),
+        .max_in_flight = OPTION(max_in_flight, KEMARI_IN_FLIGHT_DEFAULT),
+        .max_workers = OPTION(max_workers, sysconf(_SC_NPROCESSORS_ONLN)),
         .sync_channels = OPTION(sync_channels, 1),
         .trial_ms = OPTION(trial_ms, KEMARI_TRIAL_DEFAULT_MS),
         .heartbeat_ms = OPTION(heartbeat_ms, UINT32_MAX),

@@ -17,6 +17,7 @@
 #define KEMARI_INTERVAL_MAX_MS 10000
 
 /* The limit for checkpoints that are sent but not yet acknowledged */
+#define KEMARI_IN_FLIGHT_DEFAULT 2
 #define KEMARI_MAX_IN_FLIGHT 8
 
 /* The timeout for a silent peer */
@@ -43,7 +44,7 @@
 /* The time between two passes that clear the write-intent bitmaps */
 #define KEMARI_CLEAN_DEFAULT_MS 10000
 
-/* The size of the staging buffer, which holds the pages of one checkpoint */
+/* The size of the staging buffer, which holds the changes in flight */
 #define KEMARI_STAGING_DEFAULT (128 * MiB)
 #define KEMARI_STAGING_MIN (64 * MiB)
 #define KEMARI_STAGING_MAX (64 * GiB)
@@ -62,6 +63,7 @@ typedef struct KemariSettings {
     uint32_t interval_ms;
     uint32_t min_interval_ms;
     uint32_t max_in_flight;
+    uint32_t max_workers;
     uint8_t sync_channels;
     uint32_t trial_ms;
     uint32_t heartbeat_ms;

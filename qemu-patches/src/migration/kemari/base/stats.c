@@ -7,7 +7,6 @@
  */
 
 #include "qemu/osdep.h"
-#include "exec/target_page.h"
 #include "qapi/util.h"
 #include "qemu/host-utils.h"
 #include "qemu/stats64.h"
@@ -42,8 +41,9 @@ static struct {
     Stat64 pages;
     Stat64 bytes;
     Stat64 committed_ms;        /* time of the last commit */
-    Stat64 largest;             /* bytes of RAM in the largest checkpoint */
+    Stat64 largest;             /* bytes of changes in the largest message */
     uint32_t peer_busy_ms;      /* how long the peer has been blocked; atomic */
+    Stat64 counts[KEMARI_COUNT__MAX];
     KemariSamples durations[KEMARI_DURATION__MAX];
 } stats;
 
@@ -109,6 +109,7 @@ void kemari_stats_reset(void)
     stat64_init(&stats.committed_ms, 0);
     stat64_init(&stats.largest, 0);
     qatomic_set(&stats.peer_busy_ms, 0);
+    memset(stats.counts, 0, sizeof(stats.counts));
     memset(stats.durations, 0, sizeof(stats.durations));
 }
 
@@ -128,17 +129,21 @@ void kemari_stats_add_sample(KemariDuration kind, int64_t us)
     stat64_add(&samples->n, 1);
 }
 
-void kemari_stats_add_pages(uint32_t n_pages)
+void kemari_stats_add_count(KemariCount kind, uint64_t n)
 {
-    stat64_add(&stats.pages, n_pages);
-    stat64_max(&stats.largest, n_pages * (uint64_t)qemu_target_page_size());
+    stat64_add(&stats.counts[kind], n);
 }
 
-void kemari_stats_add_checkpoint(uint64_t seq, uint32_t n_pages)
+void kemari_stats_add_changes(uint64_t n_pages, uint64_t bytes)
+{
+    stat64_add(&stats.pages, n_pages);
+    stat64_max(&stats.largest, bytes);
+}
+
+void kemari_stats_add_checkpoint(uint64_t seq)
 {
     stat64_set(&stats.checkpoint, seq);
     stat64_add(&stats.checkpoints, 1);
-    kemari_stats_add_pages(n_pages);
     stat64_set(&stats.committed_ms, qemu_clock_get_ms(QEMU_CLOCK_REALTIME));
 }
 
@@ -206,6 +211,24 @@ static KemariTimes *summarize_samples(KemariDuration kind)
     return times;
 }
 
+static KemariShadows *summarize_counts(void)
+{
+    const Stat64 *counts = stats.counts;
+    KemariShadows *shadows = g_new0(KemariShadows, 1);
+
+    shadows->size = stat64_get(&counts[KEMARI_COUNT_SHADOW_BYTES]);
+    shadows->examined = stat64_get(&counts[KEMARI_COUNT_EXAMINED]);
+    shadows->protections = stat64_get(&counts[KEMARI_COUNT_PROTECTIONS]);
+    shadows->checked = stat64_get(&counts[KEMARI_COUNT_CHECKED]);
+    shadows->compare_us =
+        stat64_get(&counts[KEMARI_COUNT_COMPARE_NS]) / SCALE_US;
+    shadows->compare_cpu_us =
+        stat64_get(&counts[KEMARI_COUNT_COMPARE_CPU_NS]) / SCALE_US;
+    shadows->serial_cpu_us =
+        stat64_get(&counts[KEMARI_COUNT_SERIAL_CPU_NS]) / SCALE_US;
+    return shadows;
+}
+
 void kemari_stats_query(KemariInfo *info)
 {
     int64_t committed_ms = stat64_get(&stats.committed_ms);
@@ -220,6 +243,7 @@ void kemari_stats_query(KemariInfo *info)
         QAPI_LIST_PREPEND(info->reasons, count);
     }
     info->large = stats.large;
+    info->shadows = summarize_counts();
     info->freeze_us = summarize_samples(KEMARI_DURATION_FREEZE);
     info->hold_us = summarize_samples(KEMARI_DURATION_HOLD);
     info->ack_us = summarize_samples(KEMARI_DURATION_ACK);

@@ -21,6 +21,18 @@ typedef enum KemariDuration {
     KEMARI_DURATION__MAX,
 } KemariDuration;
 
+/* See KemariShadows in the QAPI schema. */
+typedef enum KemariCount {
+    KEMARI_COUNT_SHADOW_BYTES,
+    KEMARI_COUNT_EXAMINED,
+    KEMARI_COUNT_PROTECTIONS,
+    KEMARI_COUNT_CHECKED,
+    KEMARI_COUNT_COMPARE_NS,
+    KEMARI_COUNT_COMPARE_CPU_NS,
+    KEMARI_COUNT_SERIAL_CPU_NS,
+    KEMARI_COUNT__MAX,
+} KemariCount;
+
 /**
  * kemari_stats_reset:
  *
@@ -36,18 +48,25 @@ void kemari_stats_reset(void);
 void kemari_stats_add_sample(KemariDuration kind, int64_t us);
 
 /**
- * kemari_stats_add_pages:
+ * kemari_stats_add_count:
  *
- * Count the pages of a checkpoint or a part.
+ * Add @n to the counter of its @kind.
  */
-void kemari_stats_add_pages(uint32_t n_pages);
+void kemari_stats_add_count(KemariCount kind, uint64_t n);
+
+/**
+ * kemari_stats_add_changes:
+ *
+ * Count the changes of a checkpoint or a part.
+ */
+void kemari_stats_add_changes(uint64_t n_pages, uint64_t bytes);
 
 /**
  * kemari_stats_add_checkpoint:
  *
- * Count checkpoint @seq as committed.  Called in the stream thread.
+ * Count checkpoint @seq as committed.
  */
-void kemari_stats_add_checkpoint(uint64_t seq, uint32_t n_pages);
+void kemari_stats_add_checkpoint(uint64_t seq);
 
 /**
  * kemari_stats_last_checkpoint:
@@ -60,7 +79,7 @@ uint64_t kemari_stats_last_checkpoint(void);
  * kemari_stats_add_capture:
  *
  * Count the @reason for a committed checkpoint of the primary.  A @large one
- * was mostly copied while the guest ran.  Called with the BQL held.
+ * was mostly scanned while the guest ran.  Called with the BQL held.
  */
 void kemari_stats_add_capture(KemariReason reason, bool large);
 
@@ -95,7 +114,7 @@ void kemari_stats_reset_delays(void);
 /**
  * kemari_stats_add_delay:
  *
- * Note that @cause has delayed a checkpoint.  Called in the stream thread.
+ * Note that @cause has delayed a checkpoint.
  */
 void kemari_stats_add_delay(KemariBottleneck cause, int64_t us);
 

@@ -12,18 +12,19 @@
 #include "qemu/osdep.h"
 #include "migration/trace.h"
 #include "qemu/lockable.h"
-#include "group-commit.h"
-#include "stats.h"
 #include "trigger.h"
 
 KemariTriggerState kemari_trigger;
 
+bool kemari_trigger_is_for_output(KemariReason reason)
+{
+    return reason == KEMARI_REASON_WRITE || reason == KEMARI_REASON_PACKET ||
+           reason == KEMARI_REASON_DEVICE;
+}
+
 void kemari_trigger_request(KemariReason reason)
 {
-    /* Only requests for held output are subject to min-interval-ms. */
-    bool urgent = reason != KEMARI_REASON_WRITE &&
-                  reason != KEMARI_REASON_PACKET &&
-                  reason != KEMARI_REASON_DEVICE;
+    bool urgent = !kemari_trigger_is_for_output(reason);
 
     WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
         if (!kemari_trigger.requested || (urgent && !kemari_trigger.urgent)) {
@@ -35,47 +36,51 @@ void kemari_trigger_request(KemariReason reason)
     }
 }
 
-/*
- * Waits until *@flag is set, or until @end_us.  Called with the trigger's lock
- * held.
- */
-static void wait_until(const bool *flag, int64_t end_us)
+/* qemu_cond_timedwait() counts milliseconds, and an epoch can be shorter. */
+bool kemari_trigger_sleep(int64_t end_us)
 {
-    while (!*flag) {
-        int64_t left_ms = (end_us - g_get_monotonic_time() + 999) / 1000;
+    struct timespec end = { end_us / G_USEC_PER_SEC,
+                            end_us % G_USEC_PER_SEC * 1000 };
 
-        if (left_ms <= 0) {
-            break;
-        }
-        qemu_cond_timedwait(&kemari_trigger.cond, &kemari_trigger.lock,
-                            left_ms);
+    if (g_get_monotonic_time() >= end_us) {
+        return false;
     }
+    pthread_cond_clockwait(&kemari_trigger.cond.cond, &kemari_trigger.lock.lock,
+                           CLOCK_MONOTONIC, &end);
+    return true;
 }
 
-KemariReason kemari_trigger_wait_from(int64_t earliest_us, uint32_t ms)
+/* Waits for *@flag until @end_us, and then consumes the request. */
+static bool take_if(const bool *flag, int64_t end_us, KemariReason *reason)
 {
-    int64_t end_us = g_get_monotonic_time() + ms * 1000;
-    KemariReason reason;
-
     QEMU_LOCK_GUARD(&kemari_trigger.lock);
-    wait_until(&kemari_trigger.urgent, earliest_us);
-    wait_until(&kemari_trigger.requested, end_us);
-    while (!kemari_trigger.urgent && g_get_monotonic_time() < end_us &&
-           kemari_group_commit_should_wait()) {
-        qemu_cond_timedwait(&kemari_trigger.cond, &kemari_trigger.lock, 1);
-        /* The cost of the capture causes this wait. */
-        kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, 1000);
+    while (!*flag) {
+        if (!kemari_trigger_sleep(end_us)) {
+            return false;
+        }
     }
-    reason = kemari_trigger.requested ? kemari_trigger.reason :
-                                        KEMARI_REASON_INTERVAL;
+    *reason = kemari_trigger.reason;
     kemari_trigger.requested = kemari_trigger.urgent = false;
-    trace_kemari_trigger(KemariReason_str(reason));
-    return reason;
+    trace_kemari_trigger(KemariReason_str(*reason));
+    return true;
+}
+
+bool kemari_trigger_take(int64_t end_us, KemariReason *reason)
+{
+    return take_if(&kemari_trigger.requested, end_us, reason);
+}
+
+void kemari_trigger_postpone(int64_t end_us, KemariReason *reason)
+{
+    take_if(&kemari_trigger.urgent, end_us, reason);
 }
 
 KemariReason kemari_trigger_wait(uint32_t ms)
 {
-    return kemari_trigger_wait_from(0, ms);
+    KemariReason reason = KEMARI_REASON_INTERVAL;
+
+    kemari_trigger_take(g_get_monotonic_time() + ms * 1000LL, &reason);
+    return reason;
 }
 
 void kemari_trigger_clear(void)

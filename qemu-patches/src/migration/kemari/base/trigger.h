@@ -20,7 +20,7 @@ typedef struct KemariTriggerState {
     QemuMutex lock;
     QemuCond cond;
     bool requested;
-    bool urgent;                /* The request ignores min-interval-ms. */
+    bool urgent;                /* The request is not for held output. */
     KemariReason reason;
     bool initialized;           /* @lock and @cond are set up. */
     unsigned flushing;          /* initial disk flushes that are in flight */
@@ -38,20 +38,43 @@ extern KemariTriggerState kemari_trigger;
 void kemari_trigger_request(KemariReason reason);
 
 /**
- * kemari_trigger_wait_from:
+ * kemari_trigger_is_for_output:
  *
- * Wait up to @ms for a request, consume it, and return its cause.  A request
- * for held output does not end the wait before the monotonic time
- * @earliest_us, or during a group commit (group-commit.h).
+ * Returns true if held output is the @reason.  Only such a request is postponed
+ * by min-interval-ms or by a group commit (group-commit.h).
  */
-KemariReason kemari_trigger_wait_from(int64_t earliest_us, uint32_t ms);
+bool kemari_trigger_is_for_output(KemariReason reason);
+
+/**
+ * kemari_trigger_take:
+ *
+ * Wait for a request, consume it, and store its @reason.  Returns false if
+ * there is none at the monotonic time @end_us.
+ */
+bool kemari_trigger_take(int64_t end_us, KemariReason *reason);
+
+/**
+ * kemari_trigger_postpone:
+ *
+ * Like kemari_trigger_take(), but ignore the requests for held output.
+ */
+void kemari_trigger_postpone(int64_t end_us, KemariReason *reason);
 
 /**
  * kemari_trigger_wait:
  *
- * Like kemari_trigger_wait_from(), but without an earliest time.
+ * Like kemari_trigger_take(), for @ms.  Returns KEMARI_REASON_INTERVAL if there
+ * is no request.
  */
 KemariReason kemari_trigger_wait(uint32_t ms);
+
+/**
+ * kemari_trigger_sleep:
+ *
+ * Wait for @kemari_trigger.cond, but not beyond @end_us.  Returns false if that
+ * time had passed already.  Called with the lock held.
+ */
+bool kemari_trigger_sleep(int64_t end_us);
 
 /**
  * kemari_trigger_clear:

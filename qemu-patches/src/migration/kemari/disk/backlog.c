@@ -24,7 +24,7 @@ static struct {
     uint64_t weight;            /* their sum */
     uint64_t window;
     uint32_t limit;
-    bool congested;             /* atomic */
+    bool congested, reported;   /* atomic; see kemari_backlog_poll_ms() */
     /* The standby's work since the window was last adapted */
     uint64_t done_weight, busy_us;
 } backlog;
@@ -34,6 +34,7 @@ void kemari_backlog_reset(void)
     g_queue_clear(&backlog.weights);
     backlog.done_weight = backlog.busy_us = 0;
     qatomic_set(&backlog.congested, false);
+    qatomic_set(&backlog.reported, false);
     backlog.weight = 0;
     backlog.window = WINDOW_MIN;
 }
@@ -86,6 +87,7 @@ bool kemari_backlog_update(const KemariProgress *progress)
     }
     backlog.busy_us += progress->busy_us;
     adapt_window();
+    qatomic_set(&backlog.reported, !kemari_backlog_is_empty());
     congested = backlog.weight >= backlog.window;
     return qatomic_xchg(&backlog.congested, congested) && !congested;
 }
@@ -115,5 +117,5 @@ uint32_t kemari_backlog_poll_ms(void)
     if (kemari_backlog_is_congested()) {
         return WINDOW_US / 1000 / 4;
     }
-    return kemari_backlog_is_empty() ? UINT32_MAX : POLL_MS;
+    return qatomic_read(&backlog.reported) ? POLL_MS : UINT32_MAX;
 }

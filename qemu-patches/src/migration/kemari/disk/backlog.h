@@ -11,8 +11,7 @@
  * follows that acknowledgement.  Any other checkpoint, and a takeover, waits
  * for all records.
  *
- * The primary's stream thread changes this state with kemari_disks.lock held.
- * Other threads need that lock to read it, unless noted otherwise.
+ * kemari_disks.lock protects this state, unless noted otherwise.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -24,6 +23,13 @@
 #include "migration/kemari/stream/wire.h"
 
 #define KEMARI_WINDOW_MAX (32 * MiB)
+
+/* A checkpoint's place in the journal */
+typedef struct KemariCut {
+    uint64_t end;               /* entries up to and including its own */
+    bool backlog;               /* Not all of those are known as replayed. */
+    uint32_t limit;             /* So many may stay pending. */
+} KemariCut;
 
 /**
  * kemari_backlog_reset:
@@ -94,7 +100,8 @@ bool kemari_backlog_is_congested(void);
 /**
  * kemari_backlog_poll_ms:
  *
- * Returns how soon a checkpoint must ask for the standby's progress.
+ * Returns how soon a checkpoint must ask for the standby's progress.  This
+ * needs no lock.
  */
 uint32_t kemari_backlog_poll_ms(void);
 

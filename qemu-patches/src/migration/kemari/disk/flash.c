@@ -14,7 +14,6 @@
 #include "hw/block/flash.h"
 #include "hw/sysbus.h"
 #include "qapi/error.h"
-#include "qemu/bswap.h"
 #include "qemu/error-report.h"
 #include "system/block-backend.h"
 #include "migration/kemari/stream/checkpoint.h"
@@ -91,9 +90,9 @@ bool kemari_flash_note_pages(const KemariCheckpoint *c)
     for (GSList *at = flashes; at; at = at->next) {
         KemariFlash *flash = at->data;
 
-        for (uint32_t i = 0; i < c->n_pages; i++) {
+        for (uint32_t i = 0; i < c->table->len; i++) {
             /* The table has each page's RAM block index and page number. */
-            uint64_t page = be64_to_cpu(c->table[i]);
+            uint64_t page = g_array_index(c->table, uint64_t, i);
             uint64_t offset = KEMARI_PAGE_NUMBER(page) * page_size;
 
             if (KEMARI_PAGE_BLOCK(page) == flash->block) {

@@ -21,8 +21,9 @@
 #include "qemu/lockable.h"
 #include "system/block-backend.h"
 #include "migration/kemari/base/trigger.h"
-#include "migration/kemari/stream/checkpoint.h"
+#include "migration/kemari/base/word-diff.h"
 #include "migration/kemari/stream/records.h"
+#include "migration/kemari/stream/shadows.h"
 #include "disks.h"
 #include "journal-pack.h"
 #include "journal-queue.h"
@@ -160,27 +161,28 @@ static void exclude_dma(KemariEntry *e, IntervalTreeRoot *dma)
 }
 
 /*
- * Updates which segments the standby can take from its RAM.  If no checkpoint
- * has included a page since the write started, the standby's page has the
- * data.  Otherwise the last checkpoint with that page decides.
+ * Updates which segments the standby can take from its RAM.  A shadow shows
+ * what the standby has.  A page without one has not been sent since the last
+ * checkpoint, or since the write started, so the verdict stands.
  */
-static void compare_sources(KemariEntry *e, const KemariCheckpoint *c)
+static void compare_sources(KemariEntry *e)
 {
-    size_t page_size = qemu_target_page_size();
     const uint8_t *data = e->data;
 
     for (unsigned i = 0; i < e->sources->len; i++) {
         KemariSource *source = &g_array_index(e->sources, KemariSource, i);
         KemariSegment segment = source->segment;
-        const uint8_t *page = segment.block == KEMARI_SEGMENT_INLINE ?
-                                  NULL :
-                                  kemari_checkpoint_find_page(c, segment.block,
-                                                              segment.offset /
-                                                                  page_size);
+        const uint8_t *shadow =
+            segment.block == KEMARI_SEGMENT_INLINE ? NULL :
+            kemari_shadows_find(segment.block,
+                                segment.offset / KEMARI_PAGE_BYTES);
 
-        if (page) {
-            source->in_ram = !memcmp(page + segment.offset % page_size, data,
-                                     segment.bytes);
+        if (shadow) {
+            source->in_ram = !memcmp(shadow +
+                                         segment.offset % KEMARI_PAGE_BYTES,
+                                     data, segment.bytes);
+        } else if (!kemari_shadows_are_complete()) {
+            source->in_ram = false; /* It may have been sent after all. */
         }
         data += segment.bytes;
     }
@@ -202,7 +204,13 @@ static void pack_data(KemariEntry *e, KemariRecords *records)
     }
 }
 
-void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records)
+/* Returns how many entries were ever cut.  Needs kemari_disks.lock. */
+static uint64_t count_cut(void)
+{
+    return kemari_journal.n_queued - kemari_journal.queued->len;
+}
+
+KemariCut kemari_journal_pack(KemariRecords *records)
 {
     uint64_t barrier = kemari_journal.cut_first;
     IntervalTreeRoot dma = {};
@@ -233,24 +241,33 @@ void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records)
         g_array_append_val(records->headers, record);
         if (e->data) {
             exclude_dma(e, &dma);
-            compare_sources(e, c);
+            compare_sources(e);
             pack_data(e, records);
         }
     }
     for (unsigned i = 0; i < kemari_journal.cut_writing->len; i++) {
-        compare_sources(kemari_journal.cut_writing->pdata[i], c);
+        compare_sources(kemari_journal.cut_writing->pdata[i]);
     }
     g_ptr_array_set_size(kemari_journal.cut, 0);
     g_ptr_array_set_size(kemari_journal.cut_writing, 0);
     g_array_set_size(kemari_journal.cut_dma, 0);
+
+    QEMU_LOCK_GUARD(&kemari_disks.lock);
+    return (KemariCut) {
+        .end = count_cut(),
+        .backlog = !kemari_backlog_is_empty(),
+        .limit = kemari_backlog_limit(),
+    };
 }
 
-uint64_t kemari_journal_note_progress(const KemariProgress *progress)
+uint64_t kemari_journal_note_progress(const KemariCut *cut,
+                                      KemariProgress progress)
 {
+    /* The records of later checkpoints in flight are pending, too. */
+    progress.pending += count_cut() - cut->end;
     /* The writes that a congestion has held have not asked for a checkpoint. */
-    if (kemari_backlog_update(progress)) {
+    if (kemari_backlog_update(&progress)) {
         kemari_trigger_request(KEMARI_REASON_WRITE);
     }
-    return kemari_journal.n_queued - kemari_journal.queued->len -
-           progress->pending;
+    return count_cut() - progress.pending;
 }

@@ -10,7 +10,6 @@
 #define MIGRATION_KEMARI_JOURNAL_PACK_H
 
 #include "system/block-divert.h"
-#include "migration/kemari/stream/checkpoint.h"
 #include "migration/kemari/stream/records.h"
 #include "journal-queue.h"
 
@@ -34,18 +33,20 @@ void kemari_journal_cut(bool defer);
 /**
  * kemari_journal_pack:
  *
- * Fill @records with the records of checkpoint @c.  Requests that were
+ * Fill @records with the records of the last cut.  Requests that were
  * concurrent here may be concurrent on the standby; barriers mark all the
- * others.  Called after each kemari_journal_cut(), without the BQL.
+ * others.  Called after each kemari_journal_cut(), without the BQL, and before
+ * the shadows change again.
  */
-void kemari_journal_pack(const KemariCheckpoint *c, KemariRecords *records);
+KemariCut kemari_journal_pack(KemariRecords *records);
 
 /**
  * kemari_journal_note_progress:
  *
- * Update the backlog.  Returns how many entries ever queued are replayed.
- * Called with kemari_disks.lock held.
+ * Update the backlog with the reply to @cut.  Returns how many entries ever
+ * queued are replayed.  Called with kemari_disks.lock held.
  */
-uint64_t kemari_journal_note_progress(const KemariProgress *progress);
+uint64_t kemari_journal_note_progress(const KemariCut *cut,
+                                      KemariProgress progress);
 
 #endif

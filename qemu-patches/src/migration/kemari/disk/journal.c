@@ -459,15 +459,16 @@ void kemari_journal_join(void)
 }
 
 void kemari_journal_acknowledged(const KemariRecords *records,
-                                 KemariProgress progress, int64_t ack_us)
+                                 const KemariCut *cut, KemariProgress progress,
+                                 int64_t ack_us)
 {
     QEMU_LOCK_GUARD(&kemari_disks.lock);
     /* Replies queue behind the writes, so a slow link limits the window too. */
     if (records->headers->len) {
         progress.busy_us = MAX(progress.busy_us, ack_us - progress.waited_us);
     }
-    kemari_write_intent_acknowledged(records,
-                                     kemari_journal_note_progress(&progress));
+    kemari_write_intent_acknowledged(
+        records, kemari_journal_note_progress(cut, progress));
     /* The resync target has responded, so it is not stalled. */
     if (kemari_journal.overflow == OVERFLOW_THROTTLE ||
         kemari_journal.overflow == OVERFLOW_STALLED) {

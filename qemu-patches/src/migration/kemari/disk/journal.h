@@ -92,9 +92,10 @@ void kemari_journal_join(void);
  * kemari_journal_acknowledged:
  *
  * Update the write-intent bitmaps and the window.  The standby has received
- * @records, and has reported this @progress @ack_us after they were sent.
+ * the @records of @cut, and has taken @ack_us to report this @progress.
  */
 void kemari_journal_acknowledged(const KemariRecords *records,
-                                 KemariProgress progress, int64_t ack_us);
+                                 const KemariCut *cut, KemariProgress progress,
+                                 int64_t ack_us);
 
 #endif

@@ -55,10 +55,12 @@ struct KemariReplay {
 
     KemariCompare compare;
     QEMUBH *bh;                 /* starts the waiting tasks */
+    EventNotifier reached;      /* At most @limit records are pending. */
 
     /* @lock protects the rest. */
     QemuMutex lock;
     QemuCond progressed;
+    bool awaited;               /* The stream thread waits for @reached. */
     GQueue running, waiting;    /* KemariTask, the oldest first */
     uint64_t n_records;
     uint64_t bytes;             /* memory of all tasks */
@@ -210,6 +212,10 @@ static void coroutine_fn run_task(void *opaque)
     }
     if (pending(r) <= r->limit) {
         qemu_cond_signal(&r->progressed);
+        if (r->awaited) {
+            r->awaited = false;
+            event_notifier_set(&r->reached);
+        }
     }
 }
 
@@ -273,10 +279,16 @@ static void start_tasks(void *opaque)
     }
 }
 
-KemariReplay *kemari_replay_new(void)
+KemariReplay *kemari_replay_new(Error **errp)
 {
     KemariReplay *r = g_new0(KemariReplay, 1);
+    int ret = event_notifier_init(&r->reached, false);
 
+    if (ret < 0) {
+        error_setg_errno(errp, -ret, "cannot prepare the replay of writes");
+        g_free(r);
+        return NULL;
+    }
     kemari_records_init(&r->received);
     r->ram = kemari_records_list_ram();
     r->sizes = g_new(int64_t, kemari_disks.n);
@@ -311,6 +323,7 @@ bool kemari_replay_finish(KemariReplay *r, Error **errp)
     kemari_replay_compare_end(&r->compare);
     g_array_unref(r->ram);
     g_free(r->sizes);
+    event_notifier_cleanup(&r->reached);
     qemu_cond_destroy(&r->progressed);
     qemu_mutex_destroy(&r->lock);
     g_free(r);
@@ -324,8 +337,8 @@ bool kemari_replay_recv(KemariReplay *r, QIOChannel *ioc,
         kemari_replay_compare_end(&r->compare);
     }
     return kemari_records_recv(ioc, &r->received,
-                               kemari_stream_records_delta(c), r->ram, r->sizes,
-                               kemari_disks.n, errp);
+                               !(c->flags & KEMARI_CKPT_RESYNC), r->ram,
+                               r->sizes, kemari_disks.n, errp);
 }
 
 const KemariRecords *kemari_replay_records(const KemariReplay *r)
@@ -449,6 +462,24 @@ static bool check_disks(KemariReplay *r, uint32_t timeout_ms, Error **errp)
     return false;
 }
 
+/*
+ * Waits for one heartbeat period at most, and returns false if nothing has
+ * happened.  The next checkpoint can arrive meanwhile.  Drops the lock.
+ */
+static bool await_progress(KemariReplay *r, QIOChannel *ioc)
+{
+    int64_t end_us = g_get_monotonic_time() +
+                     kemari_heartbeat_period_ms() * 1000LL;
+    bool reached;
+
+    r->awaited = true;
+    qemu_mutex_unlock(&r->lock);
+    reached = kemari_channel_read_ahead(ioc, &r->reached, end_us);
+    qemu_mutex_lock(&r->lock);
+    r->awaited = false;
+    return reached;
+}
+
 bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit,
                         uint32_t timeout_ms, Error **errp)
 {
@@ -459,8 +490,7 @@ bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit,
     /* The primary's window normally keeps the backlog smaller than this. */
     r->limit = r->bytes > KEMARI_MAX_DATA ? 0 : limit;
     while (check_disks(r, timeout_ms, errp) && pending(r) > r->limit) {
-        if (!qemu_cond_timedwait(&r->progressed, &r->lock,
-                                 kemari_heartbeat_period_ms())) {
+        if (!await_progress(r, ioc)) {
             int64_t ms = (g_get_monotonic_time() - begin_us) / 1000;
 
             /* At busy-timeout-ms, a heartbeat would hide the real cause. */

@@ -24,9 +24,9 @@ typedef struct KemariReplay KemariReplay;
 /**
  * kemari_replay_new:
  *
- * Returns a new replay context for the disks in kemari_disks.
+ * Returns a new replay context for the disks in kemari_disks, or NULL.
  */
-KemariReplay *kemari_replay_new(void);
+KemariReplay *kemari_replay_new(Error **errp);
 
 /**
  * kemari_replay_finish:

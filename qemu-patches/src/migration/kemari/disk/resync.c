@@ -207,8 +207,8 @@ static bool send_records(KemariResync *resync, Error **errp)
     }
     kemari_heartbeat_lock_channel();
     kemari_channel_cork();
-    sent = kemari_stream_send_checkpoint(resync->ioc, &c, errp) &&
-           kemari_records_send(resync->ioc, &resync->records, NULL, errp);
+    sent = kemari_stream_send_checkpoint(resync->ioc, &c, NULL, errp) &&
+           kemari_records_send(resync->ioc, &resync->records, false, errp);
     sent = kemari_channel_uncork(resync->ioc, sent, errp);
     kemari_heartbeat_unlock_channel();
     kemari_records_reset(&resync->records);

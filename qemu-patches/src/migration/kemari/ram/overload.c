@@ -1,9 +1,10 @@
 /*
  * Kemari: throttling of a guest that dirties RAM faster than it can be sent
  *
- * The dirty pages must fit into the staging buffer, so a timer polls their
- * number.  At 1/8 of the buffer it requests a checkpoint.  If the previous one
- * is still in flight, the overload policy applies:
+ * The changes must fit into the staging buffer, so a timer polls the number of
+ * dirty pages.  A page with a shadow counts only in part (hot-pages.h).  At 1/8
+ * of the buffer, the timer requests a checkpoint.  If the previous one is still
+ * in flight, the overload policy applies:
  *
  * - throttle: the guest's budget grows from 1/16 to 1/4 of the buffer as the
  *   checkpoint is sent.  Beyond it, the vCPUs are held for 25 ms at a time.
@@ -50,6 +51,7 @@
 #include "migration/kemari/base/trigger.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/checkpoint.h"
+#include "hot-pages.h"
 #include "overload.h"
 
 #define POLL_US 2000            /* normal polling interval */
@@ -221,16 +223,14 @@ static KemariHeadroom precopy_headroom(int64_t dirty)
     return room;
 }
 
-/* Estimates how many pages of the checkpoint have reached the standby. */
-static int64_t pages_delivered(void)
+/* Estimates how many batches of the last checkpoint the standby has got. */
+static int64_t batches_delivered(void)
 {
-    int64_t n = qatomic_read(&overload.c->n_sent);
-    int64_t bytes = qatomic_read_u64(&overload.c->bytes);
+    int64_t sent = qatomic_read(&overload.c->n_sent);
     int64_t queued = kemari_state->ioc ?
                      kemari_channel_queued(kemari_state->ioc) : 0;
 
-    /* Subtract the share that is still in the socket's send queue. */
-    return queued >= bytes ? 0 : n - n * queued / bytes;
+    return MAX(sent - queued / KEMARI_BATCH_SIZE, 0);
 }
 
 /*
@@ -247,9 +247,10 @@ static KemariHeadroom checkpoint_headroom(int64_t dirty)
 
     switch (overload.phase) {
     case KEMARI_PHASE_CAPTURING:
-        used += qatomic_read(&overload.c->n_pages);
+        used += staging - kemari_batch_room() * KEMARI_BATCH_SIZE /
+                              qemu_target_page_size();
         room.hard = staging / 2 - used;
-        /* Limit the pages that must be copied while the guest is frozen. */
+        /* Limit the pages that must be scanned while the guest is frozen. */
         room.soft = MIN(room.hard, MIN(KEMARI_FREEZE_PAGES, staging / 16) -
                                    dirty);
         return room;
@@ -270,9 +271,9 @@ static KemariHeadroom checkpoint_headroom(int64_t dirty)
          * @quarter becomes the soft limit, which grows from 1/16 to 1/4 as the
          * pages are delivered.
          */
-        if (overload.c->n_pages) {
+        if (overload.c->changes.n_batches) {
             quarter = staging / 16 + (quarter - staging / 16) *
-                      pages_delivered() / overload.c->n_pages;
+                      batches_delivered() / overload.c->changes.n_batches;
         }
         room.soft = quarter - used;
         room.hard = staging / 2 - used;
@@ -291,7 +292,7 @@ static KemariHeadroom checkpoint_headroom(int64_t dirty)
 static void set_budget(int64_t pages)
 {
     vcpus_set_dirty_budget(pages == INT64_MAX ? INT_MAX :
-                           MAX(0, MIN(pages, INT_MAX - 1)));
+                           MAX(0, MIN(pages, INT_MAX - 1)), overload.alarm);
 }
 
 static KemariHeadroom headroom(int64_t dirty)
@@ -377,7 +378,7 @@ static bool may_stop_polling(uint64_t dirty, KemariHeadroom room)
 }
 
 /*
- * Each checkpoint write-protects the working set again.  So while there is
+ * A large checkpoint protects the working set again.  So while there is
  * room, the guest gets some time without faults after an acknowledgement.
  */
 static bool needs_checkpoint(uint64_t dirty, int64_t now)
@@ -412,10 +413,10 @@ static void poll_dirty_pages(void *opaque)
         return;
     }
     sync = !kvm_enabled() || vcpus_have_run();
-    dirty = ram_checkpoint_dirty(sync);
-    if (!overload.on) {
-        return; /* KVM may drop the BQL while it reads its log. */
+    if (sync) {
+        ram_checkpoint_update_log();
     }
+    dirty = kemari_hot_pages_charge();
     if (sync) {
         /* Let the estimate grow slowly, to ignore scheduling delays. */
         overload.cost_us = MIN(overload.cost_us + overload.cost_us / 8 + 1,
@@ -466,7 +467,8 @@ static void poll_dirty_pages(void *opaque)
     } else if (overload.held || room.soft < staging_pages() / 8) {
         next = MIN(next, POLL_QUICK_US);
     }
-    if (sync) {
+    /* Held vCPUs have to wait for the next poll. */
+    if (sync && !overload.held) {
         next = MAX(next, overload.cost_us * POLL_COST);
     }
     timer_mod_ns(overload.timer,
@@ -497,6 +499,7 @@ static void state_changed(Notifier *notifier, void *data)
                                           NULL);
             overload.alarm = qemu_bh_new(alarm_bh, NULL);
         }
+        kemari_hot_pages_reset();
         overload.phase = KEMARI_PHASE_PRECOPY;
         overload.freezing = false;
         overload.round = 0;
@@ -507,7 +510,7 @@ static void state_changed(Notifier *notifier, void *data)
                                          POLL_US * SCALE_US);
     } else if (!on && overload.on) {
         overload.off_us = g_get_monotonic_time();
-        vcpus_set_dirty_budget(INT_MAX);
+        set_budget(INT64_MAX);
         release_vcpus(overload.off_us);
         overload.throttle = 0;
         set_overloaded(false);
@@ -530,6 +533,14 @@ void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c)
     overload.c = c;
 }
 
+void kemari_overload_acknowledged(void)
+{
+    if (overload.phase == KEMARI_PHASE_SENDING ||
+        overload.phase == KEMARI_PHASE_RESYNC) {
+        kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
+    }
+}
+
 void kemari_overload_hold(void)
 {
     kemari_overload_set_phase(KEMARI_PHASE_PART, NULL);
@@ -550,8 +561,8 @@ void kemari_overload_renew_budget(void)
         set_budget(headroom(0).soft);
     }
     /*
-     * The log is empty.  Rearm the alarm, so that small checkpoints never fire
-     * it.
+     * No page is newly dirty.  Rearm the alarm, so that small checkpoints never
+     * fire it.
      */
     if (overload.phase == KEMARI_PHASE_SENDING && dirty_memory_has_alarm()) {
         dirty_memory_set_alarm(alarm_pages(), overload.alarm);

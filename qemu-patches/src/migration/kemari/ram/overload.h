@@ -1,7 +1,7 @@
 /*
  * Kemari: throttling of a guest that dirties RAM faster than it can be sent
  *
- * The primary copies the dirty pages of each checkpoint to a staging buffer of
+ * The primary writes the changes of each checkpoint to a staging buffer of
  * fixed size, so it pauses the vCPUs before they dirty more than fits.  Their
  * budget is the number of pages that they may still dirty.  A resync target is
  * a new standby whose disks are still being updated.
@@ -15,7 +15,7 @@
 #include "migration/kemari/stream/checkpoint.h"
 
 /*
- * capture.c copies most of a large checkpoint while the guest runs.  The vCPUs
+ * capture.c scans most of a large checkpoint while the guest runs.  The vCPUs
  * are held if they dirty more than this many pages meanwhile.
  */
 #define KEMARI_FREEZE_PAGES 8192
@@ -37,6 +37,14 @@ typedef enum KemariPhase {
  * must stay valid until the next call.  Called with the BQL held.
  */
 void kemari_overload_set_phase(KemariPhase phase, const KemariCheckpoint *c);
+
+/**
+ * kemari_overload_acknowledged:
+ *
+ * Note that no checkpoint is in flight any more.  The next may be in its
+ * capture.  Called with the BQL held.
+ */
+void kemari_overload_acknowledged(void);
 
 /**
  * kemari_overload_hold:

@@ -125,8 +125,8 @@ static bool recv_reply(KemariComparison *c, void *buf, size_t size,
             return false;
         } else if (n != QIO_CHANNEL_ERR_BLOCK) {
             return false;
-        } else if (!kemari_channel_await_input(ioc, g_get_monotonic_time() +
-                                                    ms * 1000LL)) {
+        } else if (!kemari_channel_await_input(
+                       ioc, NULL, g_get_monotonic_time() + ms * 1000LL)) {
             error_setg(errp, "the standby has been silent for %" PRIu32 " ms",
                        ms);
             return false;

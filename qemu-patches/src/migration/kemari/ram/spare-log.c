@@ -32,11 +32,14 @@
 
 static bool round_requested;    /* atomic */
 
-/* The last announcement, private to the stream thread */
+/*
+ * The last announcement.  The stream thread owns it, except that a commit reads
+ * @seq and @ticket.
+ */
 static struct {
     uint64_t ticket;
     bool unpacked;              /* It belongs to the checkpoint in capture. */
-    uint64_t seq;               /* the checkpoint that has carried it, or 0 */
+    aligned_uint64_t seq;       /* the checkpoint that has carried it, or 0 */
     bool has_log;               /* It has given the standby a log. */
     GByteArray *data;
 } announcement;
@@ -198,7 +201,7 @@ void kemari_spare_log_acknowledged(uint64_t seq)
     if (kemari_state->state != KEMARI_STATE_SYNCING &&
         kemari_change_log_is_for(&kemari_spare_log, &kemari_settings->peer)) {
         kemari_spare_log_stop(NULL);
-    } else if (seq == announcement.seq) {
+    } else if (seq == qatomic_read_u64(&announcement.seq)) {
         kemari_change_log_open(&kemari_spare_log, announcement.ticket);
     }
 }
@@ -235,7 +238,7 @@ void kemari_spare_log_pack(KemariCheckpoint *c)
         return;
     }
     announcement.unpacked = false;
-    announcement.seq = c->seq;
+    qatomic_set_u64(&announcement.seq, c->seq);
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         add_incomplete_writes(kemari_disks.disk[i]);
     }
@@ -281,8 +284,8 @@ static void add_checkpoint_pages(const KemariArea *area,
 {
     const KemariCheckpoint *c = opaque;
 
-    for (uint32_t i = 0; i < c->n_pages; i++) {
-        uint64_t page = be64_to_cpu(c->table[i]);
+    for (uint32_t i = 0; i < c->table->len; i++) {
+        uint64_t page = g_array_index(c->table, uint64_t, i);
 
         if (KEMARI_PAGE_BLOCK(page) == area->index) {
             set_bit(KEMARI_PAGE_NUMBER(page), recent);

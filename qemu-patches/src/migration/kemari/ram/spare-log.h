@@ -61,7 +61,7 @@ void kemari_spare_log_request_round(void);
  * kemari_spare_log_before_capture:
  *
  * Decide whether the next checkpoint announces a round.  This function and the
- * next two are called in the primary's stream thread, with the BQL held.
+ * next two are called on the primary, with the BQL held.
  */
 void kemari_spare_log_before_capture(void);
 
@@ -105,7 +105,7 @@ bool kemari_spare_log_recv(QIOChannel *ioc, Error **errp);
 /**
  * kemari_spare_log_apply:
  *
- * Update the standby's log with a committed checkpoint or a part.
+ * Update the standby's log with a committed checkpoint, with its parts.
  */
 void kemari_spare_log_apply(const KemariCheckpoint *c);
 

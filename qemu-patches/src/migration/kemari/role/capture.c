@@ -1,9 +1,10 @@
 /*
  * Kemari: capture of a checkpoint on the primary
  *
- * The guest is frozen while its dirty pages and its device state are copied to
- * the staging buffer.  It runs again while the buffer is sent.  Unlike
- * vm_stop(), a freeze neither drains the disks nor changes the run state.
+ * The guest is frozen while its dirty pages are compared with their shadows,
+ * and its device state is saved.  It runs again while the result is sent.
+ * Unlike vm_stop(), a freeze neither drains the disks nor changes the run
+ * state.
  *
  * primary-thread.c calls this for each checkpoint.  A capture ends an epoch:
  * the output since the previous capture, which is held until the standby
@@ -16,8 +17,6 @@
  */
 
 #include "qemu/osdep.h"
-#include "exec/cpu-common.h"
-#include "exec/target_page.h"
 #include "migration/global_state.h"
 #include "migration/kemari.h"
 #include "migration/misc.h"
@@ -27,10 +26,7 @@
 #include "migration/trace.h"
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
-#include "qemu/bswap.h"
 #include "qemu/main-loop.h"
-#include "qemu/rcu.h"
-#include "qemu/units.h"
 #include "system/cpus.h"
 #include "system/kvm.h"
 #include "system/runstate.h"
@@ -43,14 +39,17 @@
 #include "migration/kemari/base/trigger.h"
 #include "migration/kemari/stream/checkpoint.h"
 #include "migration/kemari/stream/heartbeat.h"
+#include "migration/kemari/stream/shadows.h"
 #include "migration/kemari/stream/wire.h"
 #include "migration/kemari/disk/disks.h"
 #include "migration/kemari/disk/journal-pack.h"
 #include "migration/kemari/disk/mismatch.h"
 #include "migration/kemari/disk/resync.h"
 #include "migration/kemari/disk/write-intent.h"
+#include "migration/kemari/ram/hot-pages.h"
 #include "migration/kemari/ram/overload.h"
 #include "migration/kemari/ram/ram-log.h"
+#include "migration/kemari/ram/scan.h"
 #include "migration/kemari/ram/spare-log.h"
 #include "capture.h"
 #include "output.h"
@@ -65,60 +64,11 @@
 #define KEMARI_TRANSITION_RETRY_US 500
 
 /*
- * With more than KEMARI_LIVE_PAGES dirty pages, the guest keeps running while
- * they are copied, as in pre-copy migration.  This repeats while the number
- * shrinks, for at most KEMARI_LIVE_ROUNDS rounds.
+ * If a scan would be slow, the guest keeps running meanwhile, as in pre-copy
+ * migration.  This repeats while the number of dirty pages shrinks, for at most
+ * KEMARI_LIVE_ROUNDS rounds.
  */
-#define KEMARI_LIVE_PAGES 512
 #define KEMARI_LIVE_ROUNDS 8
-
-/* Copies a page to the staging buffer, over any copy from an earlier round. */
-static void add_page(void *opaque, uint32_t block, uint64_t page,
-                     const void *host)
-{
-    KemariCheckpoint *c = opaque;
-    size_t page_size = qemu_target_page_size();
-    uint8_t *to = kemari_checkpoint_find_page(c, block, page);
-
-    if (!to) {
-        if (c->n_pages == c->max_pages) {
-            c->full = true;
-            return;
-        }
-        /* @slot maps a guest page to its buffer index; @table maps it back. */
-        c->slot[c->first[block] + page] = c->n_pages;
-        c->table[c->n_pages] = cpu_to_be64(KEMARI_PAGE(block, page));
-        to = c->pages + c->n_pages * page_size;
-        qatomic_set(&c->n_pages, c->n_pages + 1);
-    }
-    memcpy(to, host, page_size);
-}
-
-bool kemari_capture_init(KemariCheckpoint *c, Error **errp)
-{
-    g_autoptr(GArray) first = g_array_new(false, false, sizeof(uint64_t));
-    RAMBlock *rb;
-
-    WITH_RCU_READ_LOCK_GUARD() {
-        uint64_t n = 0;
-
-        RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
-            g_array_append_val(first, n);
-            n += rb->max_length / qemu_target_page_size();
-        }
-        c->slots = n;
-    }
-    c->slot = mmap(NULL, c->slots * sizeof(uint32_t), PROT_READ | PROT_WRITE,
-                   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (c->slot == MAP_FAILED) {
-        c->slots = 0;
-        error_setg_errno(errp, errno,
-                         "cannot allocate the checkpoint's page index");
-        return false;
-    }
-    c->first = (uint64_t *)g_array_free(g_steal_pointer(&first), false);
-    return true;
-}
 
 /*
  * Returns true if a takeover from this checkpoint should start the guest.
@@ -133,14 +83,16 @@ static bool guest_should_run(void)
 }
 
 /*
- * Serializes the device state through @f into @bioc, and points @c to it.
+ * Serializes the device state into the buffer of @m.
  *
  * A handover and a deferred power-off have stored the guest's run state before
  * they switched to finish-migrate.  That stored state is kept.
  */
-static bool save_devices(KemariCheckpoint *c, QIOChannelBuffer *bioc,
-                         QEMUFile *f)
+static bool save_devices(KemariMessage *m)
 {
+    QIOChannelBuffer *bioc = m->devices;
+    QEMUFile *f = m->devices_file;
+    KemariCheckpoint *c = &m->c;
     int ret;
 
     qio_channel_io_seek(QIO_CHANNEL(bioc), 0, 0, NULL);
@@ -187,19 +139,6 @@ static void stop_for_handover(void)
         vm_stop(RUN_STATE_PAUSED);
         vm_start();
     }
-}
-
-/*
- * Copies the dirty pages while the guest runs.  A page is marked clean before
- * it is read, so a concurrent write makes the next round copy it again.
- *
- * Drops the BQL, so any state may have changed on return.
- */
-static void copy_pages_live(KemariCheckpoint *c)
-{
-    bql_unlock();
-    ram_checkpoint_foreach_dirty(add_page, c, c->max_pages - c->n_pages);
-    bql_lock();
 }
 
 /*
@@ -373,10 +312,10 @@ static bool quiesce(KemariCheckpoint *c, KemariFreeze *fz, Error **errp)
             kemari_output_start_journal();
             /*
              * Start to hold output, unless it is held already.  It is not held
-             * for the first checkpoint (seq is still 0) or during a resync,
-             * because the standby cannot take over yet.
+             * for the first checkpoint or during a resync, because the standby
+             * cannot take over yet.
              */
-            return !c->seq || kemari_primary.resync ||
+            return c->seq == 1 || kemari_primary.resync ||
                    kemari_primary.buffering ||
                    kemari_output_start_buffering(errp);
         }
@@ -408,37 +347,26 @@ void kemari_capture_unthrottle(void)
     }
 }
 
-/*
- * Saves the remaining dirty pages, the device state and the held packets, and
- * starts a new epoch.  The guest is quiesced and the dirty log is
- * synchronized.  The BQL stays held, so RAM and device state are consistent.
- */
-static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
-                           QEMUFile *f, KemariFreeze *fz, Error **errp)
+/* The first checkpoint has all pages, because the standby test-loads it. */
+static bool may_omit_pages(const KemariCheckpoint *c)
 {
+    return c->seq > 1 && may_be_partial();
+}
+
+/*
+ * Saves the device state and the held packets, and starts a new epoch.  The
+ * guest is quiesced, and its pages are scanned.  The BQL stays held, so RAM and
+ * device state are consistent.
+ */
+static bool capture_frozen(KemariMessage *m, KemariFreeze *fz, Error **errp)
+{
+    KemariCheckpoint *c = &m->c;
     bool ok;
 
-    /*
-     * A partial checkpoint takes only the pages that fit, and leaves the rest
-     * dirty.  Any other must take all, or add_page() sets c->full.  The first
-     * checkpoint is never partial, because the standby test-loads it.
-     */
-    ram_checkpoint_foreach_dirty(add_page, c,
-                                 c->seq && may_be_partial() ?
-                                     c->max_pages - c->n_pages :
-                                     UINT64_MAX);
-    kemari_primary.partial = kemari_primary.resync && ram_checkpoint_pending();
+    kemari_primary.partial = ram_checkpoint_pending();
     fz->copied_us = g_get_monotonic_time();
-    ok = !c->full && save_devices(c, bioc, f);
+    ok = save_devices(m);
     fz->saved_us = g_get_monotonic_time();
-    if (c->full) {
-        /* needs_part() prevents this, but a page must never be dropped. */
-        error_setg(errp,
-                   "overload: the guest's dirty pages overflowed the staging "
-                   "buffer of %" PRIu64 " MiB",
-                   kemari_settings->staging / MiB);
-        return false;
-    }
     if (!ok) {
         error_setg(errp, "cannot save the device state");
     }
@@ -446,10 +374,10 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
      * After a takeover from this checkpoint, the standby sends the held
      * packets.
      */
-    g_byte_array_set_size(c->held, 0);
-    filter_kemari_save(c->held, KEMARI_MAX_PACKETS);
-    c->packets = c->held->data;
-    c->packets_len = c->held->len;
+    g_byte_array_set_size(m->packets, 0);
+    filter_kemari_save(m->packets, KEMARI_MAX_PACKETS);
+    c->packets = m->packets->data;
+    c->packets_len = m->packets->len;
     if (ok && kemari_primary.journaling) {
         if (c->flags & KEMARI_CKPT_FINAL) {
             kemari_write_intent_clear_unused();
@@ -472,7 +400,7 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
                            (kemari_primary.resync &&
                             kemari_resync_is_done(kemari_primary.resync)));
     }
-    c->seq++;
+    m->epoch = kemari_primary.epoch;
     kemari_output_begin_epoch();
     /*
      * A handover that was requested during the capture needs another
@@ -480,6 +408,8 @@ static bool capture_frozen(KemariCheckpoint *c, QIOChannelBuffer *bioc,
      */
     if (!kemari_primary.handover) {
         kemari_trigger_clear();
+    } else if (!(c->flags & KEMARI_CKPT_FINAL)) {
+        kemari_trigger_request(KEMARI_REASON_HANDOVER);
     }
     /* Let the vCPUs dirty a new quota of pages during the transfer. */
     kemari_overload_set_phase(KEMARI_PHASE_SENDING, c);
@@ -498,105 +428,142 @@ static void unquiesce(KemariFreeze *fz)
 
 /*
  * Returns true if some of the @dirty pages must be sent ahead in a part.  Once
- * that has begun, it continues until a short freeze can copy the rest.  A
- * buffer with room for all of the guest's pages never overflows.
+ * that has begun, it continues until a short freeze can scan the rest.
  */
-static bool needs_part(const KemariCheckpoint *c, uint64_t dirty)
+static bool needs_part(const KemariCheckpoint *c, KemariDirty dirty)
 {
-    return !(c->seq && may_be_partial()) &&
-           c->max_pages < c->slots &&
-           (dirty > c->max_pages - c->n_pages ||
-            (c->split && dirty > KEMARI_FREEZE_PAGES));
+    return !may_omit_pages(c) &&
+           (dirty.cold > kemari_scan_room() ||
+            (c->split && dirty.pages > KEMARI_FREEZE_PAGES));
 }
 
-/* Makes @c a part, and ends the freeze.  The epoch continues. */
-static void capture_part(KemariCheckpoint *c, KemariFreeze *fz)
+/* Scans up to @limit pages, or until the staging buffer is full. */
+static void scan_frozen(KemariCheckpoint *c, uint64_t limit)
 {
-    ram_checkpoint_foreach_dirty(add_page, c,
-                                 MIN(c->max_pages - c->n_pages,
-                                     KEMARI_FREEZE_PAGES));
+    uint64_t taken;
+
+    while (ram_checkpoint_pending() && (taken = kemari_scan_take(limit))) {
+        kemari_scan_run(c);
+        limit -= taken;
+    }
+}
+
+/*
+ * Scans while the guest runs.  The pages are protected before they are read, so
+ * a concurrent write makes the next round scan them again.
+ *
+ * Drops the BQL, so any state may have changed on return.
+ */
+static void scan_live(KemariCheckpoint *c, KemariFreeze *fz)
+{
+    kemari_scan_take(UINT64_MAX);
+    kemari_overload_renew_budget();
+    kemari_iothreads_unpark();
+    thaw_for_retry(fz);
+    bql_unlock();
+    kemari_scan_run(c);
+    bql_lock();
+    c->large = true;
+}
+
+/* Makes @c a part.  The epoch continues. */
+static void make_part(KemariCheckpoint *c)
+{
     c->flags = KEMARI_CKPT_PART;
     c->device_len = c->packets_len = 0;
     if (kemari_primary.journaling) {
         kemari_journal_cut(true);
     }
-    unquiesce(fz);
-    kemari_overload_hold();
 }
 
 /*
  * Each pass of the loop freezes the guest and counts its dirty pages.  Usually
- * they are few, so the loop ends at once and capture_frozen() copies them.  If
- * they are many, a "live round" keeps the freeze short: it thaws the guest and
- * copies them meanwhile, so the next pass sees only the newly dirtied ones.
+ * the loop ends at once, and they are scanned in that freeze.  If that would be
+ * slow, a "live round" keeps the freeze short: it thaws the guest and scans
+ * them meanwhile, so the next pass sees only the newly dirtied ones.
  *
  * @live counts these rounds, and @before is the dirty count of the last pass.
  */
-bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
-                               QEMUFile *f, Error **errp)
+static bool capture(KemariMessage *m, Error **errp)
 {
-    uint64_t dirty, before = UINT64_MAX;
+    KemariCheckpoint *c = &m->c;
+    uint64_t before = UINT64_MAX;
     KemariFreeze fz = { 0 };
-    int64_t began_us = g_get_monotonic_time(), quiesced_us = 0;
+    int64_t began_us = g_get_monotonic_time(), quiesced_us = 0, now_us;
     unsigned live = 0;
-    bool ok;
+    bool ok, part = false;
 
-    c->n_pages = 0;
-    c->n_sent = 0;
-    c->full = false;
     while ((ok = quiesce(c, &fz, errp))) {
+        KemariDirty dirty;
+
         quiesced_us = g_get_monotonic_time();
-        dirty = ram_checkpoint_sync();
+        dirty = kemari_hot_pages_sync(c->split || !kemari_primary.buffering);
         kemari_ram_log_synced();
         kemari_spare_log_synced();
-        if (needs_part(c, dirty)) {
-            capture_part(c, &fz);
-            return true;
-        }
+        part = needs_part(c, dirty);
         /*
          * Finish in this freeze, without another live round, if:
-         * - the VM is stopped anyway, or was held for parts;
-         * - few pages are left;
+         * - the VM is stopped anyway, or is held for parts;
+         * - the scan is quick;
          * - the rounds are used up;
          * - the last round has shrunk the dirty count by 25% or less, so the
          *   rounds do not converge; or
          * - the staging buffer is full.
          */
-        if (!fz.frozen || c->split || dirty <= KEMARI_LIVE_PAGES ||
-            live == KEMARI_LIVE_ROUNDS || dirty >= before - before / 4 ||
-            c->n_pages >= c->max_pages) {
+        if (!fz.frozen || part || c->split || !dirty.slow ||
+            live == KEMARI_LIVE_ROUNDS || dirty.pages >= before - before / 4 ||
+            kemari_scan_room() < KEMARI_FREEZE_PAGES / 8) {
             break;
         }
-        before = dirty;
+        before = dirty.pages;
         live++;
-        kemari_overload_renew_budget();
-        kemari_iothreads_unpark();
-        thaw_for_retry(&fz);
-        copy_pages_live(c);
+        scan_live(c, &fz);
         if (!kemari_state->ioc) {
             return false; /* The stream was closed meanwhile. */
         }
     }
     if (ok) {
         bql_block_unlock(true);
-        ok = capture_frozen(c, bioc, f, &fz, errp);
+        scan_frozen(c, part ? KEMARI_FREEZE_PAGES : UINT64_MAX);
+        part |= ram_checkpoint_pending() && !may_omit_pages(c);
+        if (part) {
+            make_part(c);
+        } else {
+            ok = capture_frozen(m, &fz, errp);
+        }
         bql_block_unlock(false);
     }
     unquiesce(&fz);
-    if (ok) {
-        int64_t now_us = g_get_monotonic_time();
-
-        c->large = live > 0;
-        kemari_group_commit_begin(now_us - began_us);
-        kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, now_us - began_us);
-        kemari_stats_add_sample(KEMARI_DURATION_FREEZE,
-                                fz.before_us + now_us - fz.since_us);
-        trace_kemari_checkpoint(c->seq, live, fz.before_us,
-                                quiesced_us - fz.since_us,
-                                fz.copied_us - quiesced_us,
-                                fz.saved_us - fz.copied_us,
-                                now_us - fz.saved_us, c->n_pages,
-                                c->device_len);
+    if (part) {
+        kemari_overload_hold();
     }
+    if (!ok || part) {
+        return ok;
+    }
+    now_us = g_get_monotonic_time();
+    kemari_group_commit_begin(fz.before_us + now_us - fz.since_us);
+    kemari_stats_add_delay(KEMARI_BOTTLENECK_MEMORY, now_us - began_us);
+    kemari_stats_add_sample(KEMARI_DURATION_FREEZE,
+                            fz.before_us + now_us - fz.since_us);
+    trace_kemari_checkpoint(c->seq, live, fz.before_us,
+                            quiesced_us - fz.since_us,
+                            fz.copied_us - quiesced_us,
+                            fz.saved_us - fz.copied_us, now_us - fz.saved_us,
+                            c->changes.n_pages, c->device_len);
+    return true;
+}
+
+bool kemari_capture_checkpoint(KemariMessage *m, Error **errp)
+{
+    int64_t began_ns = kemari_scan_cpu_ns();
+    bool ok;
+
+    kemari_changes_init(&m->c.changes);
+    qatomic_set(&m->c.n_sent, 0);
+    m->c.large = false;
+    kemari_shadows_begin();
+    ok = capture(m, errp);
+    kemari_hot_pages_learn(kemari_scan_finish(began_ns), m->c.changes.bytes);
+    qatomic_add(&kemari_primary.n_in_flight, ok);
     return ok;
 }

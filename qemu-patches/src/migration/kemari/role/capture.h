@@ -1,7 +1,7 @@
 /*
  * Kemari: capture of a checkpoint, in the primary's stream thread
  *
- * The primary pauses the guest, copies its dirty pages and its device state to
+ * The primary pauses the guest, writes its changes and its device state to
  * a buffer, and lets it run again while the buffer is sent to the standby.  The
  * buffer has a fixed size, so the guest may dirty only a limited number of
  * pages between two checkpoints (overload.h).
@@ -15,16 +15,7 @@
 #ifndef MIGRATION_KEMARI_CAPTURE_H
 #define MIGRATION_KEMARI_CAPTURE_H
 
-#include "io/channel-buffer.h"
-#include "migration/kemari/stream/checkpoint.h"
-
-/**
- * kemari_capture_init:
- *
- * Allocate the sender's page index of @c.  Only the parts for dirty pages ever
- * use memory.  kemari_checkpoint_destroy() frees the index.
- */
-bool kemari_capture_init(KemariCheckpoint *c, Error **errp);
+#include "message.h"
 
 /**
  * kemari_capture_unthrottle:
@@ -37,16 +28,14 @@ void kemari_capture_unthrottle(void);
 /**
  * kemari_capture_checkpoint:
  *
- * Capture the next checkpoint into @c.  The device state is written through @f
- * to @bioc, which keeps owning it.
+ * Capture the next checkpoint into @m, whose number the caller has set.
  *
- * If the dirty pages do not fit, @c becomes a part (KEMARI_CKPT_PART).  The
- * caller then sends it, sets @c->split, and calls this function again.
+ * If the changes do not fit, @m becomes a part (KEMARI_CKPT_PART).  The caller
+ * then sends it, and calls this function again with @m->c.split.
  *
  * Called with the BQL held, and may drop it.  Returns false on an error, or
  * without setting @errp if the stream was closed.
  */
-bool kemari_capture_checkpoint(KemariCheckpoint *c, QIOChannelBuffer *bioc,
-                               QEMUFile *f, Error **errp);
+bool kemari_capture_checkpoint(KemariMessage *m, Error **errp);
 
 #endif

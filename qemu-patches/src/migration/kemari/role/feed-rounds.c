@@ -65,7 +65,9 @@ static void pace(KemariFeed *feed, size_t bytes)
     feed->next_us = now_us +
                     (bandwidth ? bytes * G_USEC_PER_SEC / bandwidth : 0);
     end_us = now_us + MIN(now_us - feed->yielded_us, YIELD_MAX_US);
-    while (qatomic_read(&kemari_primary.busy) && now_us + YIELD_US < end_us) {
+    while ((qatomic_read(&kemari_primary.busy) ||
+            qatomic_read(&kemari_primary.n_in_flight)) &&
+           now_us + YIELD_US < end_us) {
         g_usleep(YIELD_US);
         feed->yielded_us = now_us = g_get_monotonic_time();
     }

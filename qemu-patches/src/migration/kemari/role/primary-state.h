@@ -16,10 +16,6 @@
 
 #include "qapi/qapi-types-kemari-common.h"
 #include "qapi/qapi-types-run-state.h"
-#include "migration/kemari/base/settings.h"
-#include "migration/kemari/stream/checkpoint.h"
-#include "migration/kemari/stream/records.h"
-#include "migration/kemari/disk/backlog.h"
 #include "migration/kemari/disk/resync.h"
 
 /*
@@ -31,15 +27,6 @@ typedef struct KemariHeldEpoch {
     uint64_t epoch;
     int64_t since_us;           /* when its first output was held */
 } KemariHeldEpoch;
-
-/* A checkpoint that waits for its acknowledgement */
-typedef struct KemariInFlight {
-    KemariCheckpoint c; /* only for statistics; the buffers are reused */
-    uint64_t epoch;             /* the last epoch that it covers */
-    KemariReason reason;        /* what triggered the checkpoint */
-    int64_t sent_us;
-    KemariProgress progress;    /* of the standby's disks */
-} KemariInFlight;
 
 typedef struct KemariPrimary {
     /* Protected by kemari_trigger.lock */
@@ -53,11 +40,12 @@ typedef struct KemariPrimary {
      */
     uint64_t epoch;
 
-    /* Written atomically with the BQL held, because backups poll them */
+    /* Written atomically with the BQL held, because other threads poll them */
     bool buffering;             /* All output is being held. */
     aligned_uint64_t committed_epoch; /* the last epoch that may be released */
+    unsigned n_in_flight;       /* captured messages that are not committed */
 
-    /* A checkpoint is under way, so the feed should yield; atomic */
+    /* The stream thread is not waiting, so the feed should yield; atomic */
     bool busy;
 
     /* Protected by BQL */
@@ -68,16 +56,10 @@ typedef struct KemariPrimary {
     RunState run_state;         /* the run state before the handover */
     QEMUBH *release_bh;
 
-    /* Private to the stream thread */
-    KemariInFlight in_flight[KEMARI_MAX_IN_FLIGHT]; /* the oldest first */
-    unsigned n_in_flight;
-    int64_t ack_us;             /* latency of the last acknowledgement */
-
     /* Private to the stream thread, for replicated disks */
     KemariResync *resync;       /* NULL when the disks are in sync */
     bool partial;               /* The last checkpoint omitted dirty pages. */
     bool target_idle;           /* The resync target has no writes pending. */
-    KemariRecords records;      /* disk writes of the current checkpoint */
     bool may_verify;            /* An online verification may proceed. */
 } KemariPrimary;
 

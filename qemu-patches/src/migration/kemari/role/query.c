@@ -16,6 +16,7 @@
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/disk/replica.h"
+#include "migration/kemari/ram/hot-pages.h"
 #include "migration/kemari/ram/overload.h"
 #include "feed.h"
 #include "postcopy-target.h"
@@ -48,6 +49,7 @@ KemariInfo *qmp_query_kemari(Error **errp)
     info->overload->active = kemari_overload_is_active();
     info->overload->staging = qatomic_read_u64(&kemari_settings->staging);
     kemari_stats_query(info);
+    info->shadows->exceeded = kemari_hot_pages_exceed_pool();
     if (kemari_state->state == KEMARI_STATE_PROTECTED) {
         kemari_stats_find_bottleneck(info);
     }

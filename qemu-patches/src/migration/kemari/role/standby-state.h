@@ -51,7 +51,7 @@ typedef struct KemariStandby {
     uint32_t packets_len;       /* The packets follow the device state. */
     bool running;               /* The guest was not paused. */
     bool handed_over;           /* It is the last one of a handover. */
-    char *disk_error;           /* set if the replica lacks committed writes */
+    char *damage;               /* why RAM or disks are not as committed */
 } KemariStandby;
 
 extern KemariStandby kemari_standby;

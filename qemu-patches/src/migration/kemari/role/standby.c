@@ -2,8 +2,8 @@
  * Kemari: the standby, the QEMU that keeps the last committed checkpoint
  *
  * The stream thread receives a whole checkpoint, acknowledges it, and then
- * copies its pages to guest RAM.  The device state stays in a buffer until a
- * takeover.  Trial loads, of the first checkpoint and then periodically, prove
+ * writes its changes to guest RAM.  The device state stays in a buffer until
+ * a takeover.  Trial loads, of the first checkpoint and then periodically, prove
  * that this host can load that state.
  *
  * A trial load loads the state into the devices, and resets them again without
@@ -37,6 +37,7 @@
 #include "migration/kemari/stream/checkpoint.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/heartbeat.h"
+#include "migration/kemari/stream/old-pages.h"
 #include "migration/kemari/stream/parts.h"
 #include "migration/kemari/stream/stream.h"
 #include "migration/kemari/stream/sync-channels.h"
@@ -124,7 +125,7 @@ static bool commit_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     WITH_QEMU_LOCK_GUARD(&kemari_standby.lock) {
         committed = !kemari_standby.acks_disabled;
         if (committed) {
-            kemari_stats_add_checkpoint(c->seq, c->n_pages);
+            kemari_stats_add_checkpoint(c->seq);
             if (joins) {
                 kemari_set_state(KEMARI_ROLE_STANDBY,
                                  KEMARI_STATE_SYNCHRONIZED,
@@ -296,10 +297,34 @@ static void send_deferred_ack(QIOChannel *ioc, const KemariCheckpoint *c,
 }
 
 /*
+ * Writes the changes of the committed @c to guest RAM.  If that then differs
+ * from the primary's, the stream must end, and no takeover is possible.
+ */
+static bool apply_changes(QIOChannel *ioc, KemariCheckpoint *c, bool large,
+                          Error **errp)
+{
+    int64_t us = -g_get_monotonic_time();
+    Error *err = NULL;
+
+    if (!kemari_stream_apply_checkpoint(c, large ? ioc : NULL, &err)) {
+        kemari_standby.damage = g_strdup(error_get_pretty(err));
+        kemari_stream_send_refusal(ioc, kemari_standby.damage);
+        error_propagate(errp, err);
+        return false;
+    }
+    us += g_get_monotonic_time();
+    kemari_stats_add_sample(KEMARI_DURATION_APPLY, us);
+    trace_kemari_applied(c->seq, c->table->len, us);
+    kemari_changes_clear(&c->changes);
+    kemari_batch_trim(false);
+    return true;
+}
+
+/*
  * Commits and applies the complete checkpoint @c.  Returns false if the stream
  * must end.
  *
- * Normally @c is acknowledged first, and then copied to guest RAM.  Three kinds
+ * Normally @c is acknowledged first, and then applied to guest RAM.  Three kinds
  * of work can fail, and so defer the acknowledgement to the end:
  * - @records: replaying the guest's writes, except for the newest @limit;
  * - @flash: storing changed UEFI variables;
@@ -312,31 +337,25 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 {
     ERRP_GUARD();
     bool records = c->flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_BACKLOG);
-    bool large = kemari_parts_are_stored() || c->n_pages > KEMARI_LARGE_PAGES;
+    bool large = c->table->len > KEMARI_LARGE_PAGES;
     bool unsynced = c->flags & KEMARI_CKPT_UNSYNCED;
     /* Note changed UEFI variables, but only once the disks are in sync. */
     bool flash = kemari_standby.replay && !unsynced &&
                  kemari_flash_note_pages(c);
     bool trial = needs_trial_load(c);
-    int64_t begin, us;
 
-    trace_kemari_received(c->seq, c->n_pages, c->device_len, c->packets_len);
-    if (!commit_checkpoint(ioc, c, trial || records || flash || large, errp)) {
+    trace_kemari_received(c->seq, c->table->len, c->device_len, c->packets_len);
+    if (!commit_checkpoint(ioc, c, trial || records || flash || large, errp) ||
+        !apply_changes(ioc, c, large, errp)) {
         return false;
     }
-    begin = g_get_monotonic_time();
-    kemari_parts_apply(ioc);
-    kemari_stream_apply_checkpoint(c, large ? ioc : NULL);
-    us = g_get_monotonic_time() - begin;
-    kemari_stats_add_sample(KEMARI_DURATION_APPLY, us);
-    trace_kemari_applied(c->seq, c->n_pages, us);
-    kemari_checkpoint_trim(c);
     keep_device_state(c);
     if (c->flags & KEMARI_CKPT_MISMATCHES) {
         /* Adopt the primary's list of blocks in which the replicas differ. */
         kemari_mismatch_commit();
     }
     kemari_spare_log_apply(c);
+    g_array_set_size(c->table, 0);
     if (c->flags & KEMARI_CKPT_EQUAL) {
         kemari_disks_log_handover();
     }
@@ -385,28 +404,24 @@ static bool process_resync(QIOChannel *ioc, uint64_t seq, Error **errp)
            kemari_replay_send_digests(kemari_standby.replay, ioc, errp);
 }
 
-/* Stores a part of the next checkpoint. */
-static bool process_part(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
+/* Keeps a part, which has @added batches to those of the next checkpoint. */
+static bool process_part(QIOChannel *ioc, KemariCheckpoint *c, size_t added,
+                         Error **errp)
 {
     ERRP_GUARD();
 
     c->seq--; /* The next message has the same number. */
-    if (!kemari_parts_store(ioc, c, errp)) {
+    if (!kemari_parts_admit(c, added, errp)) {
         kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
         return false;
     }
-    if (kemari_standby.replay) {
-        kemari_flash_note_pages(c);
-    }
-    kemari_spare_log_apply(c);
-    kemari_stats_add_pages(c->n_pages);
-    kemari_checkpoint_trim(c);
     return kemari_stream_send_ack(ioc, 0, errp);
 }
 
 /* Receives and handles one message.  Returns false if the stream must end. */
 static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
 {
+    KemariChanges before = c->changes;
     uint32_t limit = 0;
 
     /*
@@ -432,8 +447,11 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
                    "the primary sent resync data, but the disks are in sync");
         return false;
     }
+    kemari_stats_add_changes(c->changes.n_pages - before.n_pages,
+                             c->changes.bytes - before.bytes);
     if (c->flags & KEMARI_CKPT_PART) {
-        return process_part(ioc, c, errp);
+        return process_part(ioc, c, c->changes.n_batches - before.n_batches,
+                            errp);
     }
     if (c->flags & KEMARI_CKPT_RESYNC) {
         return process_resync(ioc, c->seq, errp);
@@ -448,21 +466,32 @@ static void receive_loop(QIOChannel *ioc, Error **errp)
     Error *err = NULL;
     KemariCheckpoint c;
 
+    if (kemari_settings->replicated_disks) {
+        kemari_standby.replay = kemari_replay_new(errp);
+        if (!kemari_standby.replay) {
+            return;
+        }
+    }
+    if (kemari_handshake_primary_is_old()) {
+        g_autoptr(GArray) ram = kemari_records_list_ram();
+
+        kemari_old_pages_begin(ram);
+    }
     kemari_checkpoint_init(&c);
-    kemari_standby.replay = kemari_settings->replicated_disks ?
-                            kemari_replay_new() : NULL;
     while (receive_one(ioc, &c, errp)) {
         /* Continue until the stream ends. */
     }
-    kemari_parts_drop();
     kemari_disk_scan_end();
     /* A takeover needs all committed writes. */
     if (kemari_standby.replay &&
         !kemari_replay_finish(g_steal_pointer(&kemari_standby.replay), &err)) {
-        kemari_standby.disk_error = g_strdup(error_get_pretty(err));
+        if (!kemari_standby.damage) {
+            kemari_standby.damage = g_strdup(error_get_pretty(err));
+        }
         error_free(err);
     }
     kemari_checkpoint_destroy(&c);
+    kemari_stream_end();
 }
 
 /*
@@ -515,19 +544,24 @@ static void *kemari_standby_thread(void *opaque)
 
     bql_lock();
     kemari_close_stream();
+    if (kemari_standby.damage) {
+        /* The next standby that gets this RAM must compare all of it. */
+        kemari_ram_log_forget();
+        kemari_kept_memory_unstamp();
+    }
     /*
      * "primary-lost" offers a takeover.  That needs a synchronized standby on
-     * which no trial load and no disk write has failed.  If a takeover has
-     * ended the stream, takeover.c sets the state.
+     * which no trial load, checksum or disk write has failed.  If a takeover
+     * has ended the stream, takeover.c sets the state.
      */
     if (kemari_state->state == KEMARI_STATE_SYNCHRONIZED &&
         !kemari_standby.takeover && kemari_standby.loadable &&
-        !kemari_standby.disk_error) {
+        !kemari_standby.damage) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_PRIMARY_LOST,
                          "%s", error_get_pretty(err));
     } else if (!kemari_standby.takeover) {
         kemari_set_state(KEMARI_ROLE_STANDBY, KEMARI_STATE_FAILED, "%s",
-                         kemari_standby.disk_error ?: error_get_pretty(err));
+                         kemari_standby.damage ?: error_get_pretty(err));
     }
     bql_unlock();
     error_free(err);

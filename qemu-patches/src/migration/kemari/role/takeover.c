@@ -272,8 +272,8 @@ void kemari_takeover_bh(void *opaque)
 {
     Error *err = NULL;
 
-    if (kemari_standby.disk_error) {
-        fail_takeover(kemari_standby.disk_error);
+    if (kemari_standby.damage) {
+        fail_takeover(kemari_standby.damage);
         return;
     }
     if (!kemari_takeover_load_devices(&err)) {

@@ -7,8 +7,7 @@
  * always tried first, and the socket is polled only if the channel would
  * block.
  *
- * The stream thread reads and writes.  The heartbeat thread writes while the
- * stream thread is not using the channel.  Other threads only call
+ * Only one thread reads or writes at a time; see heartbeat.h.  Others only call
  * qio_channel_shutdown(), which ends all waits.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
@@ -43,8 +42,12 @@ static Stat64 waiting_us;
 /* The maximum payload of a TLS record (RFC 8446, section 5.1) */
 #define TLS_RECORD_BYTES 16384
 
+#define READ_AHEAD_STEP (128 * KiB)
+#define READ_AHEAD_RESIDENT (4 * MiB)
+#define READ_AHEAD_MAX GiB
+
 /* Only the thread that is using the channel accesses the rest. */
-static bool is_primary, compressed;
+static bool is_primary, compressed, has_tls;
 static int64_t blocked_us;
 static KemariChunk chunk;
 
@@ -58,6 +61,13 @@ static struct {
     size_t at, len;
     uint8_t data[KEMARI_CHUNK_BYTES + 1];
 } unpacked;
+
+/* What kemari_channel_read_ahead() has got.  @err follows those bytes. */
+static struct {
+    GByteArray *bytes;
+    size_t at;
+    Error *err;
+} ahead;
 
 static QIOChannelSocket *get_socket(QIOChannel *ioc)
 {
@@ -121,9 +131,15 @@ bool kemari_channel_setup(QIOChannel *ioc, KemariRole role, Error **errp)
     qatomic_set(&before_join, true);
     set_tcp_timeout(ioc);
     kemari_tls_buffer_install(ioc);
+    has_tls = QIO_CHANNEL(get_socket(ioc)) != ioc;
     is_primary = role == KEMARI_ROLE_PRIMARY;
     kemari_channel_set_compressed(false);
     return true;
+}
+
+bool kemari_channel_has_tls(void)
+{
+    return has_tls;
 }
 
 void kemari_channel_set_compressed(bool on)
@@ -178,12 +194,103 @@ uint32_t kemari_channel_silent_ms(QIOChannel *ioc)
     return since_us ? MAX(now_us - since_us, 0) / 1000 : 0;
 }
 
-bool kemari_channel_await_input(QIOChannel *ioc, int64_t end_us)
+void kemari_channel_expect_input(int64_t since_us)
 {
-    GPollFD pfd = { .fd = get_socket(ioc)->fd, .events = G_IO_IN };
+    stat64_set(&waiting_us, since_us);
+}
 
-    return qemu_poll_ns(&pfd, 1,
-                        MAX(end_us - g_get_monotonic_time(), 0) * SCALE_US);
+/* Returns 1 for input, 2 for @other, or both.  @read says if input counts. */
+static unsigned poll_both(QIOChannel *ioc, bool read, EventNotifier *other,
+                          int64_t end_us)
+{
+    GPollFD fds[] = {
+        { .fd = read ? get_socket(ioc)->fd : -1, .events = G_IO_IN },
+        { .fd = other ? event_notifier_get_fd(other) : -1, .events = G_IO_IN },
+    };
+    bool buffered = read && kemari_tls_buffer_has_input();
+    int64_t us = buffered ? 0 : MAX(end_us - g_get_monotonic_time(), 0);
+
+    qemu_poll_ns(fds, ARRAY_SIZE(fds), us * SCALE_US);
+    if (fds[1].revents) {
+        event_notifier_test_and_clear(other);
+    }
+    return (buffered || fds[0].revents) | !!fds[1].revents << 1;
+}
+
+bool kemari_channel_await_input(QIOChannel *ioc, EventNotifier *other,
+                                int64_t end_us)
+{
+    return poll_both(ioc, true, other, end_us) & 1;
+}
+
+/* Reads what has arrived, but at most one batch.  Never blocks. */
+static void read_some_ahead(QIOChannel *ioc)
+{
+    ssize_t n = 1;
+
+    ahead.bytes = ahead.bytes ?: g_byte_array_new();
+    for (size_t done = 0; n > 0 && done < READ_AHEAD_STEP; done += n) {
+        size_t len = ahead.bytes->len;
+
+        g_byte_array_set_size(ahead.bytes, len + READ_AHEAD_STEP);
+        n = qio_channel_read(ioc, (char *)ahead.bytes->data + len,
+                             READ_AHEAD_STEP, &ahead.err);
+        g_byte_array_set_size(ahead.bytes, len + MAX(n, 0));
+    }
+    if (!n) {
+        error_setg(&ahead.err, "the peer closed the stream");
+    }
+}
+
+bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
+                               int64_t end_us)
+{
+    size_t max = MIN(kemari_settings->staging / 4, READ_AHEAD_MAX);
+    unsigned ready;
+
+    if (ahead.bytes && ahead.at) {
+        g_byte_array_remove_range(ahead.bytes, 0, ahead.at);
+        ahead.at = 0;
+    }
+    do {
+        ready = poll_both(ioc, !ahead.err &&
+                               (!ahead.bytes || ahead.bytes->len < max),
+                          done, end_us);
+        if (ready == 1) {
+            read_some_ahead(ioc);
+        }
+    } while (ready < 2 && g_get_monotonic_time() < end_us);
+    return ready >= 2;
+}
+
+/* Like qio_channel_readv(), but begins with what was read ahead. */
+static ssize_t read_some(QIOChannel *ioc, const struct iovec *iov, size_t niov,
+                         Error **errp)
+{
+    if (ahead.bytes && ahead.at < ahead.bytes->len) {
+        size_t n = iov_from_buf(iov, niov, 0, ahead.bytes->data + ahead.at,
+                                ahead.bytes->len - ahead.at);
+
+        ahead.at += n;
+        if (ahead.at == ahead.bytes->len && ahead.at > READ_AHEAD_RESIDENT) {
+            g_clear_pointer(&ahead.bytes, g_byte_array_unref);
+            ahead.at = 0;
+        }
+        return n;
+    }
+    if (ahead.err) {
+        error_propagate(errp, error_copy(ahead.err));
+        return -1;
+    }
+    return qio_channel_readv(ioc, iov, niov, errp);
+}
+
+void kemari_channel_drop_input(void)
+{
+    g_clear_pointer(&ahead.bytes, g_byte_array_unref);
+    g_clear_pointer(&ahead.err, error_free);
+    kemari_tls_buffer_install(NULL);
+    ahead.at = 0;
 }
 
 /* Returns false if @event has not occurred by the monotonic time @end_us. */
@@ -227,6 +334,13 @@ static bool wait_for_busy_peer(QIOChannel *ioc, int64_t end_us)
     return false;
 }
 
+bool kemari_channel_time_out(Error **errp)
+{
+    error_setg(errp, "the peer has been silent for %" PRIu32 " ms",
+               kemari_channel_timeout_ms());
+    return false;
+}
+
 /* Waits for POLLIN or POLLOUT.  Fails after kemari_channel_timeout_ms(). */
 static bool wait_for(QIOChannel *ioc, short event, Error **errp)
 {
@@ -250,13 +364,12 @@ static bool wait_for(QIOChannel *ioc, short event, Error **errp)
     }
     stat64_set(&waiting_us, 0);
     blocked_us += g_get_monotonic_time() - since_us;
-    if (!ready) {
-        error_setg(errp, event == POLLIN ?
-                   "the peer has been silent for %" PRIu32 " ms" :
-                   "the peer has accepted no data for %" PRIu32 " ms",
+    if (!ready && event == POLLOUT) {
+        error_setg(errp, "the peer has accepted no data for %" PRIu32 " ms",
                    timeout_ms);
+        return false;
     }
-    return ready;
+    return ready || kemari_channel_time_out(errp);
 }
 
 #define KEMARI_MAX_IOV 8
@@ -310,7 +423,7 @@ static bool read_all(QIOChannel *ioc, const struct iovec *iov, unsigned niov,
     if (!is_primary) {
         kemari_stats_add_bytes(iov_size(iov, niov));
     }
-    return transfer_all(ioc, iov, niov, qio_channel_readv, POLLIN, errp);
+    return transfer_all(ioc, iov, niov, read_some, POLLIN, errp);
 }
 
 static bool recv_chunk(QIOChannel *ioc, Error **errp)

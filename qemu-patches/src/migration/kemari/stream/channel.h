@@ -13,6 +13,7 @@
 
 #include "io/channel.h"
 #include "qapi/qapi-types-kemari-common.h"
+#include "qemu/event_notifier.h"
 
 /**
  * kemari_channel_check:
@@ -28,6 +29,13 @@ bool kemari_channel_check(QIOChannel *ioc, Error **errp);
  * socket, with or without TLS.
  */
 bool kemari_channel_setup(QIOChannel *ioc, KemariRole role, Error **errp);
+
+/**
+ * kemari_channel_has_tls:
+ *
+ * Returns true if the channel that was set up last has TLS.
+ */
+bool kemari_channel_has_tls(void);
 
 /**
  * kemari_channel_set_compressed:
@@ -90,12 +98,45 @@ int kemari_channel_queued(QIOChannel *ioc);
 uint32_t kemari_channel_silent_ms(QIOChannel *ioc);
 
 /**
+ * kemari_channel_expect_input:
+ *
+ * Count the time from @since_us as such a wait, or none if that is 0.  Any
+ * transfer may end this.
+ */
+void kemari_channel_expect_input(int64_t since_us);
+
+/**
+ * kemari_channel_time_out:
+ *
+ * Fail because such a wait has lasted for kemari_channel_timeout_ms().
+ */
+bool kemari_channel_time_out(Error **errp);
+
+/**
  * kemari_channel_await_input:
  *
- * Wait for input until the monotonic time @end_us, and return false on
- * timeout.  This is only a hint, because it misses data in the TLS session.
+ * Returns true if a message begins to arrive.  Otherwise waits for @other,
+ * which may be NULL and is cleared, or until the monotonic time @end_us.  Only
+ * the thread that receives may call this, but it need not have the channel.
  */
-bool kemari_channel_await_input(QIOChannel *ioc, int64_t end_us);
+bool kemari_channel_await_input(QIOChannel *ioc, EventNotifier *other,
+                                int64_t end_us);
+
+/**
+ * kemari_channel_read_ahead:
+ *
+ * Wait for @done and clear it, or return false at @end_us.  Meanwhile, read up
+ * to a quarter of the staging buffer, so that the link does not stand still.
+ */
+bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
+                               int64_t end_us);
+
+/**
+ * kemari_channel_drop_input:
+ *
+ * Drop what was read ahead or buffered, at the end of the stream.
+ */
+void kemari_channel_drop_input(void);
 
 /**
  * kemari_channel_recv_iov:

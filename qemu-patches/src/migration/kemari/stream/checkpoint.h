@@ -1,8 +1,8 @@
 /*
  * Kemari: a checkpoint in memory
  *
- * A checkpoint is what the standby needs to resume the guest: the pages
- * dirtied since the previous one, the device state, and the packets that the
+ * A checkpoint is what the standby needs to resume the guest: the changes of
+ * RAM since the previous one, the device state, and the packets that the
  * primary still holds back.  capture.c fills it, and stream.c transfers it.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
@@ -11,7 +11,7 @@
 #ifndef MIGRATION_KEMARI_CHECKPOINT_H
 #define MIGRATION_KEMARI_CHECKPOINT_H
 
-#include "delta.h"
+#include "batch.h"
 #include "wire.h"
 
 /* The flags of a checkpoint */
@@ -32,65 +32,71 @@ enum {
     KEMARI_CKPT_EQUAL = 1024,   /* With FINAL: the replicas end up equal. */
 
     /* Without any other flag: */
-    KEMARI_CKPT_PART = 128,     /* There are only pages; see parts.h. */
+    KEMARI_CKPT_PART = 128,     /* There are only changes; see parts.h. */
 };
+
+/* See changes.h.  Only the last batch can be empty, and only on the primary. */
+typedef struct KemariChanges {
+    KemariBatchList batches;
+    size_t n_batches;
+    uint64_t n_pages;
+    uint64_t bytes;
+} KemariChanges;
 
 typedef struct KemariCheckpoint {
     uint64_t seq;               /* 1 for the first checkpoint of a stream */
     uint32_t flags;             /* KEMARI_CKPT_* */
-    uint32_t n_pages;
-    uint32_t device_len;
-    uint32_t max_pages;         /* capacity of @table and @pages */
-    bool large;                 /* sender: partly copied while the guest ran */
-    uint64_t *table; /* big-endian page IDs; the last duplicate wins */
-    uint8_t *pages; /* contents; a receiver may have them in @delta */
+    KemariChanges changes;      /* On the standby, this includes the parts. */
+    uint32_t n_checks;
+    KemariWireCheck checks[KEMARI_MAX_CHECKS];
     uint8_t *device;            /* device state */
-    uint32_t device_alloc;      /* receiver: allocated size of @device */
-    uint32_t packets_len;
+    uint32_t device_len;
     uint8_t *packets;           /* receiver: points behind the device state */
-    KemariDelta *delta;         /* NULL in a stored part, or without pages */
-    uint64_t bytes; /* size on the wire, without header and trailer */
-    size_t touched;             /* bytes of @pages that use memory */
-    int64_t trim_us;            /* when to return them */
-    /* Only the sender uses the remaining fields. */
-    GByteArray *held;           /* storage for @packets */
-    uint32_t n_sent;            /* pages sent so far */
-    uint64_t *first;            /* per RAM block: its first index in @slot */
-    uint32_t *slot; /* per guest page: its index in @table, or stale */
-    size_t slots;               /* length of @slot */
+    uint32_t packets_len;
+
+    /* Only the receiver uses these fields. */
+    GArray *table;              /* uint64_t: the page ID of each change */
+    uint32_t device_alloc;      /* allocated size of @device */
+
+    /* Only the sender uses these fields. */
+    bool large;                 /* It was partly compared as the guest ran. */
     bool split;                 /* Parts have preceded this checkpoint. */
-    bool full;                  /* A page did not fit. */
+    size_t n_sent;              /* batches sent so far; atomic */
 } KemariCheckpoint;
+
+/**
+ * kemari_changes_init:
+ *
+ * Make the uninitialized @changes empty.
+ */
+void kemari_changes_init(KemariChanges *changes);
+
+/**
+ * kemari_changes_clear:
+ *
+ * Free the batches of @changes, and make it empty.
+ */
+void kemari_changes_clear(KemariChanges *changes);
+
+/**
+ * kemari_changes_move:
+ *
+ * Append @from to @to, except for an empty batch.  @from becomes empty.
+ */
+void kemari_changes_move(KemariChanges *to, KemariChanges *from);
 
 /**
  * kemari_checkpoint_init:
  *
- * Allocate the buffers of @c, for as many pages as the staging buffer holds.
- * The handshake must have negotiated its size.
+ * Prepare @c for receiving.
  */
 void kemari_checkpoint_init(KemariCheckpoint *c);
 
 /**
  * kemari_checkpoint_destroy:
  *
- * Free the buffers of @c.
+ * Undo kemari_checkpoint_init(), and free all that was received.
  */
 void kemari_checkpoint_destroy(KemariCheckpoint *c);
-
-/**
- * kemari_checkpoint_trim:
- *
- * Return the memory that large checkpoints have used to the host, once they
- * have ceased.  Called after each checkpoint.
- */
-void kemari_checkpoint_trim(KemariCheckpoint *c);
-
-/**
- * kemari_checkpoint_find_page:
- *
- * Returns the copy of @page of RAM block @block in the sender's @c, or NULL.
- */
-uint8_t *kemari_checkpoint_find_page(const KemariCheckpoint *c, uint32_t block,
-                                     uint64_t page);
 
 #endif

@@ -1,14 +1,11 @@
 /*
- * Kemari: delta encoding of pages
+ * Kemari: delta encoding of data that is not in guest RAM
  *
- * A guest changes only a few bytes of most pages that it dirties, so the
- * primary sends only the differences.  Both sides keep an identical cache of
- * recently sent pages.  The sender encodes a page against its slot in that
- * cache with XBZRLE, and sends the results in batches.  The receiver applies
- * each difference to its own slot, which then holds the page.
+ * Such data changes little from one message to the next.  So both sides keep a
+ * base, and each page is sent as a diff against that (word-diff.h).  The diffs
+ * fill as many batches as they need.  The last page is padded with zeroes.
  *
- * @page_id combines a RAM block's index and a page number (KEMARI_PAGE()).  It
- * selects a slot in the page cache, against which the page is encoded.
+ * Only the thread that is using the channel calls these functions.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -17,74 +14,40 @@
 #define MIGRATION_KEMARI_DELTA_H
 
 #include "io/channel.h"
+#include "qemu/units.h"
 
-typedef struct KemariDelta KemariDelta;
+typedef enum KemariDeltaKind {
+    KEMARI_DELTA_DEVICES,       /* The base is the previous device state. */
+    KEMARI_DELTA_WRITES,        /* The base is the previous page of a write. */
+} KemariDeltaKind;
+
+/*
+ * Only so much of the device state is delta-encoded.  This suffices for 64
+ * vCPUs with AMX and nested state.
+ */
+#define KEMARI_DELTA_DEVICES_MAX (2 * MiB)
 
 /**
- * kemari_delta_new:
+ * kemari_delta_reset:
  *
- * Returns an empty cache for a guest with @ram_pages.  Each side needs one per
- * stream, after the handshake.
+ * Make the bases zeroes, and free their memory.  Called at the end of a stream.
  */
-KemariDelta *kemari_delta_new(uint64_t ram_pages);
+void kemari_delta_reset(void);
 
 /**
- * kemari_delta_free:
+ * kemari_delta_send:
  *
- * Free @d.
+ * Send @len bytes of @data, which is aligned to a word.
  */
-void kemari_delta_free(KemariDelta *d);
-
-/**
- * kemari_delta_add:
- *
- * Encode @page, which must be aligned like a long, into the current batch.
- * Returns false if the batch is now full and must be taken.
- */
-bool kemari_delta_add(KemariDelta *d, uint64_t page_id, uint8_t *page);
-
-/**
- * kemari_delta_take:
- *
- * Returns the current batch, which may be empty, and starts a new one.  The
- * data is valid until the next kemari_delta_add().
- */
-struct iovec kemari_delta_take(KemariDelta *d);
-
-/**
- * kemari_delta_recv_in_place:
- *
- * Receive a page into its cache slot.  The page is copied to @spare only if
- * another page evicts it.  kemari_delta_collect() must follow.
- *
- * Adds the bytes received to *@bytes.  After a failure, @d can only be freed.
- */
-bool kemari_delta_recv_in_place(QIOChannel *ioc, KemariDelta *d,
-                                uint64_t page_id, uint8_t *spare,
-                                uint64_t *bytes, Error **errp);
-
-/**
- * kemari_delta_collect:
- *
- * Returns a page from kemari_delta_recv_in_place(): its slot, or @spare.  The
- * pointer is valid until the next page is received.
- */
-const uint8_t *kemari_delta_collect(KemariDelta *d, uint64_t page_id,
-                                    const uint8_t *spare);
+bool kemari_delta_send(QIOChannel *ioc, KemariDeltaKind kind,
+                       const uint8_t *data, size_t len, Error **errp);
 
 /**
  * kemari_delta_recv:
  *
- * Like kemari_delta_recv_in_place(), but copy the result to @page at once.
+ * Receive @len bytes into @data.
  */
-bool kemari_delta_recv(QIOChannel *ioc, KemariDelta *d, uint64_t page_id,
-                       uint8_t *page, uint64_t *bytes, Error **errp);
-
-/**
- * kemari_delta_end:
- *
- * Check that the last batch is used up.  A batch never spans two checkpoints.
- */
-bool kemari_delta_end(KemariDelta *d, Error **errp);
+bool kemari_delta_recv(QIOChannel *ioc, KemariDeltaKind kind, uint8_t *data,
+                       size_t len, Error **errp);
 
 #endif

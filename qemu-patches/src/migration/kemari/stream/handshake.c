@@ -25,12 +25,19 @@
 
 /* A standby keeps the release from the HELLO here, for its READY. */
 static uint32_t primary_qemu;
+static uint32_t primary_version;
 
 static void wire_block(KemariWireBlock *block, const RAMBlock *rb)
 {
     memset(block, 0, sizeof(*block));
     block->used_length = cpu_to_be64(rb->used_length);
     pstrcpy(block->idstr, sizeof(block->idstr), rb->idstr);
+}
+
+/* Returns the oldest version that the sender of @magic supports. */
+static uint32_t oldest_version(uint32_t magic)
+{
+    return magic == MAGIC_HELLO ? KEMARI_WORDS_VERSION : KEMARI_OLDEST_VERSION;
 }
 
 static KemariWireHello make_hello(uint32_t magic, uint32_t qemu)
@@ -41,7 +48,7 @@ static KemariWireHello make_hello(uint32_t magic, uint32_t qemu)
         .qemu = cpu_to_be32(qemu),
         .page_size = cpu_to_be32(qemu_target_page_size()),
         .staging = cpu_to_be64(kemari_settings->staging),
-        .oldest_version = cpu_to_be32(KEMARI_OLDEST_VERSION),
+        .oldest_version = cpu_to_be32(oldest_version(magic)),
     };
 
     memcpy(hello.instance, kemari_settings->instance.data, 16);
@@ -92,17 +99,21 @@ static bool check_version(KemariWireHello *hello, Error **errp)
     uint32_t version = be32_to_cpu(hello->header.version);
     uint32_t oldest = be32_to_cpu(hello->oldest_version);
     uint32_t extra_max = version > KEMARI_VERSION ? KEMARI_HELLO_EXTRA_MAX : 0;
-    uint32_t flags = be32_to_cpu(hello->header.magic) == MAGIC_HELLO ?
-                     KEMARI_HELLO_ZSTD : 0;
+    uint32_t magic = be32_to_cpu(hello->header.magic);
+    uint32_t flags = magic == MAGIC_HELLO ? KEMARI_HELLO_ZSTD : 0;
 
     if (oldest > KEMARI_VERSION) {
         error_setg(errp, "the peer speaks versions %" PRIu32 " to %" PRIu32
                    " of the protocol, not %d", oldest, version, KEMARI_VERSION);
         return false;
     }
+    if (magic == MAGIC_READY && version < KEMARI_WORDS_VERSION) {
+        error_setg(errp, KEMARI_OLD_STANDBY);
+        return false;
+    }
     if (version == KEMARI_VERSION &&
         (hello->reserved || be32_to_cpu(hello->flags) & ~flags ||
-         oldest != KEMARI_OLDEST_VERSION)) {
+         oldest != oldest_version(magic))) {
         error_setg(errp, "the peer's hello is not valid for version %d",
                    KEMARI_VERSION);
         return false;
@@ -225,8 +236,14 @@ bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp)
         return false;
     }
     primary_qemu = be32_to_cpu(hello.qemu);
+    primary_version = be32_to_cpu(hello.header.version);
     negotiate(&hello, be32_to_cpu(hello.flags) & KEMARI_HELLO_ZSTD);
     return true;
+}
+
+bool kemari_handshake_primary_is_old(void)
+{
+    return primary_version < KEMARI_WORDS_VERSION;
 }
 
 bool kemari_handshake_send_ready(QIOChannel *ioc, Error **errp)

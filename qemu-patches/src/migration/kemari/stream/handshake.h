@@ -34,6 +34,13 @@ bool kemari_handshake_send_hello(QIOChannel *ioc, Error **errp);
 bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp);
 
 /**
+ * kemari_handshake_primary_is_old:
+ *
+ * Returns true if that HELLO has announced the pages of old-pages.h.
+ */
+bool kemari_handshake_primary_is_old(void);
+
+/**
  * kemari_handshake_send_ready:
  *
  * Send READY, the standby's reply to an acceptable HELLO.

@@ -31,7 +31,7 @@ static struct {
     EventNotifier stop;
     QIOChannel *ioc;
     bool suppressed;            /* atomic */
-    Stat64 due_us;              /* see kemari_heartbeat_set_due() */
+    Stat64 due_us[KEMARI_DUE__MAX]; /* see kemari_heartbeat_set_due() */
 } heartbeat;
 
 static void __attribute__((constructor)) kemari_heartbeat_init(void)
@@ -76,7 +76,7 @@ static void *kemari_heartbeat_thread(void *opaque)
         int64_t now_us, ms;
 
         if (qemu_mutex_trylock(&heartbeat.lock)) {
-            continue; /* The stream thread is using the channel. */
+            continue; /* Another thread is using the channel. */
         }
         now_us = g_get_monotonic_time();
         ms = (now_us - heartbeat.last_used_us) / 1000;
@@ -86,8 +86,11 @@ static void *kemari_heartbeat_thread(void *opaque)
              * Report how long the stream has been idle with a checkpoint due.
              * A delay of less than one period is reported as 0, not blocked.
              */
-            ms = MIN(ms,
-                     (now_us - (int64_t)stat64_get(&heartbeat.due_us)) / 1000);
+            int64_t due_us =
+                MIN(stat64_get(&heartbeat.due_us[KEMARI_DUE_CAPTURE]),
+                    stat64_get(&heartbeat.due_us[KEMARI_DUE_COMMIT]));
+
+            ms = MIN(ms, (now_us - due_us) / 1000);
             if (!kemari_stream_send_heartbeat(heartbeat.ioc,
                                               KEMARI_ROLE_PRIMARY,
                                               ms < period_ms ? 0 : ms, NULL)) {
@@ -111,6 +114,8 @@ bool kemari_heartbeat_start(QIOChannel *ioc, Error **errp)
     }
     heartbeat.ioc = ioc;
     heartbeat.suppressed = false;
+    kemari_heartbeat_set_due(KEMARI_DUE_CAPTURE, INT64_MAX);
+    kemari_heartbeat_set_due(KEMARI_DUE_COMMIT, INT64_MAX);
     heartbeat.last_used_us = g_get_monotonic_time();
     qemu_thread_create(&heartbeat.thread, "mig/src/alive",
                        kemari_heartbeat_thread, NULL, QEMU_THREAD_JOINABLE);
@@ -124,9 +129,9 @@ void kemari_heartbeat_stop(void)
     event_notifier_cleanup(&heartbeat.stop);
 }
 
-void kemari_heartbeat_set_due(int64_t due_us)
+void kemari_heartbeat_set_due(KemariDue step, int64_t due_us)
 {
-    stat64_set(&heartbeat.due_us, due_us);
+    stat64_set(&heartbeat.due_us[step], due_us);
 }
 
 void kemari_heartbeat_suppress(bool suppressed)

@@ -37,13 +37,20 @@ bool kemari_heartbeat_start(QIOChannel *ioc, Error **errp);
  */
 void kemari_heartbeat_stop(void);
 
+/* The steps that need the BQL */
+typedef enum KemariDue {
+    KEMARI_DUE_CAPTURE,
+    KEMARI_DUE_COMMIT,
+    KEMARI_DUE__MAX,
+} KemariDue;
+
 /**
  * kemari_heartbeat_set_due:
  *
- * Set the monotonic time at which the next checkpoint is due.  Only the time
+ * Set the monotonic time since which @step is due, or INT64_MAX.  Only the time
  * after @due_us is reported as blocked.
  */
-void kemari_heartbeat_set_due(int64_t due_us);
+void kemari_heartbeat_set_due(KemariDue step, int64_t due_us);
 
 /**
  * kemari_heartbeat_suppress:
@@ -56,7 +63,7 @@ void kemari_heartbeat_suppress(bool suppressed);
 /**
  * kemari_heartbeat_lock_channel:
  *
- * Reserve the channel for the stream thread.  No heartbeat is sent meanwhile.
+ * Reserve the channel for this thread.  No heartbeat is sent meanwhile.
  */
 void kemari_heartbeat_lock_channel(void);
 

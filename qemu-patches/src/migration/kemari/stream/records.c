@@ -14,7 +14,6 @@
  */
 
 #include "qemu/osdep.h"
-#include "exec/target_page.h"
 #include "migration/misc.h"
 #include "migration/ram.h"
 #include "qapi/error.h"
@@ -23,15 +22,8 @@
 #include "qemu/rcu.h"
 #include "migration/kemari/base/compat.h"
 #include "channel.h"
-#include "checkpoint.h"
 #include "delta.h"
 #include "records.h"
-
-/*
- * The delta encoder knows all inline data by this page ID, which lies in no
- * real RAM block.
- */
-#define KEMARI_DATA_PAGE KEMARI_PAGE(UINT16_MAX - 1, 0)
 
 typedef struct QEMU_PACKED {
     uint32_t n_records;
@@ -130,51 +122,23 @@ static void swap_records(KemariRecords *l)
     }
 }
 
-/*
- * Sends the inline data.  With @delta, it is padded to whole pages, and each
- * batch is sent when it is full or has the last page.
- */
-static bool send_data(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
+static bool send_data(QIOChannel *ioc, KemariRecords *l, bool delta,
                       Error **errp)
 {
-    size_t page_size = qemu_target_page_size();
-    size_t end = ROUND_UP(l->data_len, page_size);
-
-    if (!delta) {
-        return kemari_channel_send(ioc, l->data, l->data_len, errp);
-    }
-    memset(l->data + l->data_len, 0, end - l->data_len);
-    for (size_t at = 0; at < end; at += page_size) {
-        if (!kemari_delta_add(delta, KEMARI_DATA_PAGE, l->data + at) ||
-            at + page_size == end) {
-            struct iovec batch = kemari_delta_take(delta);
-
-            if (!kemari_channel_send_iov(ioc, &batch, 1, errp)) {
-                return false;
-            }
-        }
-    }
-    return true;
+    return delta ? kemari_delta_send(ioc, KEMARI_DELTA_WRITES, l->data,
+                                     l->data_len, errp) :
+                   kemari_channel_send(ioc, l->data, l->data_len, errp);
 }
 
-static bool recv_data(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
+static bool recv_data(QIOChannel *ioc, KemariRecords *l, bool delta,
                       Error **errp)
 {
-    uint64_t bytes = 0;
-
-    if (!delta) {
-        return kemari_channel_recv(ioc, l->data, l->data_len, errp);
-    }
-    for (size_t at = 0; at < l->data_len; at += qemu_target_page_size()) {
-        if (!kemari_delta_recv(ioc, delta, KEMARI_DATA_PAGE, l->data + at,
-                               &bytes, errp)) {
-            return false;
-        }
-    }
-    return kemari_delta_end(delta, errp);
+    return delta ? kemari_delta_recv(ioc, KEMARI_DELTA_WRITES, l->data,
+                                     l->data_len, errp) :
+                   kemari_channel_recv(ioc, l->data, l->data_len, errp);
 }
 
-bool kemari_records_send(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
+bool kemari_records_send(QIOChannel *ioc, KemariRecords *l, bool delta,
                          Error **errp)
 {
     KemariWireRecords head = {
@@ -283,7 +247,7 @@ static bool recv_array(QIOChannel *ioc, GArray *array, uint32_t n, Error **errp)
     return true;
 }
 
-bool kemari_records_recv(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
+bool kemari_records_recv(QIOChannel *ioc, KemariRecords *l, bool delta,
                          const GArray *ram, const int64_t *sizes,
                          unsigned n_disks, Error **errp)
 {

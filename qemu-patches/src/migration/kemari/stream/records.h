@@ -135,19 +135,18 @@ void kemari_records_add_data(KemariRecords *l, const uint8_t *data,
 /**
  * kemari_records_send:
  *
- * Send @l.  @delta is the result of kemari_stream_records_delta().
+ * Send @l.  With @delta, its inline data is delta-encoded; a resync's is not.
  */
-bool kemari_records_send(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
+bool kemari_records_send(QIOChannel *ioc, KemariRecords *l, bool delta,
                          Error **errp);
 
 /**
  * kemari_records_recv:
  *
  * Receive records into @l.  Fails unless they all lie within @ram and within
- * the @n_disks disks of @sizes bytes.  @delta is the result of
- * kemari_stream_records_delta().
+ * the @n_disks disks of @sizes bytes.  @delta is as for the sender.
  */
-bool kemari_records_recv(QIOChannel *ioc, KemariRecords *l, KemariDelta *delta,
+bool kemari_records_recv(QIOChannel *ioc, KemariRecords *l, bool delta,
                          const GArray *ram, const int64_t *sizes,
                          unsigned n_disks, Error **errp);
 

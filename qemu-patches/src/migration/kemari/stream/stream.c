@@ -1,33 +1,30 @@
 /*
  * Kemari: checkpoints, acknowledgements and heartbeats on the wire
  *
- * A checkpoint has the dirty pages with a table of their IDs, the device state,
- * and the guest's packets that the primary still holds back.  Pages may be
- * delta-encoded against a cache that both sides keep.  wire.h defines the
- * messages.  The receiver validates every length, count and page ID before it
- * uses them.
+ * A checkpoint has the changes of RAM, the device state, and the guest's
+ * packets that the primary still holds back.  wire.h defines the messages.  The
+ * receiver validates every length, count and page ID before it uses them.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
-#include "exec/target_page.h"
-#include "migration/misc.h"
-#include "migration/ram.h"
+#include <zlib.h>
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
 #include "qemu/bswap.h"
 #include "qemu/ctype.h"
 #include "qemu/cutils.h"
-#include "qemu/rcu.h"
 #include "qemu/units.h"
-#include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
+#include "changes.h"
 #include "channel.h"
 #include "checkpoint.h"
 #include "delta.h"
+#include "old-pages.h"
+#include "records.h"
 #include "stream.h"
 #include "wire.h"
 
@@ -63,6 +60,10 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
         !kemari_stream_check_version(&refusal->header, errp)) {
         return;
     }
+    if (be32_to_cpu(refusal->header.version) < KEMARI_WORDS_VERSION) {
+        error_setg(errp, KEMARI_OLD_STANDBY);
+        return;
+    }
     if (refusal->disk_failed) {
         kemari_set_cause(KEMARI_CAUSE_STANDBY_DISK);
     }
@@ -88,68 +89,41 @@ void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
  */
 #define DEVICE_BUFFER_SIZE (64 * KiB)
 
-/*
- * The first pages of the device state are delta-encoded too.  Their IDs name a
- * RAM block that does not exist.
- */
-#define KEMARI_DEVICE_PAGE(n) KEMARI_PAGE(UINT16_MAX, n)
-
-/* This suffices for 64 vCPUs with AMX and nested state. */
-#define DEVICE_DELTA_MAX (2 * MiB)
-
-/* Returns how many whole pages of the device state are delta-encoded. */
-static uint32_t device_pages(const KemariCheckpoint *c)
+/* Returns how many bytes of the device state are delta-encoded. */
+static uint32_t device_delta_len(const KemariCheckpoint *c)
 {
-    return MIN(c->device_len, DEVICE_DELTA_MAX) / qemu_target_page_size();
+    uint32_t len = MIN(c->device_len, KEMARI_DELTA_DEVICES_MAX);
+
+    return kemari_old_pages_are_used() ? ROUND_DOWN(len, KEMARI_PAGE_BYTES) :
+                                         len;
 }
 
-KemariDelta *kemari_stream_records_delta(const KemariCheckpoint *c)
+/* Frees each batch at once, so that the next capture can use it. */
+static bool send_changes(QIOChannel *ioc, KemariCheckpoint *c,
+                         KemariPauseFunc *pause, Error **errp)
 {
-    return c->flags & KEMARI_CKPT_RESYNC ? NULL : c->delta;
-}
+    for (size_t n = 1; n <= c->changes.n_batches; n++) {
+        g_autoptr(KemariBatch) batch = QSIMPLEQ_FIRST(&c->changes.batches);
 
-/*
- * Returns page @i of @c, and its ID.  Device state pages follow the RAM pages.
- */
-static uint8_t *page_at(KemariCheckpoint *c, uint32_t i, uint64_t *page_id)
-{
-    size_t page_size = qemu_target_page_size();
-
-    if (i < c->n_pages) {
-        *page_id = be64_to_cpu(c->table[i]);
-        return c->pages + i * page_size;
+        QSIMPLEQ_REMOVE_HEAD(&c->changes.batches, next);
+        if ((n > 1 && pause && !pause(errp)) ||
+            !kemari_batch_send(ioc, batch, errp)) {
+            return false;
+        }
+        qatomic_set(&c->n_sent, n);
     }
-    *page_id = KEMARI_DEVICE_PAGE(i - c->n_pages);
-    return c->device + (i - c->n_pages) * page_size;
-}
-
-/* Returns the next chunk to send, starting at page *@i, and advances *@i. */
-static struct iovec next_pages(KemariCheckpoint *c, uint32_t *i, uint32_t end)
-{
-    bool room = true;
-
-    if (*i == end) {
-        return (struct iovec) {};
-    }
-    while (room && *i < end) {
-        uint64_t page_id;
-        uint8_t *page = page_at(c, (*i)++, &page_id);
-
-        room = kemari_delta_add(c->delta, page_id, page);
-    }
-    return kemari_delta_take(c->delta);
+    return true;
 }
 
 bool kemari_stream_send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
-                                   Error **errp)
+                                   KemariPauseFunc *pause, Error **errp)
 {
-    /* This many bytes of the device state are sent as pages. */
-    size_t in_pages = device_pages(c) * qemu_target_page_size();
+    uint32_t n_checks = cpu_to_be32(c->n_checks), done = device_delta_len(c);
     KemariWireCheckpoint head = {
         .magic = cpu_to_be32(MAGIC_CKPT),
         .flags = cpu_to_be32(c->flags),
         .seq = cpu_to_be64(c->seq),
-        .n_pages = cpu_to_be32(c->n_pages),
+        .n_batches = cpu_to_be32(c->changes.n_batches),
         .device_len = cpu_to_be32(c->device_len),
         .packets_len = cpu_to_be32(c->packets_len),
     };
@@ -157,63 +131,22 @@ bool kemari_stream_send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         .magic = cpu_to_be32(MAGIC_COMMIT),
         .seq = cpu_to_be64(c->seq),
     };
-    struct iovec iov[] = {
-        { &head, sizeof(head) },
-        { c->table, c->n_pages * sizeof(uint64_t) },
-        { NULL, 0 },
-        { in_pages ? c->device + in_pages : c->device,
-          c->device_len - in_pages },
+    struct iovec checks[] = {
+        { &n_checks, sizeof(n_checks) },
+        { c->checks, c->n_checks * sizeof(*c->checks) },
+    };
+    struct iovec rest[] = {
+        { done ? c->device + done : NULL, c->device_len - done },
         { c->packets, c->packets_len },
         { &commit, sizeof(commit) },
     };
-    uint32_t sent = 0, end = c->n_pages + device_pages(c);
 
-    qatomic_set_u64(&c->bytes,
-                    iov[1].iov_len + iov[3].iov_len + iov[4].iov_len);
-    /*
-     * Each write has one chunk of pages in iov[2].  The first also has the
-     * header and the page IDs, iov[0..1].  The last also has iov[3..5]: the
-     * device state that was not sent as pages, the packets and the trailer.
-     */
-    do {
-        iov[2] = next_pages(c, &sent, end);
-        if (!kemari_channel_send_iov(ioc, iov, sent < end ? 3 : ARRAY_SIZE(iov),
-                                     errp)) {
-            return false;
-        }
-        iov[0].iov_len = iov[1].iov_len = 0;
-        qatomic_set_u64(&c->bytes, c->bytes + iov[2].iov_len);
-        qatomic_set(&c->n_sent, MIN(sent, c->n_pages));
-    } while (sent < end);
-    return true;
-}
-
-/* Validates all page IDs before any page is applied. */
-static bool check_table(KemariCheckpoint *c, Error **errp)
-{
-    g_autoptr(GArray) sizes = g_array_new(false, false, sizeof(uint64_t));
-    RAMBlock *rb;
-
-    WITH_RCU_READ_LOCK_GUARD() {
-        RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
-            uint64_t n = rb->used_length / qemu_target_page_size();
-
-            g_array_append_val(sizes, n);
-        }
-    }
-    for (uint32_t i = 0; i < c->n_pages; i++) {
-        uint64_t page = be64_to_cpu(c->table[i]);
-
-        if (KEMARI_PAGE_BLOCK(page) >= sizes->len ||
-            KEMARI_PAGE_NUMBER(page) >=
-            g_array_index(sizes, uint64_t, KEMARI_PAGE_BLOCK(page))) {
-            error_setg(errp, "checkpoint %" PRIu64 " has a page that is not "
-                       "in the VM: block %" PRIu64 " page %" PRIu64, c->seq,
-                       KEMARI_PAGE_BLOCK(page), KEMARI_PAGE_NUMBER(page));
-            return false;
-        }
-    }
-    return true;
+    return kemari_channel_send(ioc, &head, sizeof(head), errp) &&
+           send_changes(ioc, c, pause, errp) &&
+           kemari_channel_send_iov(ioc, checks, ARRAY_SIZE(checks), errp) &&
+           kemari_delta_send(ioc, KEMARI_DELTA_DEVICES, c->device, done,
+                             errp) &&
+           kemari_channel_send_iov(ioc, rest, ARRAY_SIZE(rest), errp);
 }
 
 static void grow_device(KemariCheckpoint *c, uint32_t size)
@@ -225,55 +158,76 @@ static void grow_device(KemariCheckpoint *c, uint32_t size)
 }
 
 /*
- * Sends the standby's heartbeat if one is due after @done pages.  A gigabyte of
- * small deltas fits into the socket's buffers, so the primary may already wait.
+ * Sends the standby's heartbeat if one is due.  The changes of a gigabyte can
+ * fit into the socket's buffers, so the primary may already wait.
  */
-static bool report_progress(QIOChannel *ioc, uint32_t done, Error **errp)
+static bool report_progress(QIOChannel *ioc, uint64_t before, uint64_t now,
+                            Error **errp)
 {
-    return done % KEMARI_LARGE_PAGES ||
+    return before / KEMARI_LARGE_PAGES == now / KEMARI_LARGE_PAGES ||
            kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY, 0, errp);
 }
 
-/*
- * Receives the page IDs and the pages.  RAM pages stay in the delta cache until
- * they are applied, which saves a copy.  The pages of the device state follow
- * them, and are copied to c->device.
- */
-static bool recv_pages(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
+static bool recv_checks(QIOChannel *ioc, KemariCheckpoint *c, const GArray *ram,
+                        Error **errp)
 {
-    size_t page_size = qemu_target_page_size();
+    uint32_t n;
 
-    c->bytes = c->n_pages * sizeof(uint64_t);
-    if (!kemari_channel_recv(ioc, c->table, c->bytes, errp)) {
+    if (!kemari_channel_recv(ioc, &n, sizeof(n), errp)) {
         return false;
     }
-    grow_device(c, device_pages(c) * page_size);
-    for (uint32_t i = 0; i < c->n_pages + device_pages(c); i++) {
-        uint64_t page_id;
-        uint8_t *page = page_at(c, i, &page_id);
-        bool ok = i < c->n_pages ?
-                      kemari_delta_recv_in_place(ioc, c->delta, page_id, page,
-                                                 &c->bytes, errp) :
-                      kemari_delta_recv(ioc, c->delta, page_id, page, &c->bytes,
-                                        errp);
+    n = be32_to_cpu(n);
+    if (n > KEMARI_MAX_CHECKS) {
+        error_setg(errp, "checkpoint %" PRIu64 " has too many checksums",
+                   c->seq);
+        return false;
+    }
+    if (!kemari_channel_recv(ioc, c->checks, n * sizeof(*c->checks), errp)) {
+        return false;
+    }
+    for (c->n_checks = 0; c->n_checks < n; c->n_checks++) {
+        uint64_t id = be64_to_cpu(c->checks[c->n_checks].page_id);
 
-        if (!ok || !report_progress(ioc, i + 1, errp)) {
+        if (!kemari_changes_check_page(ram, id, errp)) {
             return false;
         }
     }
-    return kemari_delta_end(c->delta, errp);
+    return true;
 }
 
-/* Receives the remaining device state, the packets and the trailer. */
+/* Receives @n batches of changes, and the checksums. */
+static bool recv_ram(QIOChannel *ioc, KemariCheckpoint *c, uint32_t n,
+                     Error **errp)
+{
+    g_autoptr(GArray) ram = kemari_records_list_ram();
+
+    if (kemari_old_pages_are_used()) {
+        return kemari_old_pages_recv(ioc, c, n, ram, report_progress, errp);
+    }
+    while (n--) {
+        uint64_t before = c->changes.n_pages;
+
+        if (!kemari_changes_recv(ioc, c, ram, errp) ||
+            !report_progress(ioc, before, c->changes.n_pages, errp)) {
+            return false;
+        }
+    }
+    return recv_checks(ioc, c, ram, errp);
+}
+
+/* Receives the device state, the packets and the trailer. */
 static bool recv_rest(QIOChannel *ioc, KemariCheckpoint *c,
                       KemariWireSeq *commit, Error **errp)
 {
     struct iovec iov[] = { { NULL, 0 }, { commit, 0 } };
     uint32_t size = c->device_len + c->packets_len;
-    uint32_t got = device_pages(c) * qemu_target_page_size();
-    uint32_t chunk = MAX(c->device_alloc, DEVICE_BUFFER_SIZE);
+    uint32_t got = device_delta_len(c), chunk;
 
-    c->bytes += size - got;
+    grow_device(c, got);
+    if (!kemari_delta_recv(ioc, KEMARI_DELTA_DEVICES, c->device, got, errp)) {
+        return false;
+    }
+    chunk = c->device_alloc;
     /* Double the buffer as data arrives.  The last read adds the trailer. */
     do {
         chunk = MIN(size - got, chunk);
@@ -356,6 +310,9 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 {
     KemariWireCheckpoint head;
     KemariWireSeq commit;
+    uint32_t n;
+    size_t unit = kemari_old_pages_are_used() ? KEMARI_PAGE_BYTES :
+                                                KEMARI_BATCH_SIZE;
 
     for (;;) {
         if (!kemari_channel_recv(ioc, &head, sizeof(head), errp)) {
@@ -377,18 +334,19 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     }
     c->seq++;
     c->flags = be32_to_cpu(head.flags);
-    c->n_pages = be32_to_cpu(head.n_pages);
+    n = be32_to_cpu(head.n_batches);
     c->device_len = be32_to_cpu(head.device_len);
     c->packets_len = be32_to_cpu(head.packets_len);
     if (!check_flags(c->flags) ||
-        c->n_pages > (c->flags & KEMARI_CKPT_RESYNC ? 0 : c->max_pages) ||
+        n > (c->flags & KEMARI_CKPT_RESYNC ? 0 :
+                                             kemari_settings->staging / unit) ||
         c->device_len > KEMARI_MAX_DEVICE_STATE ||
         c->packets_len > KEMARI_MAX_PACKETS) {
         error_setg(errp, "the header of checkpoint %" PRIu64 " is malformed",
                    c->seq);
         return false;
     }
-    if (!recv_pages(ioc, c, errp) || !recv_rest(ioc, c, &commit, errp)) {
+    if (!recv_ram(ioc, c, n, errp) || !recv_rest(ioc, c, &commit, errp)) {
         return false;
     }
     if (be32_to_cpu(commit.magic) != MAGIC_COMMIT || commit.zero ||
@@ -402,7 +360,7 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                    c->seq);
         return false;
     }
-    return check_table(c, errp);
+    return true;
 }
 
 bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
@@ -415,20 +373,17 @@ bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
     return kemari_channel_send(ioc, &ack, sizeof(ack), errp);
 }
 
-bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
+bool kemari_stream_recv_reply(QIOChannel *ioc, uint64_t seq, bool *acked,
+                              Error **errp)
 {
     KemariWireSeq ack;
 
-    for (;;) {
-        if (!kemari_channel_recv(ioc, &ack, sizeof(ack), errp)) {
-            return false;
-        }
-        if (be32_to_cpu(ack.magic) != MAGIC_HEARTBEAT) {
-            break;
-        }
-        if (!handle_heartbeat(be64_to_cpu(ack.seq), errp)) {
-            return false;
-        }
+    *acked = false;
+    if (!kemari_channel_recv(ioc, &ack, sizeof(ack), errp)) {
+        return false;
+    }
+    if (be32_to_cpu(ack.magic) == MAGIC_HEARTBEAT) {
+        return handle_heartbeat(be64_to_cpu(ack.seq), errp);
     }
     kemari_stats_set_peer_busy_ms(0);
     if (be32_to_cpu(ack.magic) == MAGIC_REFUSED) {
@@ -446,60 +401,56 @@ bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
                    seq);
         return false;
     }
+    *acked = true;
     return true;
 }
 
-void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to, QIOChannel *ioc)
+bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
 {
-    size_t page_size = qemu_target_page_size();
+    bool acked = false;
 
-    for (uint32_t i = 0; i < c->n_pages; i++) {
-        uint64_t page_id;
-        const uint8_t *page = page_at(c, i, &page_id);
-
-        memcpy(to + i * page_size,
-               kemari_delta_collect(c->delta, page_id, page), page_size);
-        if (ioc && !report_progress(ioc, i + 1, NULL)) {
-            ioc = NULL; /* The acknowledgement will fail, too. */
-        }
+    while (!acked && kemari_stream_recv_reply(ioc, seq, &acked, errp)) {
+        /* Skip the heartbeats. */
     }
+    return acked;
 }
 
-void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc)
+bool kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc,
+                                    Error **errp)
 {
-    size_t page_size = qemu_target_page_size();
-    RAMBlock *rb;
-    uint32_t i = 0, index = 0;
+    g_autoptr(GArray) ram = kemari_records_list_ram();
+    KemariBatch *batch;
+    uint64_t done = 0;
 
-    /*
-     * Walk the RAM blocks and the table together, copying each block's run of
-     * pages.  The table is normally sorted by block, so one walk suffices;
-     * otherwise the outer loop repeats it.  That ends, because check_table()
-     * has verified that each page's block exists.
-     */
-    RCU_READ_LOCK_GUARD();
-    while (i < c->n_pages) {
-        index = 0;
-        RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
-            while (i < c->n_pages &&
-                   KEMARI_PAGE_BLOCK(be64_to_cpu(c->table[i])) == index) {
-                uint64_t page_id;
-                const uint8_t *page = page_at(c, i, &page_id);
+    QSIMPLEQ_FOREACH(batch, &c->changes.batches, next) {
+        uint64_t before = done;
 
-                if (c->delta) {
-                    /* recv_pages() may have left the page in the cache. */
-                    page = kemari_delta_collect(c->delta, page_id, page);
-                }
-                memcpy(rb->host + KEMARI_PAGE_NUMBER(page_id) * page_size, page,
-                       page_size);
-                i++;
-                if (ioc && !report_progress(ioc, i, NULL)) {
-                    ioc = NULL; /* A committed checkpoint must be completed. */
-                }
-            }
-            index++;
+        done += kemari_changes_apply(batch, ram);
+        if (ioc && !report_progress(ioc, before, done, NULL)) {
+            ioc = NULL; /* A committed checkpoint must be completed. */
         }
     }
+    for (uint32_t i = 0; i < c->n_checks; i++) {
+        uint64_t id = be64_to_cpu(c->checks[i].page_id);
+
+        if (crc32(0, kemari_changes_find_page(ram, id), KEMARI_PAGE_BYTES) !=
+            be32_to_cpu(c->checks[i].crc)) {
+            error_setg(errp, "its memory differs from the primary's: page %"
+                       PRIu64 " of RAM block %" PRIu64 " has a wrong checksum",
+                       KEMARI_PAGE_NUMBER(id), KEMARI_PAGE_BLOCK(id));
+            return false;
+        }
+    }
+    kemari_stats_add_count(KEMARI_COUNT_CHECKED, c->n_checks);
+    return true;
+}
+
+void kemari_stream_end(void)
+{
+    kemari_channel_drop_input();
+    kemari_old_pages_end();
+    kemari_delta_reset();
+    kemari_batch_trim(true);
 }
 
 bool kemari_stream_send_limit(QIOChannel *ioc, uint32_t limit, Error **errp)

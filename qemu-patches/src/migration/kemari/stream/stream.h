@@ -44,22 +44,17 @@ void kemari_stream_send_refusal(QIOChannel *ioc, const char *why);
 void kemari_stream_recv_refusal(QIOChannel *ioc, KemariWireRefusal *refusal,
                                 size_t size, Error **errp);
 
-/**
- * kemari_stream_records_delta:
- *
- * Returns the XBZRLE cache (delta.h) for the disk writes that follow @c, or
- * NULL if their data is sent whole, as in a resync.
- */
-KemariDelta *kemari_stream_records_delta(const KemariCheckpoint *c);
+/* Called between two batches.  It may receive, but must not send. */
+typedef bool KemariPauseFunc(Error **errp);
 
 /**
  * kemari_stream_send_checkpoint:
  *
- * Send @c, without its attachments.  @c->bytes and @c->n_sent show the
- * progress.
+ * Send @c, without its attachments, and free its batches.  @c->n_sent shows the
+ * progress.  @pause may be NULL.
  */
 bool kemari_stream_send_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
-                                   Error **errp);
+                                   KemariPauseFunc *pause, Error **errp);
 
 /**
  * kemari_stream_send_heartbeat:
@@ -73,8 +68,9 @@ bool kemari_stream_send_heartbeat(QIOChannel *ioc, KemariRole sender,
 /**
  * kemari_stream_recv_checkpoint:
  *
- * Receive and validate checkpoint @c->seq + 1, skipping heartbeats.  Guest RAM
- * is not changed.  After a failure, @c must not be applied.
+ * Receive and validate checkpoint @c->seq + 1, skipping heartbeats.  Its
+ * changes are appended to those in @c, and guest RAM is not changed.  After a
+ * failure, @c must not be applied.
  */
 bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                                    Error **errp);
@@ -87,6 +83,15 @@ bool kemari_stream_recv_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
 
 /**
+ * kemari_stream_recv_reply:
+ *
+ * Receive either a heartbeat, or the acknowledgement of @seq, which sets
+ * *@acked.  A refusal is returned as an error.
+ */
+bool kemari_stream_recv_reply(QIOChannel *ioc, uint64_t seq, bool *acked,
+                              Error **errp);
+
+/**
  * kemari_stream_recv_ack:
  *
  * Wait for the acknowledgement of @seq, skipping heartbeats.  A refusal is
@@ -94,26 +99,25 @@ bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
  */
 bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
 
-/**
- * kemari_stream_copy_pages:
- *
- * Copy the pages of the part @c to @to, instead of applying them.  Heartbeats
- * go to @ioc.
- */
-void kemari_stream_copy_pages(KemariCheckpoint *c, uint8_t *to,
-                              QIOChannel *ioc);
-
 /* The standby sends a heartbeat after decoding or applying so many pages. */
 #define KEMARI_LARGE_PAGES 8192
 
 /**
  * kemari_stream_apply_checkpoint:
  *
- * Copy the pages of @c to guest RAM.  Call this once for each checkpoint with
- * pages, before the next one is received.  Heartbeats go to @ioc, unless it
- * is NULL.
+ * Write the changes of @c to guest RAM.  Heartbeats go to @ioc, unless it is
+ * NULL.  Fails if a page then has a wrong checksum; guest RAM is useless after
+ * that.
  */
-void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc);
+bool kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc,
+                                    Error **errp);
+
+/**
+ * kemari_stream_end:
+ *
+ * Free what the stream has kept from one checkpoint to the next.
+ */
+void kemari_stream_end(void);
 
 /**
  * kemari_stream_send_limit:

@@ -33,14 +33,21 @@
  * checkpoint (migration_in_checkpoint()).  Also raise KEMARI_OLDEST_VERSION,
  * unless the code still supports the old format for an older peer.
  *
- * Kemari 0.2 has version 26.  Version 27 differs only in its oldest version,
- * which is part of the hello: peers of one version must agree on it.
+ * A standby also accepts version 26, so that a guest can leave Kemari 0.2; see
+ * old-pages.h.  A primary sends only the newest version.
  */
-#define KEMARI_VERSION 27
+#define KEMARI_VERSION 28
 #define KEMARI_OLDEST_VERSION 26
+
+/* The first version that sends changed words */
+#define KEMARI_WORDS_VERSION 28
 
 /* This ends the refusal of an older peer, which that release still accepts. */
 #define KEMARI_UPGRADE_STEP "upgrade it to Kemari 0.2 first"
+
+/* A guest cannot return to a QEMU that lacks KEMARI_WORDS_VERSION. */
+#define KEMARI_OLD_STANDBY \
+    "the standby has an old emulator: install that of Kemari 0.3 on its host"
 
 /*
  * As in a migration, the standby may be of a newer QEMU release than the
@@ -121,15 +128,27 @@ typedef struct QEMU_PACKED {
     uint32_t length;
 } KemariWireMachine;
 
-/* The page IDs, the pages, the device state, the packets and COMMIT follow. */
+/*
+ * This header is followed by the batches of changes (changes.h), a 32-bit count
+ * with as many KemariWireCheck, the device state (delta.h), the packets and
+ * COMMIT.
+ */
 typedef struct QEMU_PACKED {
     uint32_t magic;
     uint32_t flags;
     uint64_t seq;
-    uint32_t n_pages;
+    uint32_t n_batches;         /* pages before KEMARI_WORDS_VERSION */
     uint32_t device_len;
     uint32_t packets_len;
 } KemariWireCheckpoint;
+
+/* The CRC-32 that a page must have once the checkpoint is applied */
+typedef struct QEMU_PACKED {
+    uint64_t page_id;
+    uint32_t crc;
+} KemariWireCheck;
+
+#define KEMARI_MAX_CHECKS 16
 
 /* COMMIT, which ends a checkpoint, and ACK */
 typedef struct QEMU_PACKED {

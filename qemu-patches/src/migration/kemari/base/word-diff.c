@@ -1,0 +1,186 @@
+/*
+ * Kemari: the words in which a page differs from its base
+ *
+ * The encoders make two passes.  The first finds the changed lines, and is
+ * limited by the memory's speed.  The second reads each of those once more, and
+ * takes the diff and the new base from that one read.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include "qemu/atomic.h"
+#include "qemu/bswap.h"
+#include "qemu/host-utils.h"
+#include "word-diff.h"
+
+#define WORD_BYTES 8
+#define LINE_WORDS 8
+#define LINE_BYTES (LINE_WORDS * WORD_BYTES)
+#define LINES (KEMARI_PAGE_BYTES / LINE_BYTES)
+
+/* The CPU's own prefetcher starts over in each page. */
+static inline void prefetch_line(KemariPagePair next, unsigned line)
+{
+    __builtin_prefetch(next.page + line * LINE_BYTES, 0, 2);
+    __builtin_prefetch(next.base + line * LINE_BYTES, 0, 2);
+}
+
+size_t kemari_diff_encode_plain(KemariPagePair pair, KemariPagePair next,
+                                uint8_t *diff)
+{
+    const uint64_t *page = pair.page;
+    uint64_t *base = pair.base;
+    uint8_t *mask = diff + KEMARI_DIFF_MIN, *to;
+    uint64_t lines = 0;
+
+    for (unsigned line = 0; line < LINES; line++) {
+        uint64_t changed = 0;
+
+        prefetch_line(next, line);
+        for (unsigned i = 0; i < LINE_WORDS; i++) {
+            changed |= page[line * LINE_WORDS + i] ^
+                       base[line * LINE_WORDS + i];
+        }
+        lines |= (uint64_t)!!changed << line;
+    }
+    stq_le_p(diff, lines);
+    for (to = mask + ctpop64(lines); lines; lines &= lines - 1) {
+        unsigned first = ctz64(lines) * LINE_WORDS, words = 0;
+
+        for (unsigned i = 0; i < LINE_WORDS; i++) {
+            uint64_t word = qatomic_read__nocheck(&page[first + i]);
+            bool changed = word != base[first + i];
+
+            base[first + i] = word;
+            stq_he_p(to, word);
+            to += changed * WORD_BYTES;
+            words |= changed << i;
+        }
+        *mask++ = words;
+    }
+    return to - diff;
+}
+
+KemariDiffEncoder *kemari_diff_encode = kemari_diff_encode_plain;
+
+#ifdef CONFIG_AVX2_OPT
+#include <immintrin.h>
+#include "host/cpuinfo.h"
+
+#define VECTOR_WORDS 4
+
+/* For each mask of four words, the permutation that moves them to the front */
+static uint32_t packing[1 << VECTOR_WORDS][2 * VECTOR_WORDS];
+
+/* Appends the changed words of one vector to *@to, and returns their mask. */
+static inline unsigned __attribute__((target("avx2,popcnt")))
+encode_vector(const __m256i *page, __m256i *base, uint8_t **to)
+{
+    /* The compiler must not read the page twice. */
+    __m256i new = *(const volatile __m256i_u *)page;
+    __m256i same = _mm256_cmpeq_epi64(new, _mm256_loadu_si256(base));
+    unsigned words = _mm256_movemask_pd(_mm256_castsi256_pd(same)) ^ 15;
+    __m256i order = _mm256_loadu_si256((const void *)packing[words]);
+
+    _mm256_storeu_si256(base, new);
+    _mm256_storeu_si256((void *)*to, _mm256_permutevar8x32_epi32(new, order));
+    *to += __builtin_popcount(words) * WORD_BYTES;
+    return words;
+}
+
+static size_t __attribute__((target("avx2,popcnt")))
+encode_avx2(KemariPagePair pair, KemariPagePair next, uint8_t *diff)
+{
+    const __m256i *page = pair.page;
+    __m256i *base = pair.base;
+    uint8_t *mask = diff + KEMARI_DIFF_MIN, *to;
+    uint64_t lines = 0;
+
+    for (unsigned line = 0; line < LINES; line++) {
+        const __m256i *a = page + 2 * line, *b = base + 2 * line;
+        __m256i changed =
+            (_mm256_loadu_si256(a) ^ _mm256_loadu_si256(b)) |
+            (_mm256_loadu_si256(a + 1) ^ _mm256_loadu_si256(b + 1));
+
+        prefetch_line(next, line);
+        lines |= (uint64_t)!_mm256_testz_si256(changed, changed) << line;
+    }
+    stq_le_p(diff, lines);
+    for (to = mask + __builtin_popcountll(lines); lines; lines &= lines - 1) {
+        unsigned at = 2 * ctz64(lines);
+        unsigned low = encode_vector(page + at, base + at, &to);
+        unsigned high = encode_vector(page + at + 1, base + at + 1, &to);
+
+        *mask++ = low | high << VECTOR_WORDS;
+    }
+    return to - diff;
+}
+
+static void __attribute__((constructor)) kemari_diff_init(void)
+{
+    for (unsigned words = 0; words < ARRAY_SIZE(packing); words++) {
+        uint32_t *order = packing[words];
+
+        for (unsigned rest = words; rest; rest &= rest - 1) {
+            *order++ = 2 * ctz32(rest);
+            *order++ = 2 * ctz32(rest) + 1;
+        }
+    }
+    if (cpuinfo_init() & CPUINFO_AVX2) {
+        kemari_diff_encode = encode_avx2;
+    }
+}
+#endif
+
+/* Counts the bits in @n masks. */
+static size_t count_words(const uint8_t *masks, size_t n)
+{
+    size_t words = 0, at = 0;
+    uint64_t rest = 0;
+
+    for (; at + sizeof(uint64_t) <= n; at += sizeof(uint64_t)) {
+        words += ctpop64(ldq_he_p(masks + at));
+    }
+    for (; at < n; at++) {
+        rest = rest << 8 | masks[at];
+    }
+    return words + ctpop64(rest);
+}
+
+size_t kemari_diff_size(const uint8_t *diff, size_t room)
+{
+    size_t lines, size;
+
+    if (room < KEMARI_DIFF_MIN) {
+        return 0;
+    }
+    lines = ctpop64(ldq_le_p(diff));
+    size = KEMARI_DIFF_MIN + lines;
+    if (size <= room) {
+        size += count_words(diff + KEMARI_DIFF_MIN, lines) * WORD_BYTES;
+    }
+    return size <= room ? size : 0;
+}
+
+size_t kemari_diff_apply(const uint8_t *diff, void *base)
+{
+    uint64_t lines = ldq_le_p(diff);
+    const uint8_t *mask = diff + KEMARI_DIFF_MIN;
+    const uint8_t *from = mask + ctpop64(lines);
+
+    for (; lines; lines &= lines - 1) {
+        uint8_t *line = base + ctz64(lines) * LINE_BYTES;
+        unsigned words = *mask++;
+
+        if (words == UINT8_MAX) {
+            memcpy(line, from, LINE_BYTES);
+            from += LINE_BYTES;
+            continue;
+        }
+        for (; words; words &= words - 1, from += WORD_BYTES) {
+            memcpy(line + ctz32(words) * WORD_BYTES, from, WORD_BYTES);
+        }
+    }
+    return from - diff;
+}

@@ -1,0 +1,224 @@
+/*
+ * Kemari: the primary's copies of recently sent pages
+ *
+ * The pool replaces shadows by the clock algorithm.  A shadow gets its second
+ * chance only by being used again, so a stream of new pages mostly replaces
+ * itself.
+ *
+ * If a shadow ever differed from the standby's page, the standby would be wrong
+ * for good.  So each checkpoint has the checksums of a few shadows, in turn.
+ *
+ * SPDX-License-Identifier: GPL-2.0-or-later
+ */
+
+#include "qemu/osdep.h"
+#include <zlib.h>
+#include "exec/target_page.h"
+#include "migration/misc.h"
+#include "migration/ram.h"
+#include "qemu/bitmap.h"
+#include "qemu/bswap.h"
+#include "qemu/madvise.h"
+#include "qemu/rcu.h"
+#include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/lazy-alloc.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/stats.h"
+#include "changes.h"
+#include "shadows.h"
+
+/* The pool has 1/8 of the RAM, from 32 MiB up to four staging buffers. */
+#define RAM_SHARE 8
+#define MIN_BYTES (32 * MiB)
+#define MAX_STAGINGS 4
+
+/* A checksum is due after this time.  It takes less than 1% of that. */
+#define CHECK_US 250
+
+typedef struct KemariShadow {
+    uint64_t page_id;
+    uint32_t generation;        /* of its last use */
+    bool filled;
+    bool reused;
+} KemariShadow;
+
+typedef struct KemariShadowedBlock {
+    uint8_t *host;
+    size_t n_pages;
+    unsigned long *present;
+    uint32_t *slots;            /* for each page that is in @present */
+} KemariShadowedBlock;
+
+static struct {
+    GArray *blocks;             /* KemariShadowedBlock */
+    KemariShadow *shadows;
+    uint8_t *pages;
+    size_t n_slots, n_used;
+    uint32_t generation;
+    size_t hand;
+    size_t steps;               /* of the hand, in this generation */
+    bool incomplete;            /* atomic */
+    size_t next_check;
+    int64_t checked_us;
+} pool;
+
+void kemari_shadows_init(void)
+{
+    uint64_t bytes = 0;
+    RAMBlock *rb;
+
+    g_assert(qemu_target_page_size() == KEMARI_PAGE_BYTES);
+    pool.blocks = g_array_new(false, false, sizeof(KemariShadowedBlock));
+    RCU_READ_LOCK_GUARD();
+    RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
+        size_t n = rb->max_length / KEMARI_PAGE_BYTES;
+        KemariShadowedBlock block = {
+            rb->host, n, bitmap_new(n), kemari_alloc_lazy(n * sizeof(uint32_t))
+        };
+
+        g_array_append_val(pool.blocks, block);
+        bytes += rb->used_length;
+    }
+    bytes = MIN(bytes / RAM_SHARE, kemari_settings->staging * MAX_STAGINGS);
+    pool.n_slots = MAX(bytes, MIN_BYTES) / KEMARI_PAGE_BYTES;
+    pool.shadows = kemari_alloc_lazy(pool.n_slots * sizeof(KemariShadow));
+    bytes = pool.n_slots * KEMARI_PAGE_BYTES;
+    pool.pages = kemari_alloc_lazy(bytes);
+    qemu_madvise(pool.pages, bytes, QEMU_MADV_HUGEPAGE);
+    kemari_stats_add_count(KEMARI_COUNT_SHADOW_BYTES, bytes);
+}
+
+static KemariShadowedBlock *block_at(uint32_t index)
+{
+    return &g_array_index(pool.blocks, KemariShadowedBlock, index);
+}
+
+void kemari_shadows_destroy(void)
+{
+    for (unsigned i = 0; i < pool.blocks->len; i++) {
+        g_free(block_at(i)->present);
+        munmap(block_at(i)->slots, block_at(i)->n_pages * sizeof(uint32_t));
+    }
+    g_array_unref(pool.blocks);
+    munmap(pool.shadows, pool.n_slots * sizeof(KemariShadow));
+    munmap(pool.pages, pool.n_slots * KEMARI_PAGE_BYTES);
+    memset(&pool, 0, sizeof(pool));
+}
+
+void kemari_shadows_begin(void)
+{
+    pool.generation++;
+    pool.steps = 0;
+    pool.incomplete = false;
+}
+
+unsigned long kemari_shadows_present(uint32_t block, unsigned long word)
+{
+    return pool.blocks ? block_at(block)->present[word] : 0;
+}
+
+/* Returns a free slot, or -1 if this checkpoint needs all of them. */
+static ssize_t find_slot(void)
+{
+    if (!kemari_shadows_are_full()) {
+        return pool.n_used++;
+    }
+    while (pool.steps < 2 * pool.n_slots) {
+        size_t slot = pool.hand;
+        KemariShadow *shadow = &pool.shadows[slot];
+
+        pool.steps++;
+        pool.hand = slot + 1 < pool.n_slots ? slot + 1 : 0;
+        if (shadow->generation != pool.generation && !shadow->reused) {
+            clear_bit(KEMARI_PAGE_NUMBER(shadow->page_id),
+                      block_at(KEMARI_PAGE_BLOCK(shadow->page_id))->present);
+            return slot;
+        }
+        shadow->reused = false;
+    }
+    return -1;
+}
+
+void kemari_shadows_assign(uint32_t block, unsigned long word,
+                           unsigned long pages)
+{
+    KemariShadowedBlock *b = block_at(block);
+
+    for (pages &= ~b->present[word]; pages; pages &= pages - 1) {
+        uint64_t page = word * BITS_PER_LONG + ctzl(pages);
+        ssize_t slot = find_slot();
+
+        if (slot < 0) {
+            return;
+        }
+        pool.shadows[slot] = (KemariShadow) {
+            .page_id = KEMARI_PAGE(block, page),
+            .generation = pool.generation,
+        };
+        b->slots[page] = slot;
+        set_bit(page, b->present);
+    }
+}
+
+static uint8_t *content(size_t slot)
+{
+    return pool.pages + slot * KEMARI_PAGE_BYTES;
+}
+
+KemariPagePair kemari_shadows_use(uint64_t *id, void *scratch)
+{
+    const KemariShadowedBlock *b = block_at(KEMARI_PAGE_BLOCK(*id));
+    uint64_t page = KEMARI_PAGE_NUMBER(*id);
+    KemariPagePair pair = { b->host + page * KEMARI_PAGE_BYTES, scratch };
+    KemariShadow *shadow;
+
+    if (!test_bit(page, b->present)) {
+        qatomic_set(&pool.incomplete, true);
+        *id |= KEMARI_PAGE_CLEARED;
+        return pair;
+    }
+    shadow = &pool.shadows[b->slots[page]];
+    *id |= shadow->filled ? 0 : KEMARI_PAGE_CLEARED;
+    shadow->reused = shadow->filled;
+    shadow->filled = true;
+    shadow->generation = pool.generation;
+    pair.base = content(b->slots[page]);
+    return pair;
+}
+
+const uint8_t *kemari_shadows_find(uint32_t block, uint64_t page)
+{
+    const KemariShadowedBlock *b = block_at(block);
+
+    return test_bit(page, b->present) ? content(b->slots[page]) : NULL;
+}
+
+bool kemari_shadows_are_complete(void)
+{
+    return !pool.incomplete;
+}
+
+bool kemari_shadows_are_full(void)
+{
+    return pool.n_used == pool.n_slots;
+}
+
+void kemari_shadows_add_checks(KemariCheckpoint *c)
+{
+    int64_t now_us = g_get_monotonic_time();
+    int64_t due = (now_us - pool.checked_us) / CHECK_US;
+
+    c->n_checks = MIN(MIN(due, KEMARI_MAX_CHECKS), pool.n_used);
+    if (c->n_checks) {
+        pool.checked_us = now_us;
+    }
+    for (uint32_t i = 0; i < c->n_checks; i++) {
+        size_t slot = pool.next_check < pool.n_used ? pool.next_check : 0;
+
+        c->checks[i] = (KemariWireCheck) {
+            cpu_to_be64(pool.shadows[slot].page_id),
+            cpu_to_be32(crc32(0, content(slot), KEMARI_PAGE_BYTES)),
+        };
+        pool.next_check = slot + 1;
+    }
+}
