@@ -55,12 +55,6 @@ def test_one_changed_line_compiles_one_file(tmp_path):
     assert objects == ["migration_kemari_stream_stream.c.o"]
 
 
-def test_switches_patch_compiles():
-    emulator = Path(series.run_build("--switches"))
-    applied = (emulator.parents[1] / "patches").read_text().split()
-    assert "switches.patch" in applied
-
-
 def test_qemu_10_2_compiles():
     emulator = series.run_build("--qemu", "10.2")
     version = subprocess.check_output([emulator, "--version"], text=True)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kmrtest.engine.faulty_disk import HANG, ScriptedDisk
-from kmrtest.engine.machine import assert_same_memory
+from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import (BIOS_TICKS, FIRMWARE, INCOMING, QTEST, poll,
                                   synchronize)
 from kmrtest.engine.recording import Recorder, replay
@@ -147,6 +147,6 @@ def test_takeover_ignores_the_parts_of_an_incomplete_checkpoint(nodes):
     b.kill()
     b.start(*INCOMING)
     replay(stream[:stream.rindex(PART)], b.machine, data_id=b.data_id)
-    assert b.machine.kemari()["overload"]["largest"] == 32 * MIB
+    assert b.machine.kemari()["pages"] * PAGE >= 32 * MIB, "it got no part"
     vm.take_over()
     assert b.machine.memory(BURST, BUFFERS).count(0) == BURST

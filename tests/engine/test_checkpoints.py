@@ -111,7 +111,8 @@ def test_large_dma_causes_a_checkpoint_of_an_idle_guest(qemu):
     for byte in range(100):
         primary.wait_checkpoints(2)
         before = primary.checkpoints_for("memory")
-        bus("memset", 32 << 20, 17 << 20, byte)  # over an eighth of staging
+        # This is over an eighth of staging, and changes every word.
+        bus("memset", 32 << 20, 17 << 20, byte)
         primary.wait_checkpoints(1)
         hits = hits + 1 if primary.checkpoints_for("memory") > before else 0
         if hits == 3:

@@ -6,13 +6,11 @@ After each resync, both images are compared with that, outside QEMU.
 """
 
 import random
-import subprocess
 import time
 
 import pytest
 
-from kmrtest import build
-from kmrtest.engine import latency
+from kmrtest.engine import latency, series
 from kmrtest.engine.replicated import (BLOCK, DISCARD, FLUSH, MIB, OUT, ZEROES,
                                        Node, Vm, apply, blocks, differing)
 
@@ -280,9 +278,11 @@ def test_ten_faults_with_a_backlog(qemu, seed):
 
 
 @pytest.mark.timeout(1800)
-def test_output_before_the_standbys_flush_is_noticed(qemu, seed, monkeypatch):
-    qemu.emulator = subprocess.check_output(
-        [build.TOP / "qemu-patches/build", "--switches"], text=True).strip()
-    monkeypatch.setenv("KEMARI_WITHOUT", "durability")
+def test_output_before_the_standbys_flush_is_noticed(qemu, seed, workdir,
+                                                     monkeypatch):
+    qemu.emulator = series.run_build(
+        "--patch", series.DIRECTORY / "debug/omissions.patch")
+    (workdir / "omit").write_text("durability")
+    monkeypatch.setenv("KEMARI_OMIT", str(workdir / "omit"))
     with pytest.raises(AssertionError, match="guest had flushed"):
         test_ten_faults_with_a_backlog(qemu, seed)

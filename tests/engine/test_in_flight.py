@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Several checkpoints in flight, with a shared disk and a long round trip."""
+"""Several checkpoints in flight, mostly with a long round trip."""
 
 import signal
 import socket
@@ -9,6 +9,8 @@ import time
 import pytest
 
 from kmrtest.engine import link
+from kmrtest.engine.faulty_disk import HANG, ScriptedDisk
+from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import TIMEOUT_S, poll
 from kmrtest.engine.replicated import BLOCK, MIB, OUT, Vm, two_nodes
 
@@ -70,10 +72,38 @@ def distant(qemu):
     return vm
 
 
-def test_default_is_one_checkpoint_in_flight(qemu):
-    vm = DistantVm(qemu)
+@pytest.mark.parametrize("settings, overlaps", [({}, True),
+                                                ({"max_in_flight": 1}, False)],
+                         ids=["default", "one"])
+def test_limit_of_checkpoints_in_flight(qemu, settings, overlaps):
+    vm = DistantVm(qemu, **settings)
     vm.confirm()
-    assert not vm.write_until_two_in_flight(tries=2)
+    tries = 20 if overlaps else 2
+    assert bool(vm.write_until_two_in_flight(tries)) == overlaps
+
+
+@pytest.mark.ci
+def test_capture_and_sending_overlap_the_standbys_flush(qemu):
+    """The second checkpoint is larger than the buffers of the socket."""
+    a, b = two_nodes(qemu)
+    a.memory_mib = b.memory_mib = 64
+    with ScriptedDisk.attach(b) as disk:
+        vm = Vm(a)
+        vm.protect(b, interval_ms=10000)
+        disk.set_rule(f"[ $1 = flush ] && {HANG}")
+        vm.complete((OUT, 0, BLOCK))
+        vm.flush()
+        a.machine.command("stop")  # This causes a checkpoint.
+        disk.wait_hung()
+        before = a.machine.kemari()
+        a.bus("memset", 16 * MIB, 26 * MIB, 1)
+        poll("the next checkpoint to be sent",
+             lambda: a.machine.kemari()["bytes"] > before["bytes"] + 26 * MIB)
+        assert a.machine.kemari()["checkpoint"] == before["checkpoint"]
+        disk.set_rule("")
+        poll("both commits", lambda: a.machine.kemari()["checkpoint"] >=
+             before["checkpoint"] + 2)
+        assert_same_memory(a.machine, b.machine, a.memory_mib)
 
 
 @pytest.mark.quick

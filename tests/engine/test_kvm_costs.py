@@ -106,10 +106,10 @@ class Guest(Chain):
 
     def pages_captured_for_a_read(self):
         self.primary.wait_checkpoints(2)
-        before = self.primary.kemari()["pages"]
+        before = self.primary.kemari()["shadows"]["examined"]
         self.read()
         self.primary.wait_checkpoints(2)
-        return self.primary.kemari()["pages"] - before
+        return self.primary.kemari()["shadows"]["examined"] - before
 
 
 @contextlib.contextmanager
@@ -155,16 +155,28 @@ def test_freeze_leaves_each_vcpu_in_its_thread(qemu, firmware, record_property):
     assert not any(counts.values()), counts
 
 
+def test_freeze_reads_each_apic_once(qemu, firmware):
+    """The BQL is kept while the registers are read, so that suffices."""
+    guest = Guest(qemu, firmware, "-smp", "2")
+    guest.protect(trial_ms=600000)
+    with kernel_calls("kvm_apic_get_state", "kvm_arch_vcpu_ioctl_get_regs") \
+            as calls:
+        guest.primary.wait_checkpoints(10)
+    for thread in guest.vcpu_threads():
+        apics, registers = (calls.count((thread, name)) for name in (
+            "kvm_apic_get_state", "kvm_arch_vcpu_ioctl_get_regs"))
+        assert registers >= 9 and abs(apics - registers) <= 1
+
+
 @contextlib.contextmanager
-def last_freeze(guest, apic_reads):
-    """Stops a freeze after so many reads of the APIC, and takes over from it.
+def last_freeze(guest):
+    """Stops a freeze after its read of the APIC, and takes over from it.
 
     The guest must then get a PING that it has not yet handled.
     """
     with trace_and_kill(*guest.vcpu_threads()) as run_past:
         run_past(KVM_GET_REGS)
-        for _ in range(apic_reads):
-            run_past(KVM_GET_LAPIC)
+        run_past(KVM_GET_LAPIC)
         yield
         run_past(KVM_GET_REGS)
     guest.kill()
@@ -174,13 +186,19 @@ def last_freeze(guest, apic_reads):
     guest.expect(PING, 1)
 
 
-@pytest.mark.parametrize("command", ["cont", "stop"])
-def test_interrupt_while_the_registers_are_read(qemu, firmware, command):
+def test_interrupt_after_a_monitor_has_read_the_registers(qemu, firmware):
+    """QEMU's copy of the APIC is then older than the interrupt."""
     guest = Guest(qemu, firmware)
     guest.protect()
-    guest.primary.command(command)
-    with last_freeze(guest, apic_reads=1):
-        guest.send(PING)
+    guest.primary.command("stop")
+    guest.primary.command("human-monitor-command",
+                          command_line="info registers")
+    guest.send(PING)
+    guest.primary.wait_checkpoints(2)
+    guest.fail_over()
+    assert guest.count(PING) == 0
+    guest.primary.command("cont")
+    guest.expect(PING, 1)
 
 
 def test_irqfd_after_the_last_read(qemu, firmware):
@@ -203,7 +221,7 @@ def test_irqfd_after_the_last_read(qemu, firmware):
     def is_signaled():
         return "virtio_notify_irqfd" in guest.primary.stderr_text()
 
-    with last_freeze(guest, apic_reads=2):
+    with last_freeze(guest):
         assert not is_signaled()
         wait_for("the request to complete", is_signaled, EVENT_S)
 

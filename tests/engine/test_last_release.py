@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""This build pairs with the last release's emulator, and refuses 0.1.0."""
+"""A guest moves from the last release's emulator, but not from 0.1.0."""
 
 import pytest
 
@@ -14,27 +14,39 @@ pytestmark = pytest.mark.timeout(1800)  # The first run builds that emulator.
 
 
 @pytest.mark.parametrize("release", sorted(build.RELEASES.keys() - {"0.1.0"}))
-def test_guest_moves_to_a_release_and_back(qemu, release):
-    old = build.release_emulator(release)
+def test_guest_moves_from_a_release(qemu, release):
+    new, old = qemu.emulator, build.release_emulator(release)
     a, b = two_nodes(qemu, 32 * REGION)
+    a.memory_mib = b.memory_mib = 128
     fill(a, 0, MIB)
+    qemu.emulator = old
     vm = Vm(a)
-    for standby, emulator in (b, old), (a, qemu.emulator):
-        qemu.emulator = emulator
-        vm.prepare(standby, clean_ms=300)
-        if standby is b:
-            a.machine.command("x-kemari-compress")
-        vm.migrate()
-        vm.confirm()
-        for region in range(12):
-            vm.complete((OUT, region * REGION, BLOCK))
+    qemu.emulator = new
+    vm.prepare(b, clean_ms=300, staging=64 * MIB)
+    a.machine.command("x-kemari-compress")
+    vm.migrate()
+    vm.confirm()
+    for region in range(12):
+        vm.complete((OUT, region * REGION, BLOCK))
+    # These pages exceed the old cache, and the largest burst needs parts.
+    for byte, mib in enumerate((8, 40, 8, 100)):
+        a.bus("memset", 16 * MIB, mib * MIB, byte)
+        a.bus("writeb", 16 * MIB + byte, 0xff)
         vm.assert_in_sync()
+        vm.wait_committed()
         assert_same_memory(a.machine, b.machine, a.memory_mib)
-        poll("an empty bitmap", lambda: not standby.disk()["dirty"])
-        assert standby.machine.kemari()["compressed"] == (standby is b)
-        vm.primary.kill()
-        vm.take_over()
-        vm.swap_roles()
+    poll("an empty bitmap", lambda: not b.disk()["dirty"])
+    assert b.machine.kemari()["compressed"]
+    vm.hand_over()
+
+    qemu.emulator = old
+    with pytest.raises(QemuError, match="the standby has an old emulator"):
+        vm.protect(a)
+    a.kill()
+    qemu.emulator = new
+    vm.protect(a)
+    vm.complete((OUT, 0, BLOCK))
+    vm.assert_in_sync()
 
 
 @pytest.mark.parametrize("old_side", ["primary", "standby"])

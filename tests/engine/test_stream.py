@@ -235,10 +235,10 @@ def test_accepts_a_newer_peer_that_supports_our_version(peers):
 
 
 @pytest.mark.ci
-def test_accepts_the_hello_of_release_0_2_0(peers):
-    peers.protect(peers.listen_behind_proxy(
-        *((magic, *edit) for edit in ((VERSION, 26), (OLDEST, 22))
-          for magic in (HELLO, READY))))
+def test_names_the_upgrade_for_a_standby_of_release_0_2_0(peers):
+    peers.connect(peers.listen_behind_proxy((HELLO, OLDEST, NEW),
+                                            (REFUSED, VERSION, 26)))
+    peers.assert_primary_gives_up("install that of Kemari 0.3 on its host$")
 
 
 @pytest.mark.ci
@@ -315,7 +315,7 @@ def test_bad_compressed_stream_does_not_end_the_guest(peers, data, reason):
 
 
 @pytest.mark.ci
-def test_delta_cache_grows_with_the_guest(qemu):
+def test_shadows_grow_with_the_guest(qemu):
     a, b = two_nodes(qemu)
     a.memory_mib = b.memory_mib = 512
     vm = Vm(a)

@@ -5,9 +5,12 @@
  * in migration/kemari/, and docs/devel/migration/kemari.rst has the design.
  *
  * pair           a primary, which runs the guest, and its standby
- * stream thread  the thread of each side that exchanges checkpoints
+ * stream thread  the thread that captures the checkpoints, or receives them
+ * link thread    the primary's thread that sends them once the VM is protected
+ * shadow         the primary's copy of what the standby has in a page
  * epoch          the guest's output between two checkpoints
- * commit         the standby's acceptance of a complete checkpoint
+ * commit         the standby's acceptance of a complete checkpoint, and then
+ *                the primary's release of its output
  * join           the first checkpoint from which a takeover is possible
  * takeover       failover: the standby starts to run the guest
  * handover       switchover: the primary stops after a last checkpoint

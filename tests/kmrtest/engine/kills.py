@@ -45,7 +45,7 @@ class Run:
         # The copy of replicated disks uses up checkpoint numbers, too.
         if not pair.config.replicated:
             statistics.check_primary(info, pair.confirmed,
-                                     pair.settings.get("max_in_flight", 1))
+                                     pair.settings.get("max_in_flight", 2))
         if "overload" in pair.settings:
             self.measured["overload"] = overload.check(pair)
         self.measured["checkpoints"] = info["checkpoints"]

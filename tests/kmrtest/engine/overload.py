@@ -7,7 +7,7 @@ LINK_MBIT = 400
 STAGING = 64 << 20
 # This is what QEMU needs for itself. The primary also has translated code.
 OVERHEAD_KIB = {"standby": 48 << 10, "primary": 160 << 10}
-DELTA_CACHE_KIB = 32 << 10  # See kemari/delta.c.
+SHADOWS_KIB = {"standby": 0, "primary": 32 << 10}  # See shadows.c.
 
 
 def configure(pair, policy):
@@ -38,6 +38,7 @@ def check(pair):
         assert 0 < machine.kemari()["overload"]["largest"] <= STAGING, role
         peak_kib[role] = machine.memory_kib("VmHWM")
         allowed_kib = (pair.config.memory_mib * 1024 * 11 // 10
-                       + STAGING // 1024 + DELTA_CACHE_KIB + OVERHEAD_KIB[role])
+                       + STAGING // 1024 + SHADOWS_KIB[role]
+                       + OVERHEAD_KIB[role])
         assert peak_kib[role] <= allowed_kib, f"the {role} uses too much memory"
     return {**overload, "throttle": info["throttle"], "peak_kib": peak_kib}

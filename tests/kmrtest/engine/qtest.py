@@ -143,27 +143,28 @@ class Bus:
                 self._file.close()
 
 
-def submit(bus, queue, *descriptors, features=0, slot=5, vector=None):
+def submit(bus, queue, *descriptors, features=0, slot=5, vector=None,
+           port=PORT, ring=RING):
     """Resets the legacy virtio device in `slot`, and submits one request.
 
     A descriptor is (address, length, flags, next). Without descriptors, the
     device is only reset. A `vector` for the queue requires MSI-X.
     """
-    bus.write_config(slot, 0, {0x10: PORT, 0x04: 5})
-    bus("outb", PORT + 18, 0)
-    bus("outb", PORT + 18, 3)
+    bus.write_config(slot, 0, {0x10: port, 0x04: 5})
+    bus("outb", port + 18, 0)
+    bus("outb", port + 18, 3)
     if features:
-        bus("outl", PORT + 4, features)
-    bus("outw", PORT + 14, queue)
+        bus("outl", port + 4, features)
+    bus("outw", port + 14, queue)
     if vector is not None:
-        bus("outw", PORT + 22, vector)
-    number = bus("inw", PORT + 12)
+        bus("outw", port + 22, vector)
+    number = bus("inw", port + 12)
     for at, one in enumerate(descriptors):
-        bus.write(RING + 16 * at, struct.pack("<QIHH", *one))
-    bus.write(RING + 16 * number, struct.pack("<3H", 0, bool(descriptors), 0))
-    bus("outl", PORT + 8, RING >> 12)
-    bus("outb", PORT + 18, 7)
-    bus("outw", PORT + 16, queue)
+        bus.write(ring + 16 * at, struct.pack("<QIHH", *one))
+    bus.write(ring + 16 * number, struct.pack("<3H", 0, bool(descriptors), 0))
+    bus("outl", port + 8, ring >> 12)
+    bus("outb", port + 18, 7)
+    bus("outw", port + 16, queue)
 
 
 class SerialPort:

@@ -7,12 +7,12 @@ and checkpoints. The standby's replies are not recorded.
 
 import contextlib
 import io
-import itertools
 import select
 import socket
 import struct
 import threading
 import uuid
+import zlib
 
 from kmrtest.engine.machine import PAGE
 from kmrtest.engine.qtest import TIMEOUT_S
@@ -21,6 +21,8 @@ HELLO_MAGIC, MACHINE_MAGIC = b"KMRH", b"KMRM"
 CHECKPOINT_MAGIC, COMMIT_MAGIC = b"KMRT", b"KMRC"
 # These are from wire.h of the engine.
 CHECKPOINT, COMMIT = struct.Struct(">4sIQIII"), struct.Struct(">4s4xQ")
+CHECK_BYTES = 12
+WHOLE_PAGE = b"\xff" * (8 + 64)  # the masks of a diff; see word-diff.h
 
 
 class Hello:
@@ -109,26 +111,21 @@ def _read(file, size):
     return int.from_bytes(file.read(size), "big")
 
 
-def _records(file):
-    while True:
-        batch = io.BytesIO(file.read(_read(file, 4)))
-        while batch.tell() < len(batch.getbuffer()):
-            yield batch.read(_read(batch, 2))
+def _batch(file):
+    size, _ = _read(file, 4), file.read(4)
+    return io.BytesIO(file.read(size))
 
 
-def _decode(record):
-    """A record is a whole page, or XBZRLE against an empty cache."""
-    def length():
-        low = _read(file, 1)
-        return low if low < 0x80 else low & 0x7f | _read(file, 1) << 7
-
-    if len(record) == PAGE:
-        return record
-    file, result = io.BytesIO(record), io.BytesIO(bytes(PAGE))
-    while file.tell() < len(record):
-        result.seek(length(), io.SEEK_CUR)
-        result.write(file.read(length()))
-    return result.getvalue()
+def _decode(batch):
+    """Returns the next page of a batch, whose base is zeroes."""
+    lines = int.from_bytes(batch.read(8), "little")
+    masks, page = iter(batch.read(lines.bit_count())), bytearray(PAGE)
+    for line in range(64):
+        mask = next(masks) if lines >> line & 1 else 0
+        for at in (64 * line + 8 * word for word in range(8)
+                   if mask >> word & 1):
+            page[at:at + 8] = batch.read(8)
+    return page
 
 
 def first_device_state(stream):
@@ -136,22 +133,30 @@ def first_device_state(stream):
     rest = _split_at_machine(stream)[2]
     file = io.BytesIO(rest[rest.index(CHECKPOINT_MAGIC):])
     *_, count, size, _ = CHECKPOINT.unpack(file.read(CHECKPOINT.size))
-    file.seek(8 * count, io.SEEK_CUR)
-    records = itertools.islice(_records(file), count, count + size // PAGE)
-    return b"".join(map(_decode, records)) + file.read(size % PAGE)
+    for _ in range(count):
+        _batch(file)
+    file.seek(CHECK_BYTES * _read(file, 4), io.SEEK_CUR)
+    state = bytearray()
+    while len(state) < size:
+        batch = _batch(file)
+        while batch.tell() < len(batch.getbuffer()):
+            state += _decode(batch)
+    return bytes(state[:size])
 
 
 def append_checkpoint(stream, state):
     """Returns `stream` with one more checkpoint, which has no RAM."""
     at = stream.rindex(COMMIT_MAGIC)
     number = COMMIT.unpack_from(stream, at)[1] + 1
-    in_pages = len(state) // PAGE * PAGE
+    diffs = (WHOLE_PAGE + state[start:start + PAGE].ljust(PAGE, b"\0")
+             for start in range(0, len(state), PAGE))
     return b"".join([
         stream[:at + COMMIT.size],
         CHECKPOINT.pack(CHECKPOINT_MAGIC, 0, number, 0, len(state), 0),
-        *(struct.pack(">IH", PAGE + 2, PAGE) + state[start:start + PAGE]
-          for start in range(0, in_pages, PAGE)),
-        state[in_pages:], COMMIT.pack(COMMIT_MAGIC, number)])
+        bytes(4),
+        *(struct.pack(">II", len(diff), zlib.crc32(diff)) + diff
+          for diff in diffs),
+        COMMIT.pack(COMMIT_MAGIC, number)])
 
 
 def replay(stream, standby, **settings):

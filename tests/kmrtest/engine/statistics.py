@@ -39,8 +39,8 @@ def _check_histogram(name, times):
 
 def _check_common(info):
     assert info["checkpoint"] == info["checkpoints"]
-    # A page takes at least its address and an empty delta.
-    assert info["bytes"] >= info["pages"] * 10
+    # A page takes at least its address and its mask of lines.
+    assert info["bytes"] >= info["pages"] * 16
     for name in "freeze-us", "hold-us", "ack-us", "apply-us", "trial-us":
         _check_histogram(name, info[name])
 

@@ -35,7 +35,7 @@ typedef struct KemariSamples {
 /* The BQL protects @reasons and @large.  The other fields are atomic. */
 static struct {
     uint64_t reasons[KEMARI_REASON__MAX]; /* checkpoints by their trigger */
-    uint64_t large;             /* checkpoints mostly copied as the guest ran */
+    uint64_t large;             /* checkpoints mostly scanned as the guest ran */
     Stat64 checkpoint;          /* number of the last committed checkpoint */
     Stat64 checkpoints;
     Stat64 pages;

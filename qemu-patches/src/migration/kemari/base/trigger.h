@@ -3,8 +3,8 @@
  *
  * The guest's output is held until the standby has acknowledged the next
  * checkpoint.  To keep that delay short, the thread that holds the output
- * requests a checkpoint at once.  The stream thread, which captures and sends
- * the checkpoints, waits here for a request or for the end of its interval.
+ * requests a checkpoint at once.  The stream thread, which captures the
+ * checkpoints, waits here for a request or for the end of its interval.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */

@@ -66,7 +66,7 @@ static struct {
     KemariBlock block[KEMARI_SCAN_BLOCKS];
 } run;
 
-/* Private to the stream thread */
+/* Owned by the stream thread, and lent to the link thread with a message */
 static struct {
     KemariScan *ours;           /* NULL between two scans */
     uint64_t run;               /* the run that @ours belongs to */

@@ -9,7 +9,7 @@
  * overwrites it with the primary's data.
  *
  * The functions are called in the primary's stream thread, unless they require
- * kemari_disks.lock.
+ * kemari_disks.lock.  The link thread may send and receive while it waits.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */

@@ -67,7 +67,7 @@ static QemuUUID named_replica;  /* the local replica's name, or the null UUID */
 static QemuUUID peer_replica;
 static bool event_pending;
 
-/* The table in the current checkpoint, private to the stream thread */
+/* The table of the message in flight, which is then the only one */
 static MismatchList in_transit;
 
 /* This iterates backwards, so the body may drop @m. */

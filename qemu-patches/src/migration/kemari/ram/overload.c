@@ -2,9 +2,9 @@
  * Kemari: throttling of a guest that dirties RAM faster than it can be sent
  *
  * The changes must fit into the staging buffer, so a timer polls the number of
- * dirty pages.  A page with a shadow counts only in part (hot-pages.h).  At 1/8
- * of the buffer, the timer requests a checkpoint.  If the previous one is still
- * in flight, the overload policy applies:
+ * dirty pages.  A page with a shadow counts only in part, and a hot one not at
+ * all (hot-pages.h).  At 1/8 of the buffer, the timer requests a checkpoint.
+ * If the previous one is still in flight, the overload policy applies:
  *
  * - throttle: the guest's budget grows from 1/16 to 1/4 of the buffer as the
  *   checkpoint is sent.  Beyond it, the vCPUs are held for 25 ms at a time.

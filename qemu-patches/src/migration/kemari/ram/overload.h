@@ -20,7 +20,7 @@
  */
 #define KEMARI_FREEZE_PAGES 8192
 
-/* The current activity of the primary's stream thread */
+/* What the primary is doing with its latest checkpoint */
 typedef enum KemariPhase {
     KEMARI_PHASE_PRECOPY,       /* the initial RAM migration */
     KEMARI_PHASE_IDLE,          /* No checkpoint is in progress. */

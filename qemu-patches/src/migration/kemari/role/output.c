@@ -62,7 +62,7 @@ static void output_held(KemariReason reason)
         unsigned n = kemari_primary.n_waiting;
 
         /*
-         * The stream thread can release packets itself, but other output needs
+         * The committing thread can release packets, but other output needs
          * the main loop.  Remember the last epoch that has such output.
          */
         if (reason != KEMARI_REASON_PACKET) {

@@ -210,7 +210,9 @@ static bool serve(Error **errp)
         return true;
     }
     kemari_heartbeat_lock_channel();
-    ok = input ? receive(errp) : !has_unsent() || send_next(errp);
+    /* The stream thread may have sent the message, or failed to. */
+    ok = !has_ended() &&
+         (input ? receive(errp) : !has_unsent() || send_next(errp));
     kemari_heartbeat_unlock_channel();
     if (acked == qatomic_read(&pipeline.n_acked)) {
         return ok;
@@ -293,7 +295,7 @@ KemariMessage *kemari_pipeline_next(void)
     return pipeline.next;
 }
 
-void kemari_pipeline_submit(KemariMessage *m)
+bool kemari_pipeline_submit(KemariMessage *m)
 {
     unsigned n = pipeline.n_submitted;
     bool here = !pipeline.threaded ||
@@ -306,7 +308,7 @@ void kemari_pipeline_submit(KemariMessage *m)
     if (!here) {
         qatomic_store_release(&pipeline.n_submitted, n + 1);
         event_notifier_set(&pipeline.work);
-        return;
+        return !has_ended();
     }
     kemari_heartbeat_lock_channel();
     qatomic_store_release(&pipeline.n_submitted, n + 1);
@@ -314,6 +316,7 @@ void kemari_pipeline_submit(KemariMessage *m)
         end(err);
     }
     kemari_heartbeat_unlock_channel();
+    return !has_ended();
 }
 
 /* Without the link thread, at most one message is in flight. */

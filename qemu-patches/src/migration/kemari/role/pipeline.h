@@ -55,9 +55,10 @@ KemariMessage *kemari_pipeline_next(void);
 /**
  * kemari_pipeline_submit:
  *
- * Send the packed @m, or leave that to the link thread.
+ * Send the packed @m, or leave that to the link thread.  Returns false if the
+ * stream must end; if it ends later, that requests a checkpoint.
  */
-void kemari_pipeline_submit(KemariMessage *m);
+bool kemari_pipeline_submit(KemariMessage *m);
 
 /**
  * kemari_pipeline_drain:

@@ -4,7 +4,7 @@
  * The guest's output between two checkpoints is an epoch, and is held until
  * the standby acknowledges the second one.  A handover is a planned move of
  * the guest to the standby.  The stream thread is the migration thread, which
- * sends the checkpoints after pre-copy.
+ * captures the checkpoints after pre-copy.
  *
  * All functions are called with the BQL held, unless noted otherwise.
  *

@@ -182,8 +182,7 @@ static bool take_checkpoint(QIOChannel *ioc, uint64_t *seq, KemariReason reason,
         }
         update_timeout(ioc);
         kemari_message_pack(m);
-        kemari_pipeline_submit(m);
-        if (!kemari_pipeline_drain()) {
+        if (!kemari_pipeline_submit(m) || !kemari_pipeline_drain()) {
             return false;
         }
         kemari_heartbeat_set_due(KEMARI_DUE_CAPTURE, g_get_monotonic_time());
@@ -201,7 +200,9 @@ static bool take_checkpoint(QIOChannel *ioc, uint64_t *seq, KemariReason reason,
     if (steady) {
         kemari_pipeline_start();
     }
-    kemari_pipeline_submit(m);
+    if (!kemari_pipeline_submit(m)) {
+        return false;
+    }
     /*
      * The acknowledgement may have to wait for the standby's disks.  During a
      * resync, the vCPUs must not be held for that.

@@ -330,7 +330,8 @@ static bool apply_changes(QIOChannel *ioc, KemariCheckpoint *c, bool large,
  * - @flash: storing changed UEFI variables;
  * - @trial: a trial load; see needs_trial_load().
  * A @large checkpoint defers it too.  Applying one may take long, and the
- * primary reads heartbeats only while it waits for an acknowledgement.
+ * primary reads heartbeats only while it waits for an acknowledgement.  So does
+ * the last one of a handover: after a wrong checksum, the primary must resume.
  */
 static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                                uint32_t limit, Error **errp)
@@ -343,9 +344,11 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
     bool flash = kemari_standby.replay && !unsynced &&
                  kemari_flash_note_pages(c);
     bool trial = needs_trial_load(c);
+    bool defer = trial || records || flash || large ||
+                 c->flags & KEMARI_CKPT_FINAL;
 
     trace_kemari_received(c->seq, c->table->len, c->device_len, c->packets_len);
-    if (!commit_checkpoint(ioc, c, trial || records || flash || large, errp) ||
+    if (!commit_checkpoint(ioc, c, defer, errp) ||
         !apply_changes(ioc, c, large, errp)) {
         return false;
     }
@@ -378,7 +381,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
         return false;
     }
-    if (trial || records || flash || large) {
+    if (defer) {
         send_deferred_ack(ioc, c, errp);
     }
     return !*errp;

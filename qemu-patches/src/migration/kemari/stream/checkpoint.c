@@ -1,9 +1,8 @@
 /*
  * Kemari: a checkpoint in memory
  *
- * The primary fills the batches while the guest is frozen.  The standby
- * receives into its own, so that an incomplete checkpoint never reaches guest
- * RAM.
+ * The primary fills the batches in a capture.  The standby receives into its
+ * own, so that an incomplete checkpoint never reaches guest RAM.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */

@@ -2,8 +2,8 @@
  * Kemari: the primary's heartbeat thread
  *
  * The standby gives up on a primary that is silent for too long.  But the
- * stream thread, which sends the checkpoints, needs the BQL, whose holder may
- * be blocked on storage for longer than that.  So a second thread sends
+ * capture and the commit of a checkpoint need the BQL, whose holder may be
+ * blocked on storage for longer than that.  So a second thread sends
  * heartbeats on the same channel while it is idle.  They report how long the
  * next checkpoint is overdue, and the standby applies busy-timeout-ms to that.
  *

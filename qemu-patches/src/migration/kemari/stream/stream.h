@@ -99,7 +99,7 @@ bool kemari_stream_recv_reply(QIOChannel *ioc, uint64_t seq, bool *acked,
  */
 bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
 
-/* The standby sends a heartbeat after decoding or applying so many pages. */
+/* The standby sends a heartbeat after receiving or applying so many pages. */
 #define KEMARI_LARGE_PAGES 8192
 
 /**
