@@ -24,7 +24,6 @@ patches()
         printf '%s\n' "$here/$name"
     done
     [ "$tsan" = no ] || printf '%s\n' "$here/debug/tsan.patch"
-    [ "$switches" = no ] || printf '%s\n' "$here/debug/switches.patch"
     [ -z "$extra_patch" ] || printf '%s\n' "$extra_patch"
 }
 
