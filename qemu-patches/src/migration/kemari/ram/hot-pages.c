@@ -17,7 +17,7 @@
 #include "hot-pages.h"
 
 /* These costs are multiples of the comparison of a page with its shadow. */
-#define FAULT_COST 5
+#define FAULT_COST 6
 #define COLD_COST 16
 
 /* A freeze may cost each of up to four workers this much: about 10 ms. */
@@ -84,6 +84,20 @@ static bool exceeds_average(uint64_t pages)
     return cost * ++hot.age > hot.cost;
 }
 
+/* Returns the likely size of the changes in the newly @dirty pages. */
+static uint64_t charge(KemariDirty dirty)
+{
+    uint64_t warm = dirty.pages - dirty.cold;
+
+    return dirty.cold + (warm - MIN(warm, hot.kept)) * hot.charge / WHOLE;
+}
+
+/* The throttle sees only faults, so it needs them from such a guest. */
+static bool is_heavy(uint64_t bytes)
+{
+    return bytes > kemari_settings->staging / 16;
+}
+
 KemariDirty kemari_hot_pages_sync(bool protect)
 {
     uint64_t left = ram_checkpoint_pending();
@@ -97,7 +111,8 @@ KemariDirty kemari_hot_pages_sync(bool protect)
         hot.exceeded_us = g_get_monotonic_time();
     }
     protect |= exceeds_average(dirty.pages) || hot.age == MAX_AGE ||
-               hot.useless || mostly_cold || left;
+               hot.useless || mostly_cold || left ||
+               is_heavy(charge(dirty) * KEMARI_PAGE_BYTES);
     dirty.cold += left;
     dirty.slow = dirty.pages + dirty.cold * COLD_COST >
                  FREEZE_COST * MIN(kemari_scan_workers(), FREEZE_WORKERS);
@@ -115,27 +130,21 @@ KemariDirty kemari_hot_pages_sync(bool protect)
 
 void kemari_hot_pages_learn(KemariScanCounts counts, uint64_t bytes)
 {
-    bool telling = counts.pages > FEW_PAGES;
-
-    if (telling) {
+    if (counts.changed > FEW_PAGES) {
         uint64_t parts = DIV_ROUND_UP(counts.bytes * WHOLE,
-                                      counts.pages * KEMARI_PAGE_BYTES);
+                                      counts.changed * KEMARI_PAGE_BYTES);
 
         hot.charge = CLAMP(parts, 1, WHOLE);
     }
-    /* The throttle sees only faults, and a writable page needs its shadow. */
-    hot.useless = bytes > kemari_settings->staging / 16 ||
-                  !kemari_shadows_are_complete() ||
-                  (hot.kept && telling &&
+    /* A writable page without a shadow would be sent again and again. */
+    hot.useless = is_heavy(bytes) || !kemari_shadows_are_complete() ||
+                  (hot.kept && counts.pages > FEW_PAGES &&
                    counts.changed < counts.pages / STALE_PART);
 }
 
 uint64_t kemari_hot_pages_charge(void)
 {
-    KemariDirty dirty = count_log();
-    uint64_t warm = dirty.pages - dirty.cold;
-
-    return dirty.cold + (warm - MIN(warm, hot.kept)) * hot.charge / WHOLE;
+    return charge(count_log());
 }
 
 bool kemari_hot_pages_exceed_pool(void)
