@@ -214,3 +214,18 @@ def test_drain_asks_for_the_only_replica_of_a_stopped_vm(cib):
     drain(["node1"], "--accept-unprotected", status=0)
     drain(["node1", "node2"], status=0)
     drain(["node2"], status=0)
+
+
+def test_drain_warns_if_the_quorum_needs_the_node(cib, fake_command):
+    set_status(spare_plan={"obstacle": "no-node"})
+    cib()
+    drain = "drain", "node2", "--dry-run"
+    assert "quorum" not in kemarictl(*drain, status=1)
+    fake_command("corosync-quorumtool", f"echo 'Total votes: 2\n{VOTES}'")
+    assert "WARNING: do not reboot node2" in kemarictl(*drain, status=1)
+
+
+def test_joining_node_is_not_drained(pacemaker):
+    set_status()
+    pacemaker(node2="online='true' standby='true' pending='true'")
+    assert overview()["hosts"][1]["state"] == "pending"

@@ -13,6 +13,7 @@
 #include "kemarictl/doctor/survey.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
@@ -35,6 +36,10 @@ static const char *state_of(const struct kmr_info_member *member,
     if (kmr_xml_prop_is(node, "maintenance", "true") ||
         kmr_xml_prop_is(options, "maintenance-mode", "true")) {
         return "maintenance";
+    }
+    /* Pacemaker also calls a node standby while that is joining. */
+    if (kmr_xml_prop_is(node, "pending", "true")) {
+        return "pending";
     }
     return kmr_xml_prop_is(node, "standby", "true") ? "standby" : "online";
 }
@@ -92,6 +97,10 @@ json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
             .quorum = kmr_ctl_critical_nodes_quorum(votes, member, NULL),
         };
 
+        /* Without votes, Corosync may hang, and so would this question. */
+        json_object_set_new(host, "draining",
+                            json_boolean(votes && *votes &&
+                                         kmr_ctl_drained_is_announced(name)));
         if (hardware && member && member->responsive) {
             json_object_set(host, "hardware", hardware);
         }
@@ -162,7 +171,16 @@ void kmr_ctl_hosts_warn_of_shutdown(const char *node)
     KMR_INFO_AUTO struct kmr_info_status *status =
         kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     struct kmr_info_member *off = KMR_INFO_FIND(status->members, name, node);
+    enum kmr_ctl_quorum quorum =
+        kmr_ctl_critical_nodes_quorum(votes, off, NULL);
 
+    if (quorum == KMR_CTL_QUORUM_LOST || quorum == KMR_CTL_QUORUM_FATAL) {
+        printf("WARNING: do not reboot %s or switch it off: the cluster would "
+               "lose its quorum, which can stop every guest. First bring "
+               "another node back.\n",
+               node);
+        return;
+    }
     if (off) {
         off->responsive = false;
     }

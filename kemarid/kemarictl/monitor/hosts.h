@@ -23,7 +23,7 @@ struct kmr_info_unmet **kmr_ctl_hosts_diagnose(struct kmr_info_status *status,
                                                const json_t *health,
                                                const char *votes);
 
-/* Prints a warning for each VM that has a critical node while `node` is off. */
+/* Warns if a shutdown of `node` costs the quorum, or leaves a critical node. */
 void kmr_ctl_hosts_warn_of_shutdown(const char *node);
 
 #endif
