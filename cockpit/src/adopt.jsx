@@ -2,7 +2,6 @@
 // The dialog that turns a domain of this host's libvirt into a protected VM.
 
 import {
-    Checkbox,
     FormGroup,
     FormSelect,
     FormSelectOption,
@@ -12,27 +11,10 @@ import { useState } from "react";
 import { query, useAnswer } from "./commands.js";
 import { Confirm } from "./confirm.jsx";
 
-const OPTIONS = {
-    "--reboot": [
-        "Reboot the guest",
-        "Without this, the adoption is refused if the guest has to reboot.",
-    ],
-    "--save": [
-        "Pause the guest while its memory is saved and restored",
-        "Without this, the adoption is refused if a live migration is impossible.",
-    ],
-    "--drop-pending": [
-        "Drop the changes that await the next boot",
-        "Without this or a reboot, the adoption is refused if libvirt has any.",
-    ],
-    "--allow-guest-changes": [
-        "Allow changes that the guest can see",
-        "An example is the replacement of QXL video.",
-    ],
-    "--allow-host-network": [
-        "Allow a network that ends at the host",
-        "With NAT, for example, each takeover breaks the guest's connections.",
-    ],
+const EXTRAS = {
+    "--save": "Pause the guest while its memory is saved and restored",
+    "--reboot": "Shut the guest down, and boot it again",
+    "--disks=replicated": "Replicate the disks, even if they seem shared",
 };
 const NO_DOMAIN =
     "This host has no VM to adopt. Open this page on the host whose libvirt has the VM.";
@@ -41,16 +23,14 @@ export function Adopt() {
     const answer = useAnswer(() => query("domains"), "domains");
     const domains = answer?.data?.domains;
     const [name, setName] = useState("");
-    const [options, setOptions] = useState([]);
 
     return (
         <Confirm
             title={`Adopt ${name || "a VM"}`}
             verb="Adopt"
-            args={name ? ["adopt", name, ...options] : null}
+            args={name ? ["adopt", name] : null}
             obstacle={domains?.length === 0 ? NO_DOMAIN : answer?.error}
-            danger={options.includes("--reboot")}
-            dryRun
+            extras={EXTRAS}
         >
             <p>
                 The VM moves from this host's libvirt into the cluster, and gets
@@ -77,22 +57,6 @@ export function Adopt() {
                     ))}
                 </FormSelect>
             </FormGroup>
-            {Object.entries(OPTIONS).map(([option, [label, description]]) => (
-                <Checkbox
-                    key={option}
-                    id={`adopt${option}`}
-                    label={label}
-                    description={description}
-                    isChecked={options.includes(option)}
-                    onChange={(_, on) =>
-                        setOptions(
-                            on
-                                ? [...options, option]
-                                : options.filter((other) => other !== option),
-                        )
-                    }
-                />
-            ))}
         </Confirm>
     );
 }

@@ -9,10 +9,13 @@ export const JOBS = "/usr/libexec/cockpit-kemari/jobs";
 
 // Resolves to { output, error }, where the error is a text or null. `options`
 // are those of cockpit.spawn().
-export function run(argv, { timeoutMs = TIMEOUT_MS, ...options } = {}) {
+export function run(
+    argv,
+    { timeoutMs = TIMEOUT_MS, err = "message", ...options } = {},
+) {
     const child = cockpit.spawn(argv, {
         superuser: "require",
-        err: "message",
+        err,
         ...options,
     });
     const timer = setTimeout(() => child.close("timeout"), timeoutMs);
@@ -42,13 +45,18 @@ export async function runJson(argv, options) {
     }
 }
 
+// Members of kemari-readers may run each query without administrative access.
 export function query(command, options) {
-    return runJson(["kemarictl", command, "--output-as=json"], options);
+    return runJson(["kemarictl", command, "--output-as=json"], {
+        superuser: "try",
+        ...options,
+    });
 }
 
 // Returns the last result of `request`, or null before the first. A change of
-// `key` starts over. With `pauseMs`, the request is repeated, one at a time.
-export function useAnswer(request, key, pauseMs) {
+// `key` starts over. With `pauseMs`, the request is repeated, one at a time,
+// until `isFinal` accepts a result.
+export function useAnswer(request, key, pauseMs, isFinal) {
     const [last, setLast] = useState(null);
 
     useEffect(() => {
@@ -59,12 +67,14 @@ export function useAnswer(request, key, pauseMs) {
             const answer = await request();
             if (wanted) {
                 setLast({ key, answer });
-                timer = pauseMs && setTimeout(ask, pauseMs);
+                timer =
+                    pauseMs && !isFinal?.(answer) && setTimeout(ask, pauseMs);
             }
         }
         ask();
         return () => {
             wanted = false;
+            setLast(null);
             clearTimeout(timer);
         };
     }, [key]);

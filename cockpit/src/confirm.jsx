@@ -1,13 +1,20 @@
 // SPDX-License-Identifier: GPL-2.0-or-later
 // The dialog that precedes every action. It shows the command that it will run.
 
-import { Alert, Button, Form, Modal } from "@patternfly/react-core";
+import {
+    Alert,
+    Button,
+    Checkbox,
+    ExpandableSection,
+    Form,
+    Modal,
+} from "@patternfly/react-core";
 import { createContext, useContext, useState } from "react";
 
-import { JOBS, run, useAnswer } from "./commands.js";
+import { JOBS, run } from "./commands.js";
 import { useOverview } from "./overview.js";
+import { PlanView, usePlan } from "./plan.jsx";
 import { useAdmin } from "./session.js";
-import { Busy } from "./status.jsx";
 
 // This function shows a dialog, or closes it with null.
 export const OpenDialog = createContext();
@@ -31,42 +38,44 @@ export function DialogButton({ dialog, ...props }) {
 const quote = (word) =>
     /^[\w./=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
-let lastCheck = Promise.resolve();
+// Returns the options that the user has ticked, and a function that makes the
+// checkbox for one. A consent holds only for the command that it was given for.
+function useOptions(args) {
+    const key = JSON.stringify(args);
+    const [state, setState] = useState({ key, ticked: [] });
+    const ticked = state.key === key ? state.ticked : [];
 
-// The checks take turns, because kemarictl refuses a second command for a VM.
-function check(args) {
-    lastCheck = lastCheck.then(() =>
-        run(["kemarictl", ...args, "--dry-run"], { err: "out" }),
-    );
-    return lastCheck;
-}
+    function checkbox(item) {
+        const others = ticked.filter(({ option }) => option !== item.option);
 
-function Plan({ plan }) {
-    if (!plan) {
-        return <Busy>Checking. Nothing is changed yet.</Busy>;
+        return (
+            <Checkbox
+                key={item.option}
+                id={`option${item.option}`}
+                label={item.text}
+                description={<code>{item.option}</code>}
+                isChecked={others.length < ticked.length}
+                onChange={(_, on) =>
+                    setState({ key, ticked: on ? [...others, item] : others })
+                }
+            />
+        );
     }
-    return (
-        <Alert
-            isInline
-            component="h2"
-            variant={plan.error ? "danger" : "info"}
-            title={
-                plan.error ? "This is not possible" : "The checks have passed"
-            }
-        >
-            <pre>{plan.output || plan.error}</pre>
-        </Alert>
-    );
+
+    return [ticked, checkbox];
 }
+
+const byOption = (a, b) => a.option.localeCompare(b.option);
 
 // `args` are kemarictl's, or null while the form is incomplete. `obstacle` says
-// why the action is impossible. With `dryRun`, kemarictl checks that first.
+// why the form is useless. The dry run asks for the options that it needs.
+// `extras` has the labels of those that only a failed attempt may ask for.
 export function Confirm({
     title,
     verb,
     args,
     obstacle,
-    dryRun,
+    extras = {},
     danger,
     children,
 }) {
@@ -74,15 +83,29 @@ export function Confirm({
     const { problem } = useOverview();
     const [starting, setStarting] = useState(false);
     const [error, setError] = useState(null);
-    const command = args && ["kemarictl", ...args].map(quote).join(" ");
-    const plan = useAnswer(() => (dryRun && args ? check(args) : {}), command);
+    const [ticked, checkbox] = useOptions(args);
     const refusal = problem ? "The state of the cluster is unknown." : obstacle;
-    const ready = args && plan && !plan.error && !refusal && !starting;
+    const words =
+        args && !refusal ? [...args, ...ticked.map((it) => it.option)] : null;
+    const plan = usePlan(words);
+    const consents = [
+        ...ticked.filter((it) => !it.extra),
+        ...(plan?.consents ?? []),
+    ].sort(byOption);
+    const more = Object.entries(extras)
+        .map(([option, text]) => ({ option, text, extra: true }))
+        .filter(({ option }) => !consents.some((it) => it.option === option));
+    const ready = plan?.consents.length === 0 && !plan.refused && !starting;
+    const risky = danger || ticked.length > 0 || plan?.warnings.length > 0;
     const close = () => open(null);
 
-    async function start() {
+    async function start(event) {
+        event.preventDefault();
+        if (!ready) {
+            return;
+        }
         setStarting(true);
-        const result = await run([JOBS, "start", title, ...args]);
+        const result = await run([JOBS, "start", title, ...words]);
         setStarting(false);
         setError(result.error);
         if (!result.error) {
@@ -101,18 +124,19 @@ export function Confirm({
                 <Button
                     key="confirm"
                     id="confirm"
-                    variant={danger ? "danger" : "primary"}
+                    type="submit"
+                    form="action"
+                    variant={risky ? "danger" : "primary"}
                     isDisabled={!ready}
-                    onClick={start}
                 >
                     {verb}
                 </Button>,
-                <Button key="cancel" variant="link" onClick={close}>
+                <Button key="close" id="close" variant="link" onClick={close}>
                     Cancel
                 </Button>,
             ]}
         >
-            <Form onSubmit={(event) => event.preventDefault()}>
+            <Form id="action" onSubmit={start}>
                 {error && (
                     <Alert
                         isInline
@@ -129,10 +153,20 @@ export function Confirm({
                         title={refusal}
                     />
                 ) : (
+                    children
+                )}
+                {words && (
                     <>
-                        {children}
-                        {dryRun && args && <Plan plan={plan} />}
-                        {args && <pre className="subtle"># {command}</pre>}
+                        <PlanView plan={plan} />
+                        {consents.map(checkbox)}
+                        {more.length > 0 && (
+                            <ExpandableSection toggleText="More options">
+                                <div className="rows">{more.map(checkbox)}</div>
+                            </ExpandableSection>
+                        )}
+                        <pre id="command" className="subtle">
+                            # {["kemarictl", ...words].map(quote).join(" ")}
+                        </pre>
                     </>
                 )}
             </Form>

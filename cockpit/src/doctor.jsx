@@ -8,7 +8,7 @@ import { useState } from "react";
 import { query } from "./commands.js";
 import { count, dayAndClock } from "./format.js";
 import { Section } from "./section.jsx";
-import { useAdmin } from "./session.js";
+import { useReader } from "./session.js";
 import { Busy, Status } from "./status.jsx";
 
 function Findings({ findings }) {
@@ -57,7 +57,7 @@ function Result({ data, error, time }) {
 }
 
 export function Doctor() {
-    const admin = useAdmin();
+    const reader = useReader();
     const [result, setResult] = useState(null);
     const [busy, setBusy] = useState(false);
 
@@ -72,7 +72,7 @@ export function Doctor() {
             id="doctor"
             title="Configuration"
             controls={
-                admin && (
+                reader && (
                     <Button
                         variant="secondary"
                         size="sm"
@@ -95,9 +95,9 @@ export function Doctor() {
                     <p className="subtle">
                         The doctor checks fencing, networks, versions and memory
                         on all hosts.{" "}
-                        {admin
+                        {reader
                             ? "It changes nothing."
-                            : "It needs administrative access."}
+                            : "It needs administrative access, or the group kemari-readers."}
                     </p>
                 )}
             </CardBody>

@@ -6,7 +6,7 @@ import "./events.css";
 import { Button, CardBody, CardFooter, Checkbox } from "@patternfly/react-core";
 import { useState } from "react";
 
-import { clock, day } from "./format.js";
+import { moment } from "./format.js";
 import { Section } from "./section.jsx";
 import { StatusIcon } from "./status.jsx";
 
@@ -18,8 +18,6 @@ export const isMajor = ({ kind, severity }) =>
     kind !== "notice" || severity !== "info";
 
 export function Timeline({ incidents }) {
-    const today = day(Date.now());
-
     return (
         <ol className="timeline">
             {[...incidents]
@@ -30,8 +28,7 @@ export function Timeline({ incidents }) {
                         <div className="spread">
                             <b>{vm || node}</b>
                             <time className="subtle" dateTime={time}>
-                                {day(time) !== today && `${day(time)}, `}
-                                {clock(time)}
+                                {moment(time)}
                             </time>
                         </div>
                         <p>{text}</p>

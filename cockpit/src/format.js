@@ -16,6 +16,11 @@ export const dayAndClock = formatter({
     timeStyle: "short",
 });
 
+export const moment = (time) =>
+    day(time) === day(Date.now())
+        ? clock(time)
+        : `${day(time)}, ${clock(time)}`;
+
 export const capitalize = (text) =>
     text.charAt(0).toUpperCase() + text.slice(1);
 export const count = (number, one, many) =>

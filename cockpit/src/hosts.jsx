@@ -3,17 +3,12 @@
 
 import "./hosts.css";
 
-import {
-    Button,
-    CardBody,
-    CardFooter,
-    Checkbox,
-    Label,
-} from "@patternfly/react-core";
+import { Button, CardBody, CardFooter, Label } from "@patternfly/react-core";
 import { ServerIcon } from "@patternfly/react-icons";
 import { useState } from "react";
 
 import { Confirm, DialogButton } from "./confirm.jsx";
+import { Diagnosis } from "./diagnosis.jsx";
 import { capitalize, dayAndClock } from "./format.js";
 import { Section } from "./section.jsx";
 import { Status, severityOf } from "./status.jsx";
@@ -22,11 +17,14 @@ import { Status, severityOf } from "./status.jsx";
 const STATES = {
     online: ["Online", "green"],
     standby: ["Drained", "blue"],
+    pending: ["Joining", "blue"],
     maintenance: ["Maintenance", "blue"],
     unreachable: ["No kemarid", "red"],
     offline: ["Offline", "red"],
     unclean: ["Offline, not fenced", "red"],
 };
+// Without its kemarid, nobody knows which QEMUs a host runs.
+const REPORTING = ["online", "standby", "pending", "maintenance"];
 const HEALTH = {
     green: ["ok", "Healthy"],
     yellow: ["warning", "Degraded"],
@@ -43,67 +41,37 @@ const EFFECTS = {
     "loses-standby": "Would lose the standby",
 };
 
-function Drain({ name }) {
-    const [options, setOptions] = useState([]);
+// A spare can also fail after the dry run.
+const DRAIN_EXTRAS = {
+    "--accept-unprotected": "Accept a time without protection if a spare fails",
+};
 
-    return (
-        <Confirm
-            title={`Drain ${name}`}
-            verb="Drain"
-            args={["drain", name, ...options]}
-            dryRun
+function DrainButton({ host: { name, state, draining } }) {
+    const button = (label, props) => (
+        <DialogButton
+            size="sm"
+            aria-label={props.title}
+            dialog={<Confirm verb={label} {...props} />}
         >
-            <p>
-                All resources leave the host, so that you can update or reboot
-                it. The guests keep running. Each VM stays protected while it is
-                copied to a spare on another host.
-            </p>
-            <Checkbox
-                id="accept-unprotected"
-                label="Also move the VMs that can have no spare"
-                description="They are not protected until they have a new standby. This also accepts a stopped VM that can boot only on this host."
-                isChecked={options.length > 0}
-                onChange={(_, on) =>
-                    setOptions(on ? ["--accept-unprotected"] : [])
-                }
-            />
-        </Confirm>
+            {label}
+        </DialogButton>
     );
-}
+    const cancel = ["drain", name, "--cancel"];
 
-function DrainButton({ host: { name, state } }) {
+    if (draining) {
+        const title = `Cancel the drain of ${name}`;
+        return button("Cancel drain", { title, args: cancel, verb: "Resume" });
+    }
     if (state === "standby") {
-        return (
-            <DialogButton
-                size="sm"
-                aria-label={`Resume ${name}`}
-                dialog={
-                    <Confirm
-                        title={`Resume ${name}`}
-                        verb="Resume"
-                        args={["drain", name, "--cancel"]}
-                    >
-                        <p>
-                            The host may run VMs again. No guest moves back by
-                            itself.
-                        </p>
-                    </Confirm>
-                }
-            >
-                Resume
-            </DialogButton>
-        );
+        return button("Resume", { title: `Resume ${name}`, args: cancel });
     }
     return (
-        state === "online" && (
-            <DialogButton
-                size="sm"
-                aria-label={`Drain ${name}`}
-                dialog={<Drain name={name} />}
-            >
-                Drain
-            </DialogButton>
-        )
+        state === "online" &&
+        button("Drain", {
+            title: `Drain ${name}`,
+            args: ["drain", name],
+            extras: DRAIN_EXTRAS,
+        })
     );
 }
 
@@ -124,14 +92,8 @@ function Instances({ pairs, role }) {
 
 function Hardware({ hardware }) {
     const [severity, text] = HEALTH[hardware?.health] ?? ["unknown", "Unknown"];
-    const faulty = severity === "warning" || severity === "critical";
 
-    return (
-        <Status severity={severity}>
-            {text}
-            {faulty && `: ${hardware.reason}`}
-        </Status>
-    );
+    return <Status severity={severity}>{text}</Status>;
 }
 
 function Details({ host: { loss, hardware } }) {
@@ -174,12 +136,16 @@ function Details({ host: { loss, hardware } }) {
 
 function Host({ host, pairs }) {
     const [expanded, setExpanded] = useState(false);
-    const [state, color] = STATES[host.state] ?? ["Unknown", "grey"];
     const having = (role) =>
         pairs.filter((pair) => pair[role]?.node === host.name);
-    const draining =
+    const leaving =
         host.state === "standby" &&
         having("primary").length + having("standby").length > 0;
+    const [state, color] =
+        host.draining || leaving
+            ? ["Draining", "blue"]
+            : (STATES[host.state] ?? ["Unknown", "grey"]);
+    const conditions = host.diagnosis?.filter(({ vm }) => !vm);
 
     return (
         <Section
@@ -188,13 +154,13 @@ function Host({ host, pairs }) {
             title={
                 <>
                     <ServerIcon className="subtle" /> {host.name}{" "}
-                    <Label color={color}>{draining ? "Draining" : state}</Label>
+                    <Label color={color}>{state}</Label>
                 </>
             }
             controls={!host.vote_only && <DrainButton host={host} />}
         >
             <CardBody isFilled={false}>
-                {host.loss ? (
+                {REPORTING.includes(host.state) ? (
                     <dl className="facts">
                         {host.vote_only ? (
                             <>
@@ -221,10 +187,11 @@ function Host({ host, pairs }) {
                         </dd>
                     </dl>
                 ) : (
-                    <p className="subtle">
-                        There is no current data about this host.
-                    </p>
+                    !conditions?.length && (
+                        <p className="subtle">No current data</p>
+                    )
                 )}
+                <Diagnosis conditions={conditions} subject={host.name} />
             </CardBody>
             {host.loss && (
                 <CardFooter className="loss">

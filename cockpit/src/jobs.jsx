@@ -1,74 +1,95 @@
 // SPDX-License-Identifier: GPL-2.0-or-later
 // Shows the progress and the results of this host's actions. See ../jobs.
 
-import {
-    Alert,
-    AlertActionCloseButton,
-    ExpandableSection,
-    Spinner,
-} from "@patternfly/react-core";
+import { Button, Card, Spinner } from "@patternfly/react-core";
+import { TimesIcon } from "@patternfly/react-icons";
 import { useEffect, useRef, useState } from "react";
 
 import { JOBS, run, runJson, useAnswer } from "./commands.js";
+import { moment } from "./format.js";
+import { StatusIcon } from "./status.jsx";
 
 const PAUSE_MS = 1500;
-const VARIANTS = { running: "info", done: "success" };
+const KILLED = "The command was killed before it had finished.";
 
-function Job({ id, title, state, output }) {
-    const [dismissed, setDismissed] = useState(false);
+// Only the newest failure opens by itself, so that the VMs stay in sight.
+function Job({ job: { title, state, output, began_ms }, newest, onDismiss }) {
+    const [toggled, setToggled] = useState(null);
     const element = useRef();
     const running = state === "running";
+    const expanded = toggled ?? (newest && state === "failed");
     const lines = output.trim().split("\n");
 
     // The action may have been started far down in a long list of VMs.
     useEffect(() => {
-        element.current.scrollIntoView({ block: "nearest" });
+        if (newest) {
+            element.current.scrollIntoView({ block: "nearest" });
+        }
     }, []);
 
-    function dismiss() {
-        setDismissed(true);
-        run([JOBS, "dismiss", id]);
-    }
-
     return (
-        <div ref={element} hidden={dismissed} className="job">
-            <Alert
+        <li ref={element} className="job">
+            {running ? (
+                <Spinner isInline aria-label="Running" />
+            ) : (
+                <StatusIcon severity={state === "done" ? "ok" : "critical"} />
+            )}
+            <b role="status">{`${title}: ${state}`}</b>
+            <span className="last-line">
+                {state === "interrupted" ? KILLED : !expanded && lines.at(-1)}
+            </span>
+            <time className="subtle">{moment(began_ms)}</time>
+            <Button
+                variant="link"
                 isInline
-                isLiveRegion
-                component="h2"
-                variant={VARIANTS[state] ?? "danger"}
-                title={`${title}: ${state}`}
-                customIcon={
-                    running && <Spinner size="md" aria-label="Running" />
-                }
-                actionClose={
-                    !running && <AlertActionCloseButton onClose={dismiss} />
-                }
+                aria-expanded={expanded}
+                onClick={() => setToggled(!expanded)}
             >
-                {state in VARIANTS ? (
-                    <>
-                        <p>{lines.at(-1)}</p>
-                        {running && (
-                            <p className="subtle">
-                                This continues if you close the page.
-                            </p>
-                        )}
-                        {lines.length > 1 && (
-                            <ExpandableSection toggleText="Output">
-                                <pre>{output}</pre>
-                            </ExpandableSection>
-                        )}
-                    </>
-                ) : (
+                Output
+            </Button>
+            <Button
+                variant="plain"
+                aria-label={`Close ${title}`}
+                className={running ? "invisible" : ""}
+                onClick={onDismiss}
+            >
+                <TimesIcon />
+            </Button>
+            {expanded && (
+                <div className="output" tabIndex={0}>
                     <pre>{output}</pre>
-                )}
-            </Alert>
-        </div>
+                </div>
+            )}
+        </li>
     );
 }
 
 export function Jobs() {
     const answer = useAnswer(() => runJson([JOBS, "list"]), "jobs", PAUSE_MS);
+    const [dismissed, setDismissed] = useState([]);
+    const jobs = (answer?.data ?? [])
+        .filter(({ id }) => !dismissed.includes(id))
+        .reverse();
 
-    return answer?.data?.map((job) => <Job key={job.id} {...job} />);
+    function dismiss(id) {
+        setDismissed([...dismissed, id]);
+        run([JOBS, "dismiss", id]);
+    }
+
+    return (
+        jobs.length > 0 && (
+            <Card id="jobs">
+                <ul aria-label="Actions">
+                    {jobs.map((job, index) => (
+                        <Job
+                            key={job.id}
+                            job={job}
+                            newest={index === 0}
+                            onDismiss={() => dismiss(job.id)}
+                        />
+                    ))}
+                </ul>
+            </Card>
+        )
+    );
 }

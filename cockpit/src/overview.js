@@ -30,7 +30,7 @@ function publish(overview) {
 }
 
 // Keeps only what remains true: the names and the past events.
-function withdraw(problem, summary) {
+function withdraw(problem, diagnosis) {
     const unknown = ({ name }) => ({
         name,
         state: "unknown",
@@ -39,7 +39,7 @@ function withdraw(problem, summary) {
 
     publish({
         problem,
-        summary,
+        diagnosis,
         verdict: "unknown",
         node: current?.node,
         hosts: current?.hosts.map(unknown) ?? [],
@@ -48,15 +48,20 @@ function withdraw(problem, summary) {
     });
 }
 
+// Only the page can know that it has no answer.
+function fail(problem, cause, action) {
+    withdraw(problem, [{ id: problem, verdict: "unknown", cause, action }]);
+}
+
 const isOld = (overview) =>
     elapsedMs(requested) + (overview?.age_ms ?? 0) > MAX_AGE_MS;
 
 function expire() {
     if (current?.problem !== "stale") {
-        withdraw(
+        fail(
             "stale",
-            "This page has no recent answer from its host, and keeps asking. " +
-                "If that host has failed, open Cockpit on another one.",
+            "The data is out of date",
+            "This page keeps asking its host. If that has failed, open Cockpit on another one.",
         );
     }
 }
@@ -69,22 +74,20 @@ function checkAge() {
 
 async function poll() {
     const began = now();
-    const { data, error } = await query("overview", {
-        superuser: "try",
-        timeoutMs: TIMEOUT_MS,
-    });
+    const { data, error } = await query("overview", { timeoutMs: TIMEOUT_MS });
 
     setTimeout(poll, PERIOD_MS - elapsedMs(began));
     requested = began;
     if (isOld(data)) {
         expire();
-    } else if (!data?.hosts) {
-        withdraw(
+    } else if (!data?.diagnosis) {
+        fail(
             "failed",
+            "The state is unknown",
             error ?? "The versions of kemari and cockpit-kemari differ.",
         );
     } else if (data.hosts.length === 0) {
-        withdraw(data.problem, data.summary);
+        withdraw(data.problem, data.diagnosis);
     } else {
         publish(data);
     }
@@ -106,4 +109,21 @@ function subscribe(notify) {
 // Returns the overview of docs/interfaces.md, or null while the page loads.
 export function useOverview() {
     return useSyncExternalStore(subscribe, () => current);
+}
+
+// Returns a text that changes with all that a plan may rest on, but not with
+// the progress of a copy or with a measurement.
+export function useRevision() {
+    const { hosts, pairs, operations, diagnosis } = useOverview();
+
+    return JSON.stringify([
+        hosts.map((host) => [host.name, host.state, host.draining]),
+        pairs.map((pair) => [
+            [pair.name, pair.state, pair.target],
+            [pair.primary?.node, pair.standby?.node],
+            [pair.network?.state, pair.spare_plan?.obstacle],
+        ]),
+        operations?.map(({ vm, running }) => [vm, running]),
+        diagnosis.map(({ id, vm, node }) => [id, vm, node]),
+    ]);
 }

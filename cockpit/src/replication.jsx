@@ -13,7 +13,7 @@ import { query, useAnswer } from "./commands.js";
 import { milliseconds } from "./format.js";
 import { Plot } from "./plot.jsx";
 import { Section } from "./section.jsx";
-import { useAdmin } from "./session.js";
+import { useReader } from "./session.js";
 
 const PAUSE_MS = 4000;
 const SPAN_S = 600;
@@ -50,10 +50,10 @@ function append(samples, pairs) {
 }
 
 // The overview has only this host's streams. `streams` asks all hosts, so it
-// needs root, and rests while nobody looks.
-function useSamples(overview, admin) {
+// is only for readers, and rests while nobody looks.
+function useSamples(overview, reader) {
     const [samples, setSamples] = useState([]);
-    const askAll = admin && !overview.problem;
+    const askAll = reader && !overview.problem;
     const answer = useAnswer(
         () => (askAll && !cockpit.hidden ? query("streams") : {}),
         askAll,
@@ -68,8 +68,8 @@ function useSamples(overview, admin) {
 }
 
 export function Replication({ overview }) {
-    const admin = useAdmin();
-    const samples = useSamples(overview, admin);
+    const reader = useReader();
+    const samples = useSamples(overview, reader);
     const [chosen, setChosen] = useState("");
     const vm = overview.pairs.some(({ name }) => name === chosen) ? chosen : "";
     const several = !vm && overview.pairs.length > 1;
@@ -141,7 +141,7 @@ export function Replication({ overview }) {
                     ))}
                 </CardBody>
             )}
-            {!admin && (
+            {!reader && (
                 <CardFooter className="subtle">
                     Without administrative access, the plots cover only the VMs
                     that run on {overview.node}.

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: GPL-2.0-or-later
-// Follows two settings of Cockpit's shell: administrative access and the style.
+// Follows the user's access, and the style of Cockpit's shell.
 
 import { useSyncExternalStore } from "react";
+
+import { useAnswer } from "./commands.js";
 
 function listen(...sources) {
     return (notify) => {
@@ -24,6 +26,13 @@ export function useAdmin() {
         onAccess,
         () => ![undefined, "init", "none"].includes(superuser.Current),
     );
+}
+
+// Returns true if the user may run each command that only reads.
+export function useReader() {
+    const user = useAnswer(() => cockpit.user(), "user");
+
+    return useAdmin() || Boolean(user?.groups.includes("kemari-readers"));
 }
 
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");

@@ -42,7 +42,6 @@ function spareOf({ spare, spare_plan: plan }) {
 
 function factsOf(pair) {
     return Object.entries({
-        Note: pair.note,
         "State since": pair.since && dayAndClock(pair.since),
         Primary: instance(pair.primary),
         Standby: instance(pair.standby),

@@ -15,6 +15,7 @@ import {
 import { Table, Tbody, Td, Th, Thead, Tr } from "@patternfly/react-table";
 import { useState } from "react";
 
+import { Diagnosis } from "./diagnosis.jsx";
 import { capitalize, timeLeft } from "./format.js";
 import { Section } from "./section.jsx";
 import { useAdmin } from "./session.js";
@@ -77,9 +78,6 @@ function Vm({ pair, hosts, overview, index }) {
     const [expanded, setExpanded] = useState(false);
     const [activity, percent] = activityOf(pair);
     const known = pair.state !== "unknown";
-    // The other notes, such as the age of a backup, are in the details.
-    const notable =
-        needsAttention(pair) || pair.throttle > 0 || pair.primary?.outdated;
     const extraRow = (content) => (
         <Tr className="extra">
             <Td />
@@ -119,7 +117,10 @@ function Vm({ pair, hosts, overview, index }) {
                 <Lanes pair={known ? pair : {}} hosts={hosts} />
                 {admin && (
                     <Td isActionCell>
-                        <VmActions pair={pair} node={overview.node} />
+                        <VmActions
+                            pair={pair}
+                            disabled={Boolean(overview.problem)}
+                        />
                     </Td>
                 )}
             </Tr>
@@ -128,10 +129,14 @@ function Vm({ pair, hosts, overview, index }) {
                 extraRow(
                     <Progress size="sm" title={activity} value={percent} />,
                 )}
-            {!overview.problem &&
-                notable &&
-                pair.note &&
-                extraRow(<span className="subtle">{pair.note}</span>)}
+            {pair.diagnosis?.length > 0 &&
+                extraRow(
+                    <Diagnosis
+                        conditions={pair.diagnosis}
+                        subject={pair.name}
+                        isBrief={({ vm }) => !vm}
+                    />,
+                )}
             {expanded &&
                 extraRow(
                     <VmDetails pair={pair} incidents={overview.incidents} />,

@@ -108,6 +108,10 @@ class Browser:
         """Returns the console's errors since the last call."""
         return [entry["message"] for entry in self.driver.get_log("browser")]
 
+    def keep_evidence(self, logs):
+        self.driver.save_screenshot(f"{logs}/browser.png")
+        return "\n".join([self.wait("body").text, *self.console()])
+
 
 @pytest.fixture(scope="module")
 def _browser():
@@ -119,9 +123,5 @@ def _browser():
 @pytest.fixture
 def browser(_browser, on_failure):
     """A Browser that the tests of a file share. A failure leaves a picture."""
-    def keep_evidence(logs):
-        _browser.driver.save_screenshot(f"{logs}/browser.png")
-        return "\n".join([_browser.wait("body").text, *_browser.console()])
-
-    on_failure(keep_evidence)
+    on_failure(_browser.keep_evidence)
     return _browser

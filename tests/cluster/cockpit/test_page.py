@@ -8,8 +8,8 @@ import uuid
 import pytest
 
 from kmrtest import build, firefox
-from kmrtest.lab import (base, cockpit, disks, faults, health, ledger, net,
-                         pair, site, spares)
+from kmrtest.lab import (base, cluster, cockpit, configure, disks, faults,
+                         health, ledger, net, pair, site, spares)
 from kmrtest.wait import assert_stays, now_us, wait_for
 
 pytestmark = [
@@ -24,6 +24,7 @@ pytestmark = [
 NODE = "node3"
 VM = "small0"
 ROW = f"[data-vm={VM}]"
+UNFINISHED = "[data-condition=operation-unfinished]"
 MAX_AGE_S = 10
 HOSTILE = "<img src=x onerror=alert(1)>$(id);'"
 PREALLOCATED = "<memoryBacking><allocation mode='immediate'/></memoryBacking>"
@@ -93,7 +94,7 @@ def choose(page, action):
 
 def result(page):
     """Waits for the end of the only job, dismisses it, and returns its text."""
-    close = ".job [aria-label^=Close]"
+    close = ".job [aria-label^=Close]:not(.invisible)"
     page.wait(close, timeout=300)
     text = page.wait(".job").text
     page.click(close)
@@ -130,11 +131,11 @@ def test_unfinished_operation_is_shown(page):
             f"<template id='kemari-operation-{VM}' class='ocf' type='vm' "
             "provider='kemari' description='16%0Agrow%0Anode1%0A%0A"
             f"kemarictl grow {VM} vda 1G'/>")
-    page.wait(".unfinished", f"run kemarictl grow {VM} vda 1G on node1")
+    page.wait(UNFINISHED, f"kemarictl grow {VM} vda 1G")
     assert not page.find_all("#verdict [aria-label=ok]")
-    pair.shell(NODE, page.find_all(".unfinished code")[1].text)
+    pair.shell(NODE, f"kemarictl cancel {VM}")
     wait_protected(page)
-    assert not page.find_all(".unfinished")
+    assert not page.find_all(UNFINISHED)
 
 
 @pytest.mark.ci
@@ -147,7 +148,8 @@ def test_vanished_host_is_shown_without_reload(page):
     page.wait("[data-host=node1]", "Offline")
     page.wait(f"{ROW} [data-lane={standby}]", "Primary")
     page.wait(f"[data-host={standby}] .loss", "Quorum would be lost")
-    page.wait("h1", "One more failure would stop 1 VM")
+    page.wait(f"{ROW} .state [aria-label=warning]")
+    page.wait("[data-host=node1] .action")
     page.wait("#events [aria-label=critical], #events [aria-label=warning]")
     assert not page.find_all("#verdict [aria-label=ok]")
     faults.repair()
@@ -186,10 +188,12 @@ def test_verify(page):
 def test_backup(page):
     move_to(NODE)
     pair.on(NODE, "mkdir", "/var/a b")
-    for directory, outcome in ("/proc/none", "failed"), ("/var/a b", "done"):
-        choose(page, "Back up")
-        page.type("#directory", directory)
-        assert f"Back up {VM}: {outcome}" in confirm(page)
+    choose(page, "Back up")
+    page.type("#directory", "/proc/none")
+    page.wait("#command", "/proc/none")
+    page.wait("#plan", "This is not possible")
+    page.type("#directory", "/var/a b")
+    assert f"Back up {VM}: done" in confirm(page)
     assert list(disks.live_path(NODE, "/var/a b").glob(f"{VM}/*/*.qcow2"))
 
 
@@ -202,6 +206,25 @@ def test_drain(page, vms):
     page.wait(f"[data-host={node}]", "Drained")
     page.click(f"[aria-label='Resume {node}']")
     assert "back in service" in confirm(page)
+
+
+def test_cancel_drain(page):
+    """The command waits for an answer on another node's terminal."""
+    primary, standby = pair.sides(VM)
+    third, = set(base.nodes()) - {primary, standby}
+    configure.kemarid(third, "[node]", "vm_memory_mib = 1")
+    wait_for("the obstacle", lambda: pair.status(VM)["spare_plan"]["reason"],
+             60)
+    script = (f"script -qec 'kemarictl drain {standby}' /dev/null "
+              "< <(exec sleep 120 2>&-)")
+    with cluster.spawn("node1", "bash", "-c", script) as drain:
+        page.wait(f"[data-host={standby}]", "Draining")
+        page.click("button", "Cancel drain")
+        assert "back in service" in confirm(page)
+        assert any("Canceled by" in line for line in drain.stdout)
+    configure.kemarid(third)
+    page.wait(f"[data-host={standby}]", "Online")
+    assert pair.sides(VM) == (primary, standby)
 
 
 def test_spare(page):
@@ -224,7 +247,8 @@ def test_adoption_outlives_its_session(page, server):
     page.click("button", "Adopt a VM")
     page.wait("#domain:enabled").send_keys("plain")
     page.wait("[role=dialog]", "cannot be migrated live")
-    page.click("#adopt--save")
+    page.wait("#plan", "This needs your consent")
+    page.click("#option--save")
     page.wait("[role=dialog]", "adopt plain --save")
     page.wait("[role=dialog]", "The checks have passed")
     with wrapped("adopt", "echo held; until [ -e /run/go ]; do sleep 1; done"):
@@ -286,7 +310,8 @@ def test_hardware_fault_is_shown(page):
     with contextlib.closing(health.McedStub(node)) as mced:
         mced.hello()
         mced.report("note", "yellow", HOSTILE)
-        page.wait(f"[data-host={node}]", f"Degraded: {HOSTILE}")
+        page.wait(f"[data-host={node}]", "Degraded")
+        page.wait(f"[data-host={node}] .cause", HOSTILE)
         page.click(f"[aria-label='Details of {node}']")
         page.wait(f"[data-host={node}]", "ras:mc_event: not in this kernel")
         mced.hello()
@@ -355,7 +380,8 @@ def test_suspended_tab(page):
 
 def test_no_kemarid(page):
     faults.systemctl(NODE, "stop", "kemarid")
-    assert_claims_nothing(page, "kemarid is not running")
+    assert_claims_nothing(page, "no kemarid is running")
+    assert page.find_all("#verdict code", "systemctl start kemarid")
     faults.systemctl(NODE, "start", "kemarid")
     wait_protected(page)
 
@@ -376,12 +402,30 @@ def test_unprivileged_user_can_only_look(browser, server):
     assert pair.sides(VM) == sides
 
 
-def test_no_quorum_and_then_no_host(browser, server, lab):
-    lab.discard()
+def test_stop_and_start(browser, server, vms, lab):
+    lab.discard()  # The other tests expect a guest that has booted once.
     browser.log_in(server, "kemari")
     wait_protected(browser)
+    choose(browser, "Stop")
+    browser.wait("#plan", "shuts down, and stays off")
+    assert f"{VM} is stopped" in confirm(browser)
+    browser.wait(f"{ROW} code", f"kemarictl start {VM}")
+    choose(browser, "Start")
+    assert f"Start {VM}: done" in confirm(browser)
+    wait_protected(browser)
+
+
+def test_no_quorum_and_then_no_host(browser, server, vms, lab):
+    lab.discard()
+    vms.wait_protected()
+    browser.log_in(server, "kemari")
+    move_to(NODE)
+    wait_protected(browser)
     faults.blackout("node1", "node2")
-    assert_claims_nothing(browser, "no quorum")
+    browser.wait("h1", "no quorum")
+    browser.wait(f"{ROW} .state", "Holding")
+    browser.wait("code", f"kemarictl force-quorum {VM}")
+    assert browser.find_all("button:disabled", "Adopt a VM")
     faults.vanish(NODE)
     browser.driver.switch_to.default_content()
     browser.wait("body", "Disconnected")
