@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The native benchmark. See ../README.md."""
+"""The native benchmark. See README.md."""
