@@ -6,7 +6,8 @@ dist_kemariexamples_DATA = cluster-configs/README.md \
 	cluster-configs/grafana-dashboard.json cluster-configs/kemari.conf \
 	cluster-configs/prometheus-rules.yml cluster-configs/vm0.xml
 dist_kemariexamples_SCRIPTS = cluster-configs/pcs-setup cluster-configs/pcs-drbd \
-	cluster-configs/pcs-fencing-topology cluster-configs/smc-eid
+	cluster-configs/pcs-fencing-topology cluster-configs/smc-eid \
+	cluster-configs/notify-email cluster-configs/notify-webhook
 
 systemd_units = cluster-configs/kemarid.service \
 	cluster-configs/kemari-backup.service \

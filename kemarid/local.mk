@@ -88,6 +88,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/base_digest.c kemarid/daemon/base_digest.h \
 	kemarid/daemon/bitmap_file.c kemarid/daemon/bitmap_file.h \
 	kemarid/daemon/broadcast.c kemarid/daemon/broadcast.h \
+	kemarid/daemon/chronicle.c kemarid/daemon/chronicle.h \
 	kemarid/daemon/client_request.c kemarid/daemon/client_request.h \
 	kemarid/daemon/cluster_task.c kemarid/daemon/cluster_task.h \
 	kemarid/daemon/context.h \
@@ -106,6 +107,8 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/guest_watch.c kemarid/daemon/guest_watch.h \
 	kemarid/daemon/hardware_report.c kemarid/daemon/hardware_report.h \
 	kemarid/daemon/health_query.c kemarid/daemon/health_query.h \
+	kemarid/daemon/history.c kemarid/daemon/history.h \
+	kemarid/daemon/history_query.c kemarid/daemon/history_query.h \
 	kemarid/daemon/host_health.c kemarid/daemon/host_health.h \
 	kemarid/daemon/local_replica.c kemarid/daemon/local_replica.h \
 	kemarid/daemon/main.c \
@@ -117,6 +120,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/new_uuid.c kemarid/daemon/new_uuid.h \
 	kemarid/daemon/node_attrs.c kemarid/daemon/node_attrs.h \
 	kemarid/daemon/node_load.c kemarid/daemon/node_load.h \
+	kemarid/daemon/notify.c kemarid/daemon/notify.h \
 	kemarid/daemon/nvram_watch.c kemarid/daemon/nvram_watch.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
 	kemarid/daemon/overdue_fencing.c kemarid/daemon/overdue_fencing.h \

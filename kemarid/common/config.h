@@ -76,6 +76,7 @@ struct kmr_config {
     /* [cluster] */
     uint32_t heartbeat_port; /* 0 disables the UDP channel. */
     uint32_t heartbeat_interval_ms;
+    char notify_command[KMR_CONFIG_TEXT_MAX];
 
     /* [replication] */
     enum kmr_transport transport;

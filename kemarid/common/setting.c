@@ -109,6 +109,7 @@ const struct kmr_setting kmr_setting_table[] = {
 
     { "cluster", "heartbeat_port", NUMBER(heartbeat_port, 0, 65535) },
     { "cluster", "heartbeat_interval_ms", MS(heartbeat_interval_ms, 10, 1000) },
+    { "cluster", "notify_command", STRING(command, notify_command) },
 
     { "replication", "tls", CHOICE(ENUM, tls, tls_names) },
     { "replication", "tls_dir", STRING(one_path, tls_dir) },

@@ -12,11 +12,8 @@
 
 #include "cluster/cpg.h"
 #include "cluster/udp_channel.h"
-#include "common/clock.h"
 #include "core/group.h"
-#include "core/reason.h"
 #include "core/text.h"
-#include "state/eventlog.h"
 
 bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon)
 {
@@ -55,21 +52,6 @@ void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg)
     }
 }
 
-void kmr_broadcast_store_event(struct kmr_daemon *daemon,
-                               const struct kmr_msg *msg)
-{
-    struct kmr_transition entry = { .time_us = msg->time_us,
-                                    .mono_us = msg->mono_us,
-                                    .reason_code = msg->reason_code };
-
-    kmr_text_set(entry.node, sizeof(entry.node), msg->node);
-    kmr_text_set(entry.vm, sizeof(entry.vm), msg->vm);
-    kmr_text_set(entry.from, sizeof(entry.from), msg->from);
-    kmr_text_set(entry.to, sizeof(entry.to), msg->to);
-    kmr_text_set(entry.reason, sizeof(entry.reason), msg->reason);
-    kmr_eventlog_add(daemon->events, &entry);
-}
-
 void kmr_broadcast_fence(struct kmr_daemon *daemon, enum kmr_fence_step step,
                          const char *target, uint64_t boot, const char *id,
                          enum kmr_fence_action action, const char *reason)
@@ -87,40 +69,8 @@ void kmr_broadcast_fence(struct kmr_daemon *daemon, enum kmr_fence_step step,
     kmr_broadcast_message(daemon, &msg);
 }
 
-/*
- * Adds an entry to every node's event log. Corosync delivers the message to
- * this node, too. Outside the group, only the local log gets the entry.
- */
-static void broadcast_event(struct kmr_daemon *daemon, const char *vm,
-                            const char *from, const char *to,
-                            enum kmr_reason_code code, const char *reason)
-{
-    struct kmr_msg msg = { .type = KMR_MSG_EVENT, .reason_code = code };
-
-    kmr_text_set(msg.vm, sizeof(msg.vm), vm);
-    kmr_text_set(msg.from, sizeof(msg.from), from);
-    kmr_text_set(msg.to, sizeof(msg.to), to);
-    kmr_text_set(msg.reason, sizeof(msg.reason), reason);
-    msg.time_us = kmr_wall_us();
-    msg.mono_us = kmr_now_us();
-    if (daemon->group.joined) {
-        kmr_broadcast_message(daemon, &msg);
-    } else {
-        kmr_text_set(msg.node, sizeof(msg.node), daemon->config.node_name);
-        kmr_broadcast_store_event(daemon, &msg);
-    }
-}
-
 void kmr_broadcast_event(struct kmr_daemon *daemon, const char *vm,
                          const char *from, const char *to, const char *reason)
 {
-    broadcast_event(daemon, vm, from, to, KMR_REASON_OTHER, reason);
-}
-
-void kmr_broadcast_transition(struct kmr_daemon *daemon, const char *vm,
-                              const struct kmr_effect *effect)
-{
-    broadcast_event(daemon, vm, kmr_phase_text(effect->from),
-                    kmr_phase_text(effect->to), effect->reason_code,
-                    effect->reason);
+    daemon->hooks->record(daemon, vm, from, to, "", reason);
 }

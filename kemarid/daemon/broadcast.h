@@ -25,21 +25,12 @@ bool kmr_broadcast_can_encrypt(const struct kmr_daemon *daemon);
 void kmr_broadcast_message(struct kmr_daemon *daemon, struct kmr_msg *msg);
 
 /*
- * Adds an entry to the event log of every node (`kemarictl events`), or only to
- * the local log if this node is not in the cluster. `vm` is "" for an event
- * about the node itself. `from` and `to` are the old and the new state, or a
- * subject and what happened to it, such as "disk" and "mismatch".
+ * Adds an entry to the history of every node (history.h). `vm` is "" for an
+ * event about the node itself. `from` and `to` are the old and the new state,
+ * or a subject and what happened to it, such as "disk" and "mismatch".
  */
 void kmr_broadcast_event(struct kmr_daemon *daemon, const char *vm,
                          const char *from, const char *to, const char *reason);
-
-/* Does the same for the phase change in a KMR_EFFECT_TRANSITION. */
-void kmr_broadcast_transition(struct kmr_daemon *daemon, const char *vm,
-                              const struct kmr_effect *effect);
-
-/* Appends a KMR_MSG_EVENT to the local event log. */
-void kmr_broadcast_store_event(struct kmr_daemon *daemon,
-                               const struct kmr_msg *msg);
 
 /*
  * Sends one step of the fencing protocol (core/nodefence.h) for the request

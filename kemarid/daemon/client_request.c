@@ -18,11 +18,14 @@
 #include "core/vm_state.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
+#include "daemon/chronicle.h"
 #include "daemon/cluster_task.h"
 #include "daemon/emulator_request.h"
 #include "daemon/hardware_report.h"
 #include "daemon/health_query.h"
+#include "daemon/history_query.h"
 #include "daemon/move_request.h"
+#include "daemon/notify.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/pending_request.h"
@@ -307,6 +310,21 @@ static void health(const struct request *req)
     kmr_health_query_reply(req->daemon, req->client);
 }
 
+static void history(const struct request *req)
+{
+    kmr_history_query_request(req->daemon, req->client, req->argv);
+}
+
+static void notify(const struct request *req)
+{
+    kmr_notify_test(req->daemon, req->client);
+}
+
+static void record_event(const struct request *req)
+{
+    kmr_chronicle_request(req->daemon, req->client, req->argv);
+}
+
 static void move(const struct request *req)
 {
     kmr_move_request_send(req->vm, req->client, req->argc, req->argv);
@@ -382,6 +400,11 @@ static bool to_drain(const struct request *req)
            kmr_ipc_value(req->argc, req->argv, "to")[0] == '\0';
 }
 
+static bool to_log_command(const struct request *req)
+{
+    return strcmp(req->argv[0], "command") == 0;
+}
+
 static bool to_compare(const struct request *req)
 {
     return strcmp(req->argv[1], kmr_verify_action_text(KMR_VERIFY_COMPARE)) ==
@@ -426,9 +449,12 @@ static const struct route {
     { "handover", handover, .args = 1, .vm = true, .haclient = always },
     { "hardware", hardware, .args = 0 },
     { "health", health, .args = 0, .haclient = always, .reads = always },
+    { "history", history, .args = 5, .haclient = always, .reads = always },
     { "move", move, .args = 2, .vm = true, .haclient = to_drain },
+    { "notify", notify, .args = 0 },
     { "promote-early", promote_early, .args = 1, .vm = true },
     { "rebalance", rebalance, .args = 0, .haclient = always, .reads = always },
+    { "record", record_event, .args = 5, .haclient = to_log_command },
     { "recording", save_recording, .args = 0 },
     { "reset", reset, .args = 1, .vm = true },
     { "resource", resource, .args = 2 },

@@ -57,6 +57,9 @@ struct kmr_hooks {
     void (*left_group)(struct kmr_daemon *daemon);
     /* Sends this node's status soon, for the modules that it is made from. */
     void (*status_changed)(struct kmr_daemon *daemon);
+    /* Adds an event to the history, which is sent with broadcast.h. */
+    void (*record)(struct kmr_daemon *daemon, const char *vm, const char *from,
+                   const char *to, const char *object, const char *reason);
     /* Reports the exit of the VM's QEMU, while `vm->proc` still names it. */
     void (*qemu_exited)(struct kmr_vm *vm);
     /* These callbacks receive the events of each QMP connection. */
@@ -102,42 +105,46 @@ struct kmr_daemon {
     GData *file_texts;
 
     /* Each of the following members is managed by the module named. */
-    unsigned audit_threads;                     /* audit_log.c */
-    GQueue task_calls, task_executions;         /* cluster_task.c */
-    struct kmr_timer dbus_policy_timer;         /* dbus_policy.c */
-    bool dbus_policy_failed;                    /* dbus_policy.c */
-    struct kmr_timer shutdown_timer;            /* dispatch.c */
-    unsigned last_port_offset;                  /* engine_driver.c */
-    struct kmr_host_health *health;             /* host_health.c */
-    struct kmr_host_survey *survey;             /* host_survey.c */
-    unsigned store_children;                    /* local_replica.c */
-    struct kmr_base_digests *base_digests;      /* base_digest.c */
-    struct kmr_timer watchdog_timer;            /* main.c */
-    struct kmr_timer memory_timer;              /* memory_keeper.c */
-    bool memory_is_short;                       /* memory_keeper.c */
-    struct kmr_timer membership_timer;          /* membership.c */
-    uint64_t connected_mono_us;                 /* membership.c */
-    struct kmr_timer network_timer;             /* network_watch.c */
-    int probe_fd;                               /* network_watch.c */
-    struct kmr_timer purge_timer;               /* node_attrs.c */
-    struct kmr_timer fencing_timer;             /* overdue_fencing.c */
-    struct kmr_peer_fence *peer_fences;         /* peer_fence.c */
-    struct kmr_pending_request *pending;        /* pending_request.c */
-    struct kmr_releases releases;               /* qemu_binary.c */
-    struct kmr_job *emulator_job;               /* qemu_binary.c */
-    struct kmr_emulator_scan *emulators;        /* qemu_binary.c */
-    uint64_t ignored_count, ignored_log_ms;     /* peer_messages.c */
-    char room[KMR_ROOM_MAX];                    /* room.c */
-    uint64_t room_due_ms;                       /* room.c */
-    struct kmr_self_fence *self_fence;          /* self_fence.c */
-    struct kmr_child *config_reader;            /* settings.c */
-    struct kmr_timer queue_timer;               /* standby_queue.c */
-    struct kmr_timer status_timer;              /* status.c */
-    uint64_t status_received_ms[KMR_GROUP_MAX]; /* as in group.members */
-    struct kmr_filepoll *state_poll;            /* storage_watch.c */
-    struct kmr_timer state_timer;               /* storage_watch.c */
-    GQueue deferred_events;                     /* vm.c */
-    bool stepping;                              /* vm.c */
+    unsigned audit_threads;                      /* audit_log.c */
+    struct kmr_chronicle *chronicle;             /* chronicle.c */
+    GQueue task_calls, task_executions;          /* cluster_task.c */
+    struct kmr_timer dbus_policy_timer;          /* dbus_policy.c */
+    bool dbus_policy_failed;                     /* dbus_policy.c */
+    struct kmr_timer shutdown_timer;             /* dispatch.c */
+    unsigned last_port_offset;                   /* engine_driver.c */
+    struct kmr_history *history;                 /* history.c */
+    struct kmr_history_queries *history_queries; /* history_query.c */
+    struct kmr_host_health *health;              /* host_health.c */
+    struct kmr_host_survey *survey;              /* host_survey.c */
+    unsigned store_children;                     /* local_replica.c */
+    struct kmr_base_digests *base_digests;       /* base_digest.c */
+    struct kmr_timer watchdog_timer;             /* main.c */
+    struct kmr_timer memory_timer;               /* memory_keeper.c */
+    bool memory_is_short;                        /* memory_keeper.c */
+    struct kmr_timer membership_timer;           /* membership.c */
+    uint64_t connected_mono_us;                  /* membership.c */
+    struct kmr_timer network_timer;              /* network_watch.c */
+    int probe_fd;                                /* network_watch.c */
+    struct kmr_timer purge_timer;                /* node_attrs.c */
+    struct kmr_notify *notify;                   /* notify.c */
+    struct kmr_timer fencing_timer;              /* overdue_fencing.c */
+    struct kmr_peer_fence *peer_fences;          /* peer_fence.c */
+    struct kmr_pending_request *pending;         /* pending_request.c */
+    struct kmr_releases releases;                /* qemu_binary.c */
+    struct kmr_job *emulator_job;                /* qemu_binary.c */
+    struct kmr_emulator_scan *emulators;         /* qemu_binary.c */
+    uint64_t ignored_count, ignored_log_ms;      /* peer_messages.c */
+    char room[KMR_ROOM_MAX];                     /* room.c */
+    uint64_t room_due_ms;                        /* room.c */
+    struct kmr_self_fence *self_fence;           /* self_fence.c */
+    struct kmr_child *config_reader;             /* settings.c */
+    struct kmr_timer queue_timer;                /* standby_queue.c */
+    struct kmr_timer status_timer;               /* status.c */
+    uint64_t status_received_ms[KMR_GROUP_MAX];  /* as in group.members */
+    struct kmr_filepoll *state_poll;             /* storage_watch.c */
+    struct kmr_timer state_timer;                /* storage_watch.c */
+    GQueue deferred_events;                      /* vm.c */
+    bool stepping;                               /* vm.c */
 };
 
 #endif

@@ -29,12 +29,14 @@
 #include "core/postcopy.h"
 #include "core/wire.h"
 #include "daemon/broadcast.h"
+#include "daemon/chronicle.h"
 #include "daemon/device_change.h"
 #include "daemon/domain_config.h"
 #include "daemon/domain_prepare.h"
 #include "daemon/engine_driver.h"
 #include "daemon/frame_relay.h"
 #include "daemon/guest_watch.h"
+#include "daemon/history.h"
 #include "daemon/host_health.h"
 #include "daemon/local_replica.h"
 #include "daemon/membership.h"
@@ -107,7 +109,7 @@ static void on_transition(struct kmr_vm *vm, const struct kmr_effect *effect)
     kmr_online_verify_on_transition(vm);
     kmr_standby_invite_on_transition(vm);
     kmr_network_watch_on_transition(vm, effect->to);
-    kmr_broadcast_transition(vm->daemon, vm->pair.vm, effect);
+    kmr_chronicle_transition(vm, effect, kmr_domain_prepare_restores(vm));
 }
 
 /* Executes an effect that is a message to the other nodes. */
@@ -342,6 +344,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     check_phase(vm);
     report_postcopy(vm, code, fallback_ms);
     report_spare(vm, feed_state, spare_failures);
+    kmr_chronicle_run_state(vm, run);
     /*
      * 4. Tell the other nodes about a change of the phase, the role that
      *    Pacemaker wants, the guest's run state, a same-named domain that
@@ -502,6 +505,7 @@ const struct kmr_hooks kmr_dispatch_hooks = {
     .evict = evict,
     .left_group = on_left_group,
     .status_changed = kmr_status_schedule,
+    .record = kmr_history_add,
     .qemu_exited = kmr_storage_watch_on_qemu_exit,
     .monitor = &kmr_qemu_events_ops,
 };

@@ -12,6 +12,7 @@
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/node_load.h"
+#include "daemon/notify.h"
 #include "daemon/nvram_watch.h"
 #include "daemon/stream_setup.h"
 #include "daemon/vm.h"
@@ -147,6 +148,8 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                   "demands", demands_json(daemon));
 
     json_object_set_new(survey, "uncopied_nvram", uncopied_nvram_json(daemon));
+    json_object_set_new(survey, "notify_error",
+                        json_string(kmr_notify_error(daemon)));
     json_object_set_new(survey, "heartbeat",
                         json_sprintf("port %u every %u ms",
                                      (unsigned)daemon->config.heartbeat_port,

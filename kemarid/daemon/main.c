@@ -6,6 +6,7 @@
  */
 #include <errno.h>
 #include <getopt.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -33,16 +34,20 @@
 #include "core/text.h"
 #include "core/wire.h"
 #include "daemon/base_digest.h"
+#include "daemon/chronicle.h"
 #include "daemon/client_request.h"
 #include "daemon/cluster_task.h"
 #include "daemon/dbus_policy.h"
 #include "daemon/dispatch.h"
 #include "daemon/frame_relay.h"
 #include "daemon/hardware_report.h"
+#include "daemon/history.h"
+#include "daemon/history_query.h"
 #include "daemon/host_health.h"
 #include "daemon/host_survey.h"
 #include "daemon/membership.h"
 #include "daemon/network_watch.h"
+#include "daemon/notify.h"
 #include "daemon/overdue_fencing.h"
 #include "daemon/peer_fence.h"
 #include "daemon/peer_messages.h"
@@ -57,13 +62,14 @@
 #include "daemon/vm.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/virt.h"
-#include "state/eventlog.h"
 #include "state/recorder.h"
 #include "state/statefile.h"
 
 #define CPG_GROUP "kemarid"
 /* A takeover must not wait for CPU time that the guests are using. */
 #define NICE_LEVEL (-15)
+/* The buffer for each message from corosync is smaller. */
+#define MMAP_THRESHOLD_BYTES (256 * 1024)
 #define DEFAULT_CONFIG KMR_SYSCONFDIR "/kemari/kemari.conf"
 
 /*
@@ -84,6 +90,16 @@ static void raise_priority(void)
         fprintf(group, "%d", NICE_LEVEL);
         fclose(group);
     }
+}
+
+/*
+ * glibc raises its thresholds to the largest block that was freed. Each arena
+ * would then keep the memory of its busiest moment. Fixed ones end that.
+ */
+static void return_freed_memory(void)
+{
+    mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
+    mallopt(M_TRIM_THRESHOLD, 2 * MMAP_THRESHOLD_BYTES);
 }
 
 static void on_signal(int signal_number, void *data)
@@ -209,7 +225,9 @@ static int start(struct kmr_daemon *daemon)
     int err;
 
     /* 1. Set up the local logs, file writers and module state. */
-    daemon->events = kmr_eventlog_new(KMR_RUN_DIR "/events");
+    kmr_history_start(daemon, kmr_notify_on_history);
+    kmr_chronicle_start(daemon);
+    kmr_notify_configure(daemon);
     daemon->recorder = crash_recorder = kmr_recorder_new();
     set_crash_handler(on_crash);
     daemon->state_writer =
@@ -260,6 +278,9 @@ static int start(struct kmr_daemon *daemon)
 static void stop(struct kmr_daemon *daemon)
 {
     kmr_reader_socket_stop();
+    kmr_history_query_stop(daemon);
+    kmr_notify_stop(daemon);
+    kmr_chronicle_stop(daemon);
     kmr_ipc_stop(daemon->ipc);
     kmr_fencewatch_stop(daemon->fencewatch);
     kmr_quorum_stop();
@@ -282,7 +303,7 @@ static void stop(struct kmr_daemon *daemon)
     kmr_statefile_free(daemon->state_writer);
     kmr_statefile_free(daemon->mismatch_writer);
     kmr_statefile_free(daemon->run_writer);
-    kmr_eventlog_free(daemon->events);
+    kmr_history_stop(daemon);
     set_crash_handler(SIG_DFL);
     kmr_recorder_free(daemon->recorder);
 }
@@ -405,6 +426,7 @@ int main(int argc, char **argv)
     }
     signal(SIGPIPE, SIG_IGN);
     raise_priority();
+    return_freed_memory();
     daemon->boot = read_boot_id();
     err = kmr_qmp_client_make_dir();
     if (err) {

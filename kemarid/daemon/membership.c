@@ -17,6 +17,8 @@
 #include "common/loop.h"
 #include "core/message.h"
 #include "core/text.h"
+#include "daemon/chronicle.h"
+#include "daemon/history.h"
 #include "daemon/host_health.h"
 #include "daemon/network_watch.h"
 #include "daemon/online_verify.h"
@@ -180,6 +182,7 @@ void kmr_membership_on_quorum(bool quorate, const uint32_t *nodeids,
     kmr_group_set_quorum(&daemon->group, quorate, nodeids, count, listed,
                          kmr_now_ms(), &changes);
     apply_changes(daemon, &changes);
+    kmr_chronicle_membership(daemon);
 }
 
 void kmr_membership_on_cpg_connected(bool up, uint32_t nodeid, void *user)
@@ -215,6 +218,7 @@ void kmr_membership_on_cpg_members(const uint32_t *ids, unsigned count,
     if (daemon->group.joined) {
         kmr_status_send(daemon); /* New members need this node's state. */
         kmr_host_health_send(daemon);
+        kmr_history_on_members(daemon);
     }
 }
 
@@ -281,6 +285,7 @@ void kmr_membership_on_status(struct kmr_daemon *daemon,
         qb_log(LOG_NOTICE, "kemarid on %s joined the group (corosync CPG)",
                msg->node);
     }
+    kmr_chronicle_member_seen(daemon, member);
     /* Cache each VM's status, and learn the sender's ownership record. */
     for (unsigned i = 0; i < msg->count; i++) {
         const struct kmr_pair_status *pair = &msg->pairs[i];
@@ -390,6 +395,10 @@ void kmr_membership_on_fencing_result(const struct kmr_fence_event *event,
            event->action, event->target, event->ok ? "confirmed" : "failed",
            event->ok && !event->power ? ", but not by a power device" : "",
            event->history ? " (history)" : "");
+    if (event->ok && !event->history) {
+        kmr_history_add(daemon, "", "host", "fenced", event->target,
+                        "was fenced");
+    }
     /* Fabric fencing does not prove that the node's QEMUs are dead. */
     if (!event->ok || !event->power) {
         kmr_group_fencing_fails(&daemon->group, event->target);

@@ -16,15 +16,16 @@
 #include "core/group.h"
 #include "core/message.h"
 #include "core/wire.h"
-#include "daemon/broadcast.h"
 #include "daemon/cluster_task.h"
 #include "daemon/domain_config.h"
 #include "daemon/engine_driver.h"
 #include "daemon/frame_relay.h"
+#include "daemon/history.h"
 #include "daemon/host_health.h"
 #include "daemon/membership.h"
 #include "daemon/move_request.h"
 #include "daemon/node_load.h"
+#include "daemon/notify.h"
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/qemu_binary.h"
@@ -53,11 +54,6 @@ static void route_vm_message(struct kmr_daemon *daemon,
     struct kmr_event event;
     bool invited;
 
-    if (msg->type == KMR_MSG_EVENT) {
-        /* An event about a node has no VM. */
-        kmr_broadcast_store_event(daemon, msg);
-        return;
-    }
     if (!vm) {
         return;
     }
@@ -182,6 +178,11 @@ void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
             kmr_membership_on_status(daemon, node, &msg);
         } else if (msg.type == KMR_MSG_HEALTH || msg.type == KMR_MSG_MOVING) {
             kmr_host_health_on_message(daemon, node, &msg);
+        } else if (msg.type == KMR_MSG_EVENT ||
+                   (msg.type == KMR_MSG_TASK_REPLY &&
+                    strcmp(msg.id, KMR_HISTORY_TASK_ID) == 0)) {
+            kmr_history_on_message(daemon, node, &msg);
+            kmr_notify_on_message(daemon, node, &msg);
         } else if (msg.type == KMR_MSG_DOCTOR_REQUEST ||
                    msg.type == KMR_MSG_DOCTOR_REPLY ||
                    msg.type == KMR_MSG_TASK_REQUEST ||

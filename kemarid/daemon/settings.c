@@ -23,6 +23,7 @@
 #include "common/loop.h"
 #include "core/text.h"
 #include "daemon/host_health.h"
+#include "daemon/notify.h"
 #include "daemon/standby_queue.h"
 #include "daemon/status.h"
 #include "daemon/vm.h"
@@ -202,6 +203,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         kmr_vm_configure(daemon->vms[i]);
     }
+    kmr_notify_configure(daemon);
     daemon->health->core.limits = config.moves;
     /* The health message also carries the replication address. */
     kmr_host_health_send(daemon);

@@ -57,6 +57,8 @@ struct kmr_vm {
     /* Each of these members is managed by the module named. */
     struct kmr_qmp_client *monitor; /* qemu_monitor.c */
     char *primary_xml;              /* domain_config.c */
+    char partner[KMR_NODE_MAX];     /* chronicle.c */
+    bool has_fault;                 /* chronicle.c */
     struct kmr_boot_result boot;    /* dispatch.c */
     bool health_attr_cleared;       /* host_health.c */
     uint64_t stuck_ms;              /* overdue_fencing.c */

@@ -39,6 +39,7 @@ kemarictl_SOURCES = \
 	%D%/vm/cib_intent.c %D%/vm/cib_intent.h \
 	%D%/vm/cib_rule.c %D%/vm/cib_rule.h \
 	%D%/vm/client.c %D%/vm/client.h \
+	%D%/vm/command_log.c %D%/vm/command_log.h \
 	%D%/vm/consequences.c %D%/vm/consequences.h \
 	%D%/vm/constraints.c %D%/vm/constraints.h \
 	%D%/vm/definition.c %D%/vm/definition.h \
@@ -81,13 +82,18 @@ kemarictl_SOURCES = \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
 	%D%/define/storage_mode.c %D%/define/storage_mode.h \
 	%D%/monitor/diagnosis_text.c %D%/monitor/diagnosis_text.h \
+	%D%/monitor/availability.c %D%/monitor/availability.h \
+	%D%/monitor/availability_report.c %D%/monitor/availability_report.h \
 	%D%/monitor/domains.c \
 	%D%/monitor/events.c \
 	%D%/monitor/health.c \
+	%D%/monitor/history.c %D%/monitor/history.h \
 	%D%/monitor/hosts.c %D%/monitor/hosts.h \
 	%D%/monitor/incident.c %D%/monitor/incident.h \
 	%D%/monitor/incident_json.c %D%/monitor/incident_json.h \
 	%D%/monitor/metrics.c \
+	%D%/monitor/notification.c %D%/monitor/notification.h \
+	%D%/monitor/notify.c \
 	%D%/monitor/overview.c %D%/monitor/overview.h \
 	%D%/monitor/report.c \
 	%D%/monitor/status.c \

@@ -49,11 +49,12 @@ static void write_line(struct kmr_eventlog *log,
 {
     char line[LINE_MAX_BYTES];
     json_t *json =
-        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:i, s:i}", "time_us",
-                  (json_int_t)transition->time_us, "mono_us",
+        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:i, s:i}",
+                  "time_us", (json_int_t)transition->time_us, "mono_us",
                   (json_int_t)transition->mono_us, "node", transition->node,
                   "vm", transition->vm, "from", transition->from, "to",
-                  transition->to, "reason", transition->reason, "reason_code",
+                  transition->to, "reason", transition->reason, "object",
+                  transition->object, "reason_code",
                   (int)transition->reason_code, KMR_FORMAT_KEY, FORMAT_VERSION);
     size_t len =
         json ? json_dumpb(json, line, sizeof(line) - 1, JSON_COMPACT) : 0;
@@ -116,6 +117,7 @@ static void read_line(struct kmr_eventlog *log, const char *line)
                get_text(json, "from", t.from, sizeof(t.from)) &&
                get_text(json, "to", t.to, sizeof(t.to)) &&
                get_text(json, "reason", t.reason, sizeof(t.reason))) {
+        get_text(json, "object", t.object, sizeof(t.object));
         ring_append(log, &t);
     }
     json_decref(json);
@@ -147,6 +149,8 @@ struct kmr_eventlog *kmr_eventlog_new(const char *path)
 {
     struct kmr_eventlog *log = g_new0(struct kmr_eventlog, 1);
 
+    /* Otherwise the ring becomes resident over months, just like a leak. */
+    explicit_bzero(log->ring, sizeof(log->ring));
     kmr_text_set(log->path, sizeof(log->path), path);
     snprintf(log->old_path, sizeof(log->old_path), "%.255s.old", path);
     read_file(log, log->old_path);

@@ -3,7 +3,8 @@
 #define KMR_STATE_EVENTLOG_H
 
 /*
- * The recent state transitions of all VMs, for `kemarictl events`.
+ * The recent events of all nodes, for commands that follow a VM, and for the
+ * history until they are on the disk (daemon/history.h).
  *
  * A ring buffer in memory is mirrored to a file of JSON lines, so that it
  * survives a crash of kemarid. The event loop writes that file, so it must be
@@ -26,7 +27,8 @@ struct kmr_transition {
     char vm[KMR_VM_MAX]; /* "" for a change of the node's health */
     char from[32], to[32];
     char reason[KMR_REASON_MAX];
-    uint8_t reason_code; /* enum kmr_reason_code */
+    char object[KMR_NODE_MAX]; /* see history_line.h */
+    uint8_t reason_code;       /* enum kmr_reason_code */
 };
 
 struct kmr_eventlog;

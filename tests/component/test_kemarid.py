@@ -103,16 +103,17 @@ def test_haclient_has_only_the_listed_requests(kemarid):
     copy = shutil.copy(program("kemarictl"), "/run")
     member = dict(user="nobody", group="haclient", extra_groups=[])
     table = (build.TOP / "kemarid/daemon/client_request.c").read_text()
-    requests = {f"{name} vm0 x x x"
+    requests = {f"{name} vm0 x x x x"
                 for name in re.findall(r'^    { "([a-z-]+)",', table, re.M)}
     requests |= {"verify compare repair x 0", "takeover vm0 --list",
                  "move vm0 from=node1 id=x", "move vm0 from=node1 to=node2"}
-    allowed = {f"{name} vm0 x x x" for name in (
-        "check-move doctor emulators events handover health move rebalance "
-        "resync status").split()}
+    allowed = {f"{name} vm0 x x x x" for name in (
+        "check-move doctor emulators events handover health history move "
+        "rebalance resync status").split()}
     assert allowed < requests
     allowed |= {"fence --list", "fence node2 --status",
-                "verify vm0 compare x 0", "verify vm0 cancel x 0"}
+                "verify vm0 compare x 0", "verify vm0 cancel x 0",
+                "record command done x x x"}
     for request in sorted(requests | allowed):
         assert is_denied(request, **member) != (request in allowed), request
         assert not is_denied(request), request

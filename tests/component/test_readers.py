@@ -143,10 +143,10 @@ def test_each_option_either_reads_or_is_refused(kemarid):
 def test_child_may_send_only_the_reading_requests(kemarid, fake_command):
     table = (build.TOP / "kemarid/daemon/client_request.c").read_text()
     names = re.findall(r'(?m)^    { "([a-z-]+)",', table)
-    allowed = [[name, "vm0", "x", "x", "x"] for name in (
-        "doctor emulators events health rebalance status").split()]
+    allowed = [[name, "vm0", *"xxxx"] for name in (
+        "doctor emulators events health history rebalance status").split()]
     allowed.append(["task", '{"task": "streams"}'])
-    requests = [*([name, "vm0", "x", "x", "x"] for name in names), allowed[-1],
+    requests = [*([name, "vm0", *"xxxx"] for name in names), allowed[-1],
                 ["task", '{"task": "provision"}'], ["fence", "--list"],
                 ["verify", "vm0", "compare", "x", "0"]]
     assert all(request in requests for request in allowed)

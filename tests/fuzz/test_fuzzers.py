@@ -28,7 +28,7 @@ def build_directory(tmp_path_factory):
 
 
 @pytest.fixture(scope="module",
-                params=["stream", "delta", "wire", "state", "mced"])
+                params=["stream", "delta", "wire", "state", "history", "mced"])
 def fuzzer(request, build_directory):
     run(Path(__file__).with_name("build"), request.param, build_directory)
     return build_directory / request.param

@@ -41,6 +41,8 @@ GUEST_BYTES = 512 << 20
 # untouched free block. TCG also keeps an index of the guest's code on QEMU's
 # heap. The daemons' allocated bytes are free of both effects.
 TOLERANCE = leaks.Usage(kib=4096, fds=0, heap_kib=64)
+# kemarid's resident size must also level off over the whole run.
+KEMARID_KIB = 1024
 
 
 def spares_pair(fault):
@@ -82,6 +84,7 @@ class Soak:
         self.ledger.start()
         self.faults = []
         self.backups = []
+        self.kemarid = []  # its samples in all phases and roles
         self.samples = collections.defaultdict(list)
 
     def note(self, text):
@@ -142,6 +145,8 @@ class Soak:
                 usage = usage._replace(heap_kib=leaks.heap_kib(
                     disks.live_path(node, f"{HEAP_USAGE}.{pid}")))
             self.samples[key].append(usage)
+            if name == "kemarid":
+                self.kemarid.append(usage)
             self.note(f"{name} {key[1]} {node} {pid} {usage}")
 
     def step(self, allowed):
@@ -204,5 +209,6 @@ def test_soak(guest, lab, runs, seed, pytestconfig, record_property):
     record_property("backups", len(soak.backups))
     record_property("transactions",
                     len(soak.pgbench.commit_times) + soak.ledger.rows)
+    assert leaks.growth(soak.kemarid).kib <= KEMARID_KIB, soak.kemarid
     assert not [(name, usage) for name, usage in growth
                 if any(map(operator.gt, usage, TOLERANCE))]

@@ -8,6 +8,7 @@
 
 #include "common/ipc.h"
 #include "common/loop.h"
+#include "state/history_line.h"
 
 /* A test may put its own status here, in its private /run. */
 #define STATUS_FILE "/run/stub-status.json"
@@ -93,6 +94,21 @@ static void on_request(struct kmr_ipc_client *client, int argc,
         kmr_ipc_reply(client, 1, health, "libvirt is away");
     } else if (argc > 0 && strcmp(argv[0], "doctor") == 0) {
         kmr_ipc_reply(client, 0, nodes, "");
+    } else if (argc > 2 && strcmp(argv[0], "history") == 0) {
+        static const struct kmr_transition detail = {
+            .time_us = 1795240800000001,
+            .node = "node1",
+            .vm = "vm0",
+            .from = "DEGRADED",
+            .to = "SYNCING",
+            .reason = "x",
+        };
+        g_autoptr(GString) page = g_string_new("0\n");
+
+        if (strchr(argv[2], 'd')) {
+            kmr_history_line_append(page, &detail);
+        }
+        kmr_ipc_reply(client, 0, page->str, "");
     } else if (argc > 0 && strcmp(argv[0], "events") == 0) {
         kmr_ipc_reply(client, 0, events, "");
     } else if (argc > 0 && (strcmp(argv[0], "check-move") == 0 ||

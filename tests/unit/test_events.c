@@ -7,62 +7,120 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include <cmocka.h>
 
+#include "core/reason.h"
+#include "kemarictl/monitor/availability.h"
 #include "kemarictl/monitor/incident.h"
+#include "kemarictl/monitor/notification.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/timestamp.h"
+
+#define NOON_US UINT64_C(1770120000000000)
+#define NOW_US (NOON_US + 24 * G_USEC_PER_SEC)
+
+static GStringChunk *texts;
 
 /*
- * Converts lines of "SECOND NODE FROM -> TO (REASON)" to an event log that
- * starts at 12:00. REASON may begin with "[CODE]".
+ * Converts lines of "SECOND NODE FROM -> TO[/OBJECT] (REASON)" to a history
+ * that starts at 12:00. REASON may begin with "[CODE]".
  */
-static json_t *parse_trace(const char *trace)
+static GArray *parse_trace(const char *trace)
 {
-    json_t *list = json_array();
+    GArray *list = g_array_new(false, false, sizeof(struct kmr_history_event));
 
     while (*trace) {
-        char node[16], from[32], to[32], reason[128], code[32], when[64];
+        char node[16], from[32], to[64], reason[128], code[32] = "";
+        struct kmr_history_event event = { .id = list->len };
+        char *object = to;
         double second;
         int used = 0;
 
-        assert_int_equal(sscanf(trace, "%lf %15s %31s -> %31s (%127[^\n]%n",
+        assert_int_equal(sscanf(trace, "%lf %15s %31s -> %63s (%127[^\n]%n",
                                 &second, node, from, to, reason, &used),
                          5);
         reason[strlen(reason) - 1] = '\0';
-        snprintf(when, sizeof(when), "2026-02-03T12:00:%09.6fZ", second);
-        json_array_append_new(list, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s}",
-                                              "time", when, "node", node, "vm",
-                                              "vm0", "from", from, "to", to,
-                                              "reason", reason));
-        if (sscanf(reason, "[%31[^]]", code) == 1) {
-            json_object_set_new(json_array_get(list, json_array_size(list) - 1),
-                                "reason_code", json_string(code));
+        strsep(&object, "/");
+        event.time_us = NOON_US + (uint64_t)(second * 1e6 + 0.5);
+        event.vm = strstr("host quorate green", from) ? "" : "vm0";
+        event.node = g_string_chunk_insert(texts, node);
+        event.from = g_string_chunk_insert(texts, from);
+        event.to = g_string_chunk_insert(texts, to);
+        event.object = g_string_chunk_insert(texts, object ? object : "");
+        event.reason = g_string_chunk_insert(texts, reason);
+        sscanf(reason, "[%31[^]]", code);
+        while (*code && strcmp(kmr_reason_code_text(event.reason_code), code)) {
+            event.reason_code++;
         }
+        g_array_append_val(list, event);
         trace += used + 1;
     }
     return list;
 }
 
+static void expect_lines(const char *trace, bool outages, const char *expected)
+{
+    g_autoptr(GArray) events = parse_trace(trace);
+    g_autoptr(GPtrArray) incidents = kmr_ctl_incident_group(events, NOW_US);
+    g_autoptr(GString) got = g_string_new(NULL);
+
+    for (unsigned i = 0; i < incidents->len; i++) {
+        const struct kmr_incident *incident = incidents->pdata[i];
+        g_autofree char *text = kmr_ctl_incident_text(incident);
+        char when[32];
+
+        kmr_ctl_timestamp_format(incident->start_s, when, sizeof(when));
+        if ((incident->kind == KMR_INCIDENT_OUTAGE) == outages) {
+            g_string_append_printf(got, "%s %s: %s\n", when,
+                                   *incident->vm ? incident->vm
+                                                 : incident->node,
+                                   text);
+        }
+    }
+    assert_string_equal(got->str, expected);
+}
+
 static void expect(const char *trace, const char *expected)
 {
-    json_t *events = parse_trace(trace);
-    char got[4096] = "";
-    FILE *file = tmpfile();
-    int out = dup(STDOUT_FILENO);
+    expect_lines(trace, false, expected);
+}
 
-    assert_non_null(file);
-    fflush(stdout);
-    dup2(fileno(file), STDOUT_FILENO);
-    kmr_ctl_incident_print_all(events);
-    fflush(stdout);
-    dup2(out, STDOUT_FILENO);
-    close(out);
-    rewind(file);
-    got[fread(got, 1, sizeof(got) - 1, file)] = '\0';
-    fclose(file);
-    json_decref(events);
-    assert_string_equal(got, expected);
+/* `expected` has each period's state and first second. */
+static void expect_periods(const char *trace, const char *expected)
+{
+    static const char *const names[] = { "protected", "unprotected", "held",
+                                         "down", "stopped" };
+    g_autoptr(GArray) events = parse_trace(trace);
+    g_autoptr(GPtrArray) periods = kmr_ctl_availability_periods(events);
+    g_autoptr(GString) got = g_string_new(NULL);
+
+    for (unsigned i = 0; i < periods->len; i++) {
+        const struct kmr_period *period = periods->pdata[i];
+
+        g_string_append_printf(got, "%s%s %g", i ? ", " : "",
+                               names[period->state],
+                               (double)(period->first->time_us - NOON_US) /
+                                   1e6);
+    }
+    assert_string_equal(got->str, expected);
+}
+
+/* `expected` has the types of the messages that are due after 100 s. */
+static void expect_messages(const char *trace, const char *expected)
+{
+    g_autoptr(GArray) events = parse_trace(trace);
+    g_autoptr(GString) got = g_string_new(NULL);
+    bool pending;
+    json_auto_t *messages =
+        kmr_ctl_notification_list(events, NOON_US + 100000000, &pending);
+
+    for (size_t i = 0; i < json_array_size(messages); i++) {
+        g_string_append_printf(got, "%s%s", i ? " " : "",
+                               kmr_ctl_json_str(json_array_get(messages, i),
+                                                "type"));
+    }
+    assert_string_equal(got->str, expected);
 }
 
 #define BOOT                                                         \
@@ -201,13 +259,13 @@ static void test_handover_and_shutdown(void **state)
            "33 node2 KILLING -> STOPPED (killed)\n",
            BOOTED
            "2026-02-03 12:00:19 vm0: moved from node1 to node2 (asked by "
-           "node3), protected again by node3 after 8.0 s\n"
+           "node3), protected again by node3 after 8.0 s; held for 1.2 s\n"
            "2026-02-03 12:00:30 vm0: shut down on node2 (stopped by "
            "Pacemaker)\n");
     expect("1 node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
            "2 node1 BOOTING -> KILLING (no such disk)\n"
            "2 node1 KILLING -> IDLE (killed)\n"
-           "3 node1 green -> stays (nobody is better)\n",
+           "3 node1 IDLE -> stays (nobody is better)\n",
            "2026-02-03 12:00:01 vm0: did not boot on node1 (no such disk)\n"
            "2026-02-03 12:00:03 vm0: stays because of the health of node1 "
            "(nobody is "
@@ -222,6 +280,150 @@ static void test_non_promotable_boot_expects_no_standby(void **state)
            "2026-02-03 12:00:01 vm0: booted on node1\n");
 }
 
+#define CRASH                                                \
+    "20 node2 SYNCHRONIZED -> PRIMARY_LOST/node1 (silent)\n" \
+    "20 node2 PRIMARY_LOST -> CLAIMED/node1 (the record)\n"
+#define FAILED_OVER                                                          \
+    "2026-02-03 12:00:20 vm0: node1 was lost (silent); taken over by node2 " \
+    "after 0.2 s, protected again by node3 after 7.0 s\n"
+#define RAN "unprotected 1.5, protected 10, "
+#define ENABLED "0 node1 notify -> enabled (x)\n"
+#define BLACKOUT                                         \
+    "20 node1 host -> failed (lost power or crashed)\n"  \
+    "21 node2 host -> failed (lost power or crashed)\n"  \
+    "70 node1 host -> booted (booted)\n"                 \
+    "70 node2 host -> booted (booted)\n"                 \
+    "80 node2 IDLE -> BOOTING (promoted by Pacemaker)\n" \
+    "81 node2 BOOTING -> DEGRADED (the guest boots)\n"   \
+    "90 node2 IN_SYNC -> PROTECTED/node3 (the record)\n"
+#define NO_QUORUM                                    \
+    "20 node1 PROTECTED -> HOLDING/node2 (silent)\n" \
+    "23 node1 quorate -> lost (lost quorum)\n"       \
+    "80 node1 quorate -> acquired (has quorum)\n"    \
+    "81 node1 HOLDING -> DEGRADED (runs on)\n"
+
+static void test_events_name_the_other_node(void **state)
+{
+    (void)state;
+    /* The boot is not in the history. */
+    expect(CRASH TAKES_OVER, FAILED_OVER);
+    /* The new standby's report comes after the owner's. */
+    expect(BOOT CRASH "20.2 node2 TAKING_OVER -> DEGRADED (took over)\n"
+                      "27 node2 IN_SYNC -> PROTECTED/node3 (paired)\n"
+                      "27 node3 STANDBY_SYNCING -> SYNCHRONIZED (x)\n",
+           BOOTED FAILED_OVER);
+}
+
+static void test_replaced_owner_adds_its_view(void **state)
+{
+#define STALE                                                                 \
+    BOOT CRASH "20.05 node1 PROTECTED -> HOLDING/node2 (silent)\n" TAKES_OVER \
+               "30 node1 HOLDING -> KILLING/fenced (x)\n"
+    (void)state;
+    expect(STALE, BOOTED FAILED_OVER);
+    expect_periods(STALE, RAN "held 20, unprotected 20.2, protected 27");
+    expect_messages(ENABLED STALE, "takeover protection-restored");
+}
+
+static void test_hosts_quorum_and_adoption(void **state)
+{
+    (void)state;
+    expect("1 node1 IDLE -> BOOTING (promoted by Pacemaker)\n"
+           "2 node1 BOOTING -> DEGRADED/adopted (x)\n"
+           "3 node1 IN_SYNC -> PROTECTED/node2 (x)\n"
+           "5 node1 host -> lost/node2 (left the cluster)\n"
+           "5 node3 host -> lost/node2 (left the cluster)\n"
+           "6 node1 PROTECTED -> HOLDING/node2 ([standby-stopped] x)\n"
+           "7 node3 host -> returned/node2 (joined the cluster)\n"
+           "7 node1 host -> returned/node2 (joined the cluster)\n",
+           "2026-02-03 12:00:01 vm0: adopted on node1 while it ran, protected "
+           "by node2 after 2.0 s\n"
+           "2026-02-03 12:00:05 node2: left the cluster\n"
+           "2026-02-03 12:00:06 vm0: its standby on node2 was lost (its host "
+           "left the cluster), not protected yet\n"
+           "2026-02-03 12:00:07 node2: joined the cluster\n");
+    expect(BOOT NO_QUORUM,
+           BOOTED "2026-02-03 12:00:20 vm0: its standby on node2 was lost "
+                  "(silent), not protected yet; held for 61 s\n"
+                  "2026-02-03 12:00:23 node1: lost quorum for 57 s\n");
+}
+
+static void test_outages(void **state)
+{
+    (void)state;
+    expect_lines(BOOT CRASH TAKES_OVER, true, "");
+    expect_lines(BOOT NO_QUORUM, true,
+                 "2026-02-03 12:00:20 vm0: was held for 61 s (node1 lost "
+                 "quorum)\n");
+    expect_lines(BOOT BLACKOUT, true,
+                 "2026-02-03 12:00:20 vm0: was down for 61 s (node1 lost power "
+                 "or crashed)\n");
+    expect_lines(BOOT "20 node1 PROTECTED -> IDLE/none (QEMU died)\n"
+                      "21 node2 PRIMARY_LOST -> IDLE (QEMU died)\n",
+                 true, "2026-02-03 12:00:20 vm0: is down (node1: QEMU died)\n");
+}
+
+static void test_periods(void **state)
+{
+#define SHUTDOWN(why)                                       \
+    BOOT "20 node1 PROTECTED -> SHUTTING_DOWN" why " (x)\n" \
+         "22 node1 SHUTTING_DOWN -> KILLING/poweroff (x)\n" \
+         "22 node2 SYNCHRONIZED -> KILLING (x)\n"
+#define ALONE                           \
+    "1 node1 BOOTING -> DEGRADED (x)\n" \
+    "5 node2 host -> lost/node1 (left)\n"
+    (void)state;
+    expect_periods(BOOT BLACKOUT, RAN "down 20, unprotected 81, protected 90");
+    expect_periods(SHUTDOWN("/disabled"), RAN "stopped 22");
+    expect_periods(SHUTDOWN(""), RAN "stopped 22");
+    expect_periods(SHUTDOWN("/storage"), RAN "down 22");
+    expect_periods(SHUTDOWN(
+                       "/storage") "30 node3 command -> started/stop (x)\n",
+                   RAN "down 22, stopped 30");
+    expect_periods(BOOT "20 node1 fault -> io-error (x)\n"
+                        "30 node1 fault -> ok (x)\n",
+                   RAN "held 20, protected 30");
+    /* The stream has outlasted the membership, and a host its hung disk. */
+    expect_periods(BOOT "20 node3 host -> lost/node2 (left)\n"
+                        "21 node3 host -> lost/node1 (left)\n"
+                        "22 node1 host -> failed (x)\n"
+                        "23 node1 quorate -> acquired (x)\n",
+                   "unprotected 1.5, protected 10");
+    expect_periods(ALONE, "unprotected 1, down 5");
+    /* Only its corosync was restarted. */
+    expect_periods(ALONE "9 node1 state -> unprotected (x)\n",
+                   "unprotected 1, unprotected 5");
+}
+
+static void test_messages(void **state)
+{
+#define FAILOVER ENABLED BOOT CRASH TAKES_OVER
+    (void)state;
+    expect_messages(ENABLED BOOT, "");
+    expect_messages(BOOT CRASH TAKES_OVER "50 node1 notify -> enabled (x)\n",
+                    "");
+    expect_messages(FAILOVER, "takeover protection-restored");
+    expect_messages(FAILOVER
+                    "30 node3 notify -> takeover/1770120020200000 (x)\n",
+                    "protection-restored");
+    expect_messages(ENABLED BOOT CRASH, "guest-down");
+    expect_messages(ENABLED BOOT NO_QUORUM, "guest-down protection-lost");
+    expect_messages(ENABLED BOOT "20 node1 PROTECTED -> HOLDING (silent)\n"
+                                 "21 node1 HOLDING -> DEGRADED (runs on)\n"
+                                 "30 node1 DEGRADED -> IDLE/none (died)\n",
+                    "protection-lost guest-down");
+    expect_messages(ENABLED BOOT BLACKOUT, "guest-down protection-restored");
+    /* The sender has known only node2's failure. */
+    expect_messages(ENABLED BOOT BLACKOUT
+                    "95 node2 notify -> guest-down/1770120021000000 (x)\n",
+                    "protection-restored");
+    expect_messages(ENABLED SHUTDOWN("/disabled"), "");
+    expect_messages(ENABLED "1 node1 green -> red (x)\n"
+                            "2 node1 command -> failed/backup (x)\n"
+                            "3 node1 command -> failed/handover (x)\n",
+                    "hardware backup-failed");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -232,8 +434,15 @@ int main(void)
         cmocka_unit_test(test_standby_lost_without_the_owners_report),
         cmocka_unit_test(test_handover_and_shutdown),
         cmocka_unit_test(test_non_promotable_boot_expects_no_standby),
+        cmocka_unit_test(test_events_name_the_other_node),
+        cmocka_unit_test(test_replaced_owner_adds_its_view),
+        cmocka_unit_test(test_hosts_quorum_and_adoption),
+        cmocka_unit_test(test_outages),
+        cmocka_unit_test(test_periods),
+        cmocka_unit_test(test_messages),
     };
 
+    texts = g_string_chunk_new(4096);
     setenv("TZ", "UTC", 1);
     tzset();
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,43 +1,254 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Prints kemarid's event log, which holds the recent state transitions of all
- * nodes. Without --verbose, incident.c summarizes them.
+ * Prints the history of all nodes: as incidents (incident.c), as single events,
+ * or as each VM's availability.
  */
+#include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
+#include "common/clock.h"
+#include "core/disks.h"
+#include "core/reason.h"
+#include "kemarictl/monitor/availability_report.h"
+#include "kemarictl/monitor/history.h"
 #include "kemarictl/monitor/incident.h"
 #include "kemarictl/util/command.h"
-#include "kemarictl/util/json.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/output.h"
+#include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
 
-static int print_events(const json_t *reply, const struct kmr_ctl_args *args)
+#define EVENTS_MAX 1000u /* without --since */
+#define SINCE_MAX 100000
+#define DAY_S 86400u
+
+/* Parses an age such as "30d", or a local date and time. Returns 0 if bad. */
+static uint64_t parse_since(const char *text)
 {
-    const json_t *event;
-    size_t i;
+    static const char units[] = "smhd";
+    static const uint64_t seconds[] = { 1, 60, 3600, DAY_S };
+    g_autoptr(GTimeZone) zone = g_time_zone_new_local();
+    g_autofree char *full =
+        g_strconcat(text, strpbrk(text, "T ") ? "" : "T00:00:00",
+                    strlen(text) == strlen("2027-01-31 12:00") ? ":00" : "",
+                    NULL);
+    g_autoptr(GDateTime) when = g_date_time_new_from_iso8601(full, zone);
+    uint64_t now_us = kmr_wall_us(), age_us;
+    const char *unit;
+    char *end;
+    guint64 count = g_ascii_strtoull(text, &end, 10);
 
-    if (!kmr_ctl_command_flag(args, "--verbose")) {
-        kmr_ctl_incident_print_all(reply);
-        return KMR_CTL_SUCCESS;
+    if (when) {
+        return (uint64_t)CLAMP(g_date_time_to_unix(when) * G_USEC_PER_SEC, 1,
+                               (gint64)now_us);
     }
-    json_array_foreach(reply, i, event) {
-        const char *vm = kmr_ctl_json_str(event, "vm");
+    if (!g_ascii_isdigit(*text) || count > SINCE_MAX || strlen(end) != 1 ||
+        !(unit = strchr(units, *end))) {
+        return 0;
+    }
+    age_us = count * seconds[unit - units] * G_USEC_PER_SEC;
+    return age_us < now_us ? now_us - age_us : 1;
+}
 
-        /* An event without a VM is about the node's health. */
-        printf("%s %s %s: %s -> %s (%s)\n", kmr_ctl_json_str(event, "time"),
-               kmr_ctl_json_str(event, "node"), *vm ? vm : "health",
-               kmr_ctl_json_str(event, "from"), kmr_ctl_json_str(event, "to"),
-               kmr_ctl_json_str(event, "reason"));
+static void print_line(const struct kmr_history_event *event, const char *when)
+{
+    bool is_new = kmr_history_line_is_new_subject(event->from);
+
+    /* Any other event without a VM is about the node's health. */
+    printf("%s %s %s: %s -> %s (%s)\n", when, event->node,
+           *event->vm                 ? event->vm
+           : is_new && *event->object ? event->object
+           : is_new                   ? event->node
+                                      : "health",
+           event->from, event->to, event->reason);
+}
+
+/* The history has no control characters, and is valid UTF-8. */
+static void append_member(GString *json, const char *name, const char *text)
+{
+    g_string_append(g_string_append(json, name), ":\"");
+    for (; *text; text++) {
+        if (*text == '"' || *text == '\\') {
+            g_string_append_c(json, '\\');
+        }
+        g_string_append_c(json, *text);
     }
-    return KMR_CTL_SUCCESS;
+    g_string_append_c(json, '"');
+}
+
+/* Building a thousand objects would double the command's time. */
+static void append_event(GString *json, const struct kmr_history_event *event,
+                         const char *when)
+{
+    append_member(json, json->len > 1 ? ",{\"time\"" : "{\"time\"", when);
+    g_string_append_printf(json, ",\"mono_us\":%" PRId64,
+                           (int64_t)event->mono_us);
+    append_member(json, ",\"node\"", event->node);
+    append_member(json, ",\"vm\"", event->vm);
+    append_member(json, ",\"from\"", event->from);
+    append_member(json, ",\"to\"", event->to);
+    append_member(json, ",\"reason\"", event->reason);
+    append_member(json, ",\"reason_code\"",
+                  kmr_reason_code_text(event->reason_code));
+    g_string_append_c(json, '}');
+}
+
+static int show_events(struct kmr_ctl_history *history, const char *vm,
+                       uint64_t since_us, enum kmr_ctl_format format,
+                       char **ret_error)
+{
+    /* To a program, an event without a VM is about a node's health. */
+    int err =
+        kmr_ctl_history_load(history, vm, format == KMR_CTL_TEXT ? "ld" : "ldo",
+                             since_us, since_us ? 0 : EVENTS_MAX, ret_error);
+    g_autoptr(GString) json = g_string_new("[");
+    json_auto_t *list = NULL;
+
+    if (err) {
+        return err;
+    }
+    for (unsigned i = 0; i < history->events->len; i++) {
+        const struct kmr_history_event *event =
+            &g_array_index(history->events, struct kmr_history_event, i);
+        char when[64];
+
+        kmr_eventlog_format_time(event->time_us, when, sizeof(when));
+        if (format == KMR_CTL_TEXT) {
+            print_line(event, when);
+        } else {
+            append_event(json, event, when);
+        }
+    }
+    g_string_append_c(json, ']');
+    if (format == KMR_CTL_JSON) {
+        kmr_ctl_output_print_json(json->str);
+    } else if (format == KMR_CTL_XML) {
+        list = json_loads(json->str, 0, NULL);
+        kmr_ctl_output_print(list, format);
+    }
+    return 0;
+}
+
+/* Each new standby has several of these, which would bury the takeovers. */
+static bool is_routine(const struct kmr_incident *incident)
+{
+    const struct kmr_history_event *event = incident->first;
+
+    for (int state = 0; state < KMR_DISK_COUNT; state++) {
+        if (strcmp(event->from, "disk") == 0 &&
+            strcmp(event->to, kmr_disk_state_text(state)) == 0) {
+            return true;
+        }
+    }
+    return strcmp(event->from, "memory") == 0;
+}
+
+static int show_incidents(struct kmr_ctl_history *history, const char *vm,
+                          uint64_t since_us, enum kmr_ctl_format format,
+                          char **ret_error)
+{
+    json_auto_t *list = json_array();
+    int err;
+    g_autoptr(GPtrArray) incidents =
+        kmr_ctl_history_incidents(history, vm, since_us, &err, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if (format == KMR_CTL_TEXT && history->has_more) {
+        puts("For earlier events, add an option such as --since=365d.");
+    } else if (format == KMR_CTL_TEXT && incidents->len == 0) {
+        puts("No events yet. Use --verbose to list all state transitions.");
+    }
+    for (unsigned i = 0; i < incidents->len; i++) {
+        if (format != KMR_CTL_TEXT) {
+            json_array_append_new(list,
+                                  kmr_ctl_incident_json(incidents->pdata[i]));
+        } else if (*vm || !is_routine(incidents->pdata[i])) {
+            kmr_ctl_incident_print(incidents->pdata[i]);
+        }
+    }
+    if (format != KMR_CTL_TEXT) {
+        kmr_ctl_output_print(list, format);
+    }
+    return 0;
+}
+
+static int show_availability(struct kmr_ctl_history *history, const char *vm,
+                             uint64_t since_us, enum kmr_ctl_format format,
+                             char **ret_error)
+{
+    uint64_t now_us = kmr_wall_us();
+    /* The state at `since_us` may have begun at any earlier time. */
+    int err = kmr_ctl_history_load(history, vm, "ln", 0, 0, ret_error);
+
+    if (!err) {
+        kmr_ctl_availability_report(history->events,
+                                    since_us ? since_us : parse_since("30d"),
+                                    now_us, format);
+    }
+    return err;
+}
+
+/* A VM that kemarid no longer knows still has its history. */
+static int check_vm(const char *vm, char **ret_error)
+{
+    KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
+    int err = kmr_ctl_client_call(KMR_ARGV("status", vm),
+                                  KMR_CTL_CLIENT_WAIT_MS, NULL, ret_error);
+
+    if (err > 0 && kmr_ctl_history_load(&history, vm, "l", 0, 1, NULL) == 0 &&
+        history.events->len > 0) {
+        g_clear_pointer(ret_error, g_free);
+        return 0;
+    }
+    return err;
 }
 
 static int events_main(const struct kmr_ctl_args *args)
 {
-    return kmr_ctl_client_exit_status(
-        kmr_ctl_client_request(args, KMR_CTL_CLIENT_TIMEOUT_MS, print_events));
+    KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
+    const char *since = kmr_ctl_command_value(args, "--since");
+    const char *vm = args->operands[0] ? args->operands[0] : "";
+    bool verbose = kmr_ctl_command_flag(args, "--verbose");
+    bool incidents = kmr_ctl_command_flag(args, "--incidents");
+    bool availability = kmr_ctl_command_flag(args, "--availability");
+    uint64_t since_us = since ? parse_since(since) : 0;
+    g_autofree char *error = NULL;
+    int err;
+
+    if (since && since_us == 0) {
+        kmr_ctl_error_exit_status("--since needs an age such as 90m, 12h or "
+                                  "30d, or a time such as 2027-01-31 12:00");
+        return KMR_CTL_USAGE;
+    }
+    if (verbose + incidents + availability > 1) {
+        kmr_ctl_error_exit_status(
+            "choose one of --incidents, --verbose and --availability");
+        return KMR_CTL_USAGE;
+    }
+    incidents |= !verbose && args->format == KMR_CTL_TEXT;
+    err = *vm ? check_vm(vm, &error) : 0;
+    if (!err) {
+        err = (availability ? show_availability
+               : incidents
+                   ? show_incidents
+                   : show_events)(&history, vm, since_us, args->format, &error);
+    }
+    if (history.warning) {
+        fprintf(stderr, "kemarictl: %s\n", history.warning);
+    }
+    kmr_ctl_error_exit_status(error);
+    return err == -ENOTCONN ? KMR_CTL_NO_KEMARID : err != 0;
 }
 
 static const struct kmr_ctl_option events_options[] = {
+    { "--availability", NULL, "Sum up downtime and time without protection",
+      false },
+    { "--incidents", NULL, "Show incidents also in JSON and XML", false },
+    { "--since", "TIME", "Begin at an age such as 30d, or at a date", false },
     { "--verbose", NULL, "Show every state transition of every node", false },
     { 0 },
 };
@@ -47,7 +258,7 @@ KMR_CTL_COMMAND(events) = {
     .operands = "[VM]",
     .options = events_options,
     .group = KMR_CTL_GROUP_MONITORING,
-    .summary = "Show recent boots, takeovers, handovers and failures",
+    .summary = "Show the history: takeovers, outages, hosts and commands",
     .unprivileged = true,
     .main = events_main,
 };

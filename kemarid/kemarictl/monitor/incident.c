@@ -6,7 +6,8 @@
  *
  *   vm0: node1 was lost; taken over by node2 after 0.2 s, protected again ...
  *
- * The event log is a ring buffer, so it may begin and end within an incident.
+ * The events may begin and end within an incident. An isolated node has since
+ * added its own view, in which it was still the owner or the standby.
  * Transitions of different nodes may be logged in either order.
  *
  * A phase is the state of a VM on one node. The node that runs the guest, the
@@ -18,22 +19,18 @@
 #include "kemarictl/monitor/incident.h"
 
 #include <ctype.h>
-#include <stdio.h>
 #include <string.h>
 
 #include <glib.h>
 
 #include "core/reason.h"
-#include "kemarictl/monitor/incident_json.h"
-#include "kemarictl/util/json.h"
-#include "kemarictl/util/timestamp.h"
+#include "kemarictl/monitor/availability.h"
 
-#define INCIDENTS_MAX 1024 /* more than the entries in kemarid's reply */
-#define VMS_MAX 256
+#define OUTAGE_MIN_S 5 /* A shorter hold is part of its incident. */
+#define REPORTS_S 30   /* All nodes report a host within this time. */
 
 /* The state of one VM after the transitions that were read so far. */
 struct guest {
-    const char *vm;
     const char *owner, *standby; /* current nodes */
     const char *lost_by;         /* last standby that lost its primary */
     const char *symptom;         /* the reason that it gave */
@@ -45,15 +42,20 @@ struct guest {
     struct kmr_incident *incident; /* most recent incident, or NULL */
 };
 
-struct history {
-    struct kmr_incident incidents[INCIDENTS_MAX];
-    unsigned count;
-    struct guest guests[VMS_MAX];
+struct host {
+    bool is_lost;
+    struct kmr_incident *no_quorum; /* while it lasts */
 };
 
-/* One entry of the event log. */
+struct history {
+    GPtrArray *incidents;
+    GHashTable *guests, *hosts; /* by name */
+};
+
+/* One entry of the history. */
 struct event {
-    const char *vm, *node, *from, *to, *reason, *reason_code;
+    const struct kmr_history_event *record;
+    const char *vm, *node, *from, *to, *reason, *object;
     double when;
 };
 
@@ -64,7 +66,7 @@ static bool equals(const char *a, const char *b)
 
 static bool has_reason(const struct event *e, enum kmr_reason_code code)
 {
-    return equals(e->reason_code, kmr_reason_code_text(code));
+    return e->record->reason_code == code;
 }
 
 /*
@@ -84,18 +86,21 @@ static bool ends_qemu(const struct event *e)
 
 /* ---- Grouping transitions ---- */
 
-/* Returns the state of `vm`, which is added if new; NULL if out of slots. */
-static struct guest *get_guest(struct history *history, const char *vm)
+/* Returns the state of a VM or a host, which is added if new. */
+static void *get_state(GHashTable *table, const char *name, size_t size)
 {
-    for (unsigned i = 0; i < VMS_MAX; i++) {
-        if (!history->guests[i].vm) {
-            history->guests[i].vm = vm;
-        }
-        if (equals(history->guests[i].vm, vm)) {
-            return &history->guests[i];
-        }
+    void *state = g_hash_table_lookup(table, name);
+
+    if (!state) {
+        state = g_malloc0(size);
+        g_hash_table_insert(table, g_strdup(name), state);
     }
-    return NULL;
+    return state;
+}
+
+static struct host *get_host(struct history *history, const char *name)
+{
+    return get_state(history->hosts, name, sizeof(struct host));
 }
 
 /* Starts a new incident at `e`, and closes the VM's previous one. */
@@ -104,12 +109,10 @@ static struct kmr_incident *begin_incident(struct history *history,
                                            enum kmr_incident_kind kind,
                                            const struct event *e)
 {
-    struct kmr_incident *incident = &history->incidents[history->count];
+    struct kmr_incident *incident = g_new0(struct kmr_incident, 1);
 
-    if (history->count + 1 < INCIDENTS_MAX) {
-        history->count++; /* When the array is full, its last slot is reused. */
-    }
-    memset(incident, 0, sizeof(*incident));
+    g_ptr_array_add(history->incidents, incident);
+    incident->first = e->record;
     incident->kind = kind;
     incident->vm = e->vm;
     incident->node = e->node;
@@ -158,7 +161,7 @@ static void on_claimed(struct history *history, struct guest *guest,
         incident->reason = NULL; /* That reason blamed the standby. */
     }
     incident->kind = KMR_INCIDENT_FAILOVER;
-    incident->node = guest->owner;
+    incident->node = e->object[0] ? e->object : guest->owner;
     incident->new_primary = e->node;
     /* The outage began when this standby lost the stream. */
     if (!had_stream && equals(guest->lost_by, e->node)) {
@@ -170,10 +173,11 @@ static void on_claimed(struct history *history, struct guest *guest,
         incident->kind = KMR_INCIDENT_HANDOVER;
         incident->reason = guest->handover_reason;
         incident->start_s = guest->handover_s;
-        incident->closed = guest->migrates;
+        incident->closed = incident->migrated = guest->migrates;
     }
     guest->handover_reason = NULL;
     guest->owner = e->node;
+    guest->standby = NULL;
 }
 
 /* Returns true unless an incident already says that the VM has no standby. */
@@ -193,11 +197,12 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         return; /* The cause is already part of an incident. */
     }
     if (equals(e->from, "STOPPED") || equals(e->from, "IDLE") ||
-        equals(e->from, "SPARE")) {
+        equals(e->from, "SPARE") || g_str_has_prefix(e->from, "STANDBY_")) {
         return; /* The node had neither a primary nor a standby. */
     }
     if (equals(e->from, "SYNCHRONIZED") && !equals(e->to, "KILLING") &&
-        counts_as_protected(guest) && !guest->migrates) {
+        counts_as_protected(guest) && !guest->migrates &&
+        (!guest->standby || equals(guest->standby, e->node))) {
         /* The owner's kemarid may be down, and so never report this. */
         begin_incident(history, guest, KMR_INCIDENT_STANDBY_LOSS, e);
         guest->loss_is_known = true;
@@ -220,11 +225,11 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         guest->incident->closed = true;
     } else {
         /*
-         * The owner's QEMU has died. If the owner had lost its standby before,
+         * The owner's QEMU has died. If it was still holding for its standby,
          * both failures are shown as one failover.
          */
         incident = find_open(guest, KMR_INCIDENT_STANDBY_LOSS);
-        if (!incident) {
+        if (!incident || incident->running) {
             incident = begin_incident(history, guest, KMR_INCIDENT_FAILOVER, e);
         }
         incident->kind = KMR_INCIDENT_FAILOVER;
@@ -234,7 +239,7 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
 }
 
 /*
- * Adds an entry about disks, bitmaps, the network, memory or a node's health.
+ * Adds an entry about disks, the network, memory or a node's health.
  * Except for the last, `from` names the subject instead of a phase. The dummy
  * guest keeps the VM's incident open.
  */
@@ -242,7 +247,7 @@ static void add_notice(struct history *history, const struct event *e)
 {
     struct guest unrelated = { 0 };
     bool is_notice = equals(e->from, "disk") || equals(e->from, "network") ||
-                     equals(e->from, "memory") || equals(e->from, "bitmap") ||
+                     equals(e->from, "memory") ||
                      equals(e->from, "checkpoints") ||
                      equals(e->from, "spare") || equals(e->from, "migration") ||
                      equals(e->from, "quorum") || equals(e->from, "storage") ||
@@ -253,12 +258,68 @@ static void add_notice(struct history *history, const struct event *e)
         ->outcome = e->to;
 }
 
+/* Tells whether another node has just reported the same about a host. */
+static bool is_repeated(const struct history *history, const struct event *e)
+{
+    for (unsigned i = history->incidents->len; i-- > 0;) {
+        const struct kmr_incident *other = history->incidents->pdata[i];
+
+        if (other->kind == KMR_INCIDENT_HOST &&
+            equals(other->first->object, e->object) &&
+            equals(other->outcome, e->to)) {
+            return !equals(other->first->node, e->node) &&
+                   other->start_s > e->when - REPORTS_S;
+        }
+        if (other->start_s < e->when - REPORTS_S) {
+            break;
+        }
+    }
+    return false;
+}
+
+/* Adds an entry about a host, its quorum or a command, if it is an incident. */
+static void add_cluster_event(struct history *history, const struct event *e)
+{
+    bool is_report = equals(e->from, "host") && e->object[0];
+    const char *name = is_report ? e->object : e->node;
+    struct host *host = get_host(history, name);
+    struct guest unrelated = { 0 };
+    struct kmr_incident *incident = NULL;
+
+    if (equals(e->from, "command") && !equals(e->to, "scheduled")) {
+        incident = begin_incident(history, &unrelated, KMR_INCIDENT_COMMAND, e);
+    } else if (equals(e->from, "quorate") && equals(e->to, "lost")) {
+        incident = begin_incident(history, &unrelated, KMR_INCIDENT_QUORUM, e);
+        host->no_quorum = incident;
+    } else if (equals(e->from, "quorate")) {
+        if (host->no_quorum) {
+            host->no_quorum->running_s = e->when;
+        }
+        *host = (struct host){ 0 };
+    } else if (equals(e->from, "host") && !equals(e->to, "unreachable")) {
+        if (equals(e->to, "lost") || equals(e->to, "returned")) {
+            host->is_lost = equals(e->to, "lost");
+        }
+        if (!is_report || !is_repeated(history, e)) {
+            incident =
+                begin_incident(history, &unrelated, KMR_INCIDENT_HOST, e);
+        }
+    }
+    if (incident) {
+        incident->node = name;
+        incident->outcome = e->to;
+    }
+}
+
 /* Closes the incident when a new standby protects the VM. */
 static void on_protected(struct history *history, struct guest *guest,
                          const struct event *e)
 {
     struct kmr_incident *incident = guest->incident;
 
+    if (e->object[0]) {
+        guest->standby = e->object;
+    }
     if (equals(e->from, "HANDING_OVER")) {
         guest->handover_reason = NULL; /* The handover failed. */
         return;
@@ -274,6 +335,7 @@ static void on_protected(struct history *history, struct guest *guest,
     if (!incident || incident->closed) {
         incident = begin_incident(history, guest, KMR_INCIDENT_NEW_STANDBY, e);
     }
+    incident->protected = e->record;
     incident->protected_s = e->when;
     incident->standby = guest->standby;
     incident->closed = true;
@@ -324,8 +386,12 @@ static bool follow_start(struct history *history, struct guest *guest,
     } else if (equals(e->from, "BOOTING") || equals(e->from, "TAKING_OVER")) {
         if (equals(e->to, "DEGRADED") && incident) {
             /* The guest runs. The incident lasts until it has a standby. */
+            incident->running = e->record;
             incident->running_s = e->when;
             guest->owner = e->node;
+            if (equals(e->object, "adopted")) {
+                incident->kind = KMR_INCIDENT_ADOPTION;
+            }
         }
     } else {
         return false;
@@ -346,7 +412,20 @@ static bool follow_owner(struct history *history, struct guest *guest,
         guest->handover_s = e->when;
     } else if (equals(e->to, "SHUTTING_DOWN")) {
         begin_incident(history, guest, KMR_INCIDENT_SHUTDOWN, e);
+    } else if (equals(e->from, "HOLDING") && equals(e->to, "DEGRADED")) {
+        if (guest->incident && !guest->incident->closed &&
+            !guest->incident->running) {
+            guest->incident->running = e->record;
+            guest->incident->running_s = e->when;
+        }
     } else if (equals(e->to, "HOLDING")) {
+        const char *standby = e->object[0] ? e->object : guest->standby;
+
+        if (guest->incident && guest->incident->new_primary &&
+            equals(guest->incident->node, e->node) &&
+            !equals(guest->owner, e->node)) {
+            return true; /* It does not know yet that it was replaced. */
+        }
         guest->handover_reason = NULL;
         /* A lost standby is an incident only if it was protecting the VM. */
         if (has_reason(e, KMR_REASON_SUSPENDED)) {
@@ -355,12 +434,20 @@ static bool follow_owner(struct history *history, struct guest *guest,
             guest->loss_is_known = false;
         } else if (equals(e->from, "PROTECTED") ||
                    equals(e->from, "HANDING_OVER")) {
-            enum kmr_incident_kind kind =
-                has_reason(e, KMR_REASON_STANDBY_STOPPED)
-                    ? KMR_INCIDENT_STANDBY_STOP
-                    : KMR_INCIDENT_STANDBY_LOSS;
+            bool stopped = has_reason(e, KMR_REASON_STANDBY_STOPPED);
+            struct kmr_incident *incident =
+                begin_incident(history, guest,
+                               stopped ? KMR_INCIDENT_STANDBY_STOP
+                                       : KMR_INCIDENT_STANDBY_LOSS,
+                               e);
 
-            begin_incident(history, guest, kind, e)->node = guest->standby;
+            incident->node = standby;
+            incident->migrated = guest->migrates;
+            /* Pacemaker also "stops" what ran on a host that has failed. */
+            if (stopped && standby && get_host(history, standby)->is_lost) {
+                incident->kind = KMR_INCIDENT_STANDBY_LOSS;
+                incident->reason = "its host left the cluster";
+            }
         }
     } else if (equals(e->to, "PROTECTED")) {
         on_protected(history, guest, e);
@@ -409,55 +496,94 @@ static void on_transition(struct history *history, struct guest *guest,
     }
 }
 
-json_t *kmr_ctl_incident_list(const json_t *transitions)
+/* Adds the times in which a guest was down, or held for long. */
+static void add_outages(struct history *history, const GArray *events,
+                        uint64_t now_us)
 {
-    g_autofree struct history *history = g_new0(struct history, 1);
-    json_t *list = json_array();
-    const json_t *item;
-    size_t i;
+    g_autoptr(GPtrArray) periods = kmr_ctl_availability_periods(events);
+    g_autoptr(GHashTable) recoveries = g_hash_table_new(NULL, NULL);
 
-    json_array_foreach(transitions, i, item) {
-        struct event e = {
-            .vm = kmr_ctl_json_str(item, "vm"),
-            .node = kmr_ctl_json_str(item, "node"),
-            .from = kmr_ctl_json_str(item, "from"),
-            .to = kmr_ctl_json_str(item, "to"),
-            .reason = kmr_ctl_json_str(item, "reason"),
-            .reason_code = kmr_ctl_json_str(item, "reason_code"),
-            .when = kmr_ctl_timestamp_parse(kmr_ctl_json_str(item, "time")),
+    for (unsigned i = 0; i < periods->len; i++) {
+        const struct kmr_period *period = periods->pdata[i];
+        double start_s = kmr_ctl_incident_seconds(period->first);
+        double end_s = period->next ? kmr_ctl_incident_seconds(period->next)
+                                    : (double)now_us / 1e6;
+        struct kmr_incident outage = {
+            .kind = KMR_INCIDENT_OUTAGE,
+            .first = period->first,
+            .running = period->next,
+            .cause = period->cause,
+            .vm = period->vm,
+            .node = period->first->node,
+            .start_s = start_s,
+            .running_s = period->next ? end_s : 0,
+            .was_down = period->state == KMR_PERIOD_DOWN,
+            .closed = period->next != NULL,
         };
-        struct guest *guest;
 
-        if (!is_phase_change(&e)) {
-            add_notice(history, &e);
-        } else if ((guest = get_guest(history, e.vm))) {
-            on_transition(history, guest, &e);
+        if (outage.was_down) {
+            g_hash_table_add(recoveries, (void *)(uintptr_t)period->next);
+        }
+        if (outage.was_down || (period->state == KMR_PERIOD_HELD &&
+                                end_s >= start_s + OUTAGE_MIN_S)) {
+            g_ptr_array_add(history->incidents,
+                            g_memdup2(&outage, sizeof(outage)));
         }
     }
-    for (i = 0; i < history->count; i++) {
-        json_array_append_new(list,
-                              kmr_ctl_incident_json(&history->incidents[i]));
+    for (unsigned i = 0; i < history->incidents->len; i++) {
+        struct kmr_incident *incident = history->incidents->pdata[i];
+
+        if (incident->kind == KMR_INCIDENT_BOOT && incident->running) {
+            incident->was_down =
+                g_hash_table_contains(recoveries, incident->running);
+        }
     }
-    return list;
 }
 
-void kmr_ctl_incident_print_all(const json_t *transitions)
+static int compare_incidents(const void *first, const void *second)
 {
-    json_auto_t *list = kmr_ctl_incident_list(transitions);
-    const json_t *item;
-    size_t i;
+    const struct kmr_incident *a = *(void *const *)first;
+    const struct kmr_incident *b = *(void *const *)second;
 
-    if (json_array_size(list) == 0) {
-        puts("No events yet. Use --verbose to list all state transitions.");
-    }
-    json_array_foreach(list, i, item) {
-        const char *vm = kmr_ctl_json_str(item, "vm");
-        char when[32];
+    return (a->start_s > b->start_s) - (a->start_s < b->start_s);
+}
 
-        kmr_ctl_timestamp_format(kmr_ctl_timestamp_parse(
-                                     kmr_ctl_json_str(item, "time")),
-                                 when, sizeof(when));
-        printf("%s %s: %s\n", when, *vm ? vm : kmr_ctl_json_str(item, "node"),
-               kmr_ctl_json_str(item, "text"));
+GPtrArray *kmr_ctl_incident_group(const GArray *events, uint64_t now_us)
+{
+    struct history history = {
+        .incidents = g_ptr_array_new_with_free_func(g_free),
+        .guests =
+            g_hash_table_new_full(g_str_hash, g_str_equal, g_free, g_free),
+        .hosts = g_hash_table_new_full(g_str_hash, g_str_equal, g_free, g_free),
+    };
+
+    for (unsigned i = 0; i < events->len; i++) {
+        const struct kmr_history_event *record =
+            &g_array_index(events, struct kmr_history_event, i);
+        struct event e = {
+            .record = record,
+            .vm = record->vm,
+            .node = record->node,
+            .from = record->from,
+            .to = record->to,
+            .reason = record->reason,
+            .object = record->object,
+            .when = kmr_ctl_incident_seconds(record),
+        };
+
+        if (kmr_history_line_is_new_subject(e.from)) {
+            add_cluster_event(&history, &e);
+        } else if (is_phase_change(&e)) {
+            on_transition(&history,
+                          get_state(history.guests, e.vm, sizeof(struct guest)),
+                          &e);
+        } else if (!equals(e.from, "bitmap")) {
+            add_notice(&history, &e);
+        }
     }
+    add_outages(&history, events, now_us);
+    g_ptr_array_sort(history.incidents, compare_incidents);
+    g_hash_table_unref(history.guests);
+    g_hash_table_unref(history.hosts);
+    return history.incidents;
 }

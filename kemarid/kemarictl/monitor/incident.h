@@ -2,17 +2,19 @@
 #ifndef KMR_KEMARICTL_MONITOR_INCIDENT_H
 #define KMR_KEMARICTL_MONITOR_INCIDENT_H
 
-/* Summarizes kemarid's event log for `kemarictl events`. */
+/* Summarizes the history for `kemarictl events`. */
 
-#include <jansson.h>
+#include <stdint.h>
+
+#include <glib.h>
+
+#include "kemarictl/monitor/incident_json.h"
 
 /*
- * Groups `transitions`, the reply to `events`, into incidents such as a boot or
- * a takeover. Returns a new array, with the oldest first.
+ * Groups `events`, of struct kmr_history_event, into incidents such as a boot
+ * or a takeover. Returns a new array of struct kmr_incident, with the oldest
+ * first. These point into `events`.
  */
-json_t *kmr_ctl_incident_list(const json_t *transitions);
-
-/* Prints one line for each of those incidents. */
-void kmr_ctl_incident_print_all(const json_t *transitions);
+GPtrArray *kmr_ctl_incident_group(const GArray *events, uint64_t now_us);
 
 #endif

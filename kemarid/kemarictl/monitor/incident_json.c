@@ -2,9 +2,34 @@
 /* Puts an incident into words. See incident_json.h. */
 #include "kemarictl/monitor/incident_json.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
 #include <glib.h>
 
+#include "core/text.h"
 #include "kemarictl/util/timestamp.h"
+
+char *kmr_ctl_incident_duration(double seconds)
+{
+    /* A time that rounds to less than 10 s gets one decimal. */
+    if (seconds < 120) {
+        return g_strdup_printf("%.*f s", seconds < 9.95 ? 1 : 0, seconds);
+    }
+    if (seconds < 2 * 3600) {
+        return g_strdup_printf("%.0f min", seconds / 60);
+    }
+    return seconds < 48 * 3600 ? g_strdup_printf("%.1f h", seconds / 3600)
+                               : g_strdup_printf("%.1f days", seconds / 86400);
+}
+
+static void append_duration(GString *text, const char *what, double seconds)
+{
+    g_autofree char *duration = kmr_ctl_incident_duration(seconds);
+
+    g_string_append_printf(text, "%s%s", what, duration);
+}
 
 /* Appends `what` and a node, with the time since the incident began. */
 static void append_milestone(GString *text, const char *what, const char *node,
@@ -12,9 +37,7 @@ static void append_milestone(GString *text, const char *what, const char *node,
 {
     g_string_append_printf(text, "%s%s", what, node ? node : "another node");
     if (end_s > start_s) {
-        /* A time that rounds to less than 10 s gets one decimal. */
-        g_string_append_printf(text, " after %.*f s",
-                               end_s - start_s < 9.95 ? 1 : 0, end_s - start_s);
+        append_duration(text, " after ", end_s - start_s);
     }
 }
 
@@ -29,7 +52,8 @@ static void append_standby(GString *text, const struct kmr_incident *incident)
 {
     if (incident->protected_s != 0) {
         append_milestone(text,
-                         incident->kind == KMR_INCIDENT_BOOT
+                         incident->kind == KMR_INCIDENT_BOOT ||
+                                 incident->kind == KMR_INCIDENT_ADOPTION
                              ? ", protected by "
                              : ", protected again by ",
                          incident->standby, incident->start_s,
@@ -48,11 +72,38 @@ static void append_failed_takeover(GString *text,
     append_reason(text, incident->takeover_failure);
 }
 
+/* A shorter hold would be printed as 0.0 s. */
+static void append_hold(GString *text, const struct kmr_incident *incident)
+{
+    if (incident->running_s >= incident->start_s + 0.05) {
+        append_duration(text, "; held for ",
+                        incident->running_s - incident->start_s);
+    }
+}
+
+static void append_outage(GString *text, const struct kmr_incident *incident)
+{
+    const struct kmr_history_event *cause = incident->cause;
+
+    g_string_append_printf(text, "%s %s", incident->closed ? "was" : "is",
+                           incident->was_down ? "down" : "held");
+    if (incident->closed) {
+        append_duration(text, " for ", incident->running_s - incident->start_s);
+    }
+    if (cause->vm[0]) {
+        g_string_append_printf(text, " (%s: %s)", cause->node, cause->reason);
+    } else {
+        g_string_append_printf(text, " (%s %s)",
+                               cause->object[0] ? cause->object : cause->node,
+                               cause->reason);
+    }
+}
+
 static void append_incident(GString *text, const struct kmr_incident *incident)
 {
     const char *node = incident->node ? incident->node : "an unknown node";
 
-    if (incident->vm[0] == '\0') {
+    if (incident->kind == KMR_INCIDENT_HEALTH && incident->vm[0] == '\0') {
         g_string_append_printf(text, "health is %s", incident->outcome);
         append_reason(text, incident->reason);
         return;
@@ -68,6 +119,27 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
             g_string_append_printf(text, "booted on %s", node);
             append_standby(text, incident);
         }
+        break;
+    case KMR_INCIDENT_ADOPTION:
+        g_string_append_printf(text, "adopted on %s while it ran", node);
+        append_standby(text, incident);
+        break;
+    case KMR_INCIDENT_OUTAGE:
+        append_outage(text, incident);
+        break;
+    case KMR_INCIDENT_QUORUM:
+        g_string_append(text, incident->reason);
+        if (incident->running_s != 0) {
+            append_duration(text, " for ",
+                            incident->running_s - incident->start_s);
+        }
+        break;
+    case KMR_INCIDENT_COMMAND:
+        g_string_append_printf(text, "%s%s",
+                               strcmp(incident->outcome, "failed") == 0
+                                   ? "failed: "
+                                   : "",
+                               incident->reason);
         break;
     case KMR_INCIDENT_SHUTDOWN:
         g_string_append_printf(text, "shut down on %s", node);
@@ -104,6 +176,7 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
                                incident->new_primary);
         append_reason(text, incident->reason);
         append_standby(text, incident);
+        append_hold(text, incident);
         break;
     case KMR_INCIDENT_STANDBY_LOSS:
     case KMR_INCIDENT_STANDBY_STOP:
@@ -113,6 +186,7 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
                                    : "stopped");
         append_reason(text, incident->reason);
         append_standby(text, incident);
+        append_hold(text, incident);
         break;
     case KMR_INCIDENT_SUSPENSION:
         g_string_append(text, "its protection was suspended");
@@ -123,6 +197,7 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
                                incident->standby ? incident->standby
                                                  : "another node");
         break;
+    case KMR_INCIDENT_HOST:
     case KMR_INCIDENT_NOTICE:
         g_string_append(text, incident->reason);
         break;
@@ -134,6 +209,24 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
     }
 }
 
+char *kmr_ctl_incident_text(const struct kmr_incident *incident)
+{
+    GString *text = g_string_new(NULL);
+
+    append_incident(text, incident);
+    return g_string_free(text, false);
+}
+
+void kmr_ctl_incident_print(const struct kmr_incident *incident)
+{
+    g_autofree char *text = kmr_ctl_incident_text(incident);
+    char when[32];
+
+    kmr_ctl_timestamp_format(incident->start_s, when, sizeof(when));
+    printf("%s %s: %s\n", when, *incident->vm ? incident->vm : incident->node,
+           text);
+}
+
 static const char *severity_of(const struct kmr_incident *incident)
 {
     bool guest_is_down =
@@ -142,11 +235,15 @@ static const char *severity_of(const struct kmr_incident *incident)
          incident->takeover_failure ||
          (incident->kind == KMR_INCIDENT_BOOT && incident->failure));
 
-    if (guest_is_down || g_strcmp0(incident->outcome, "red") == 0) {
+    if (guest_is_down || incident->kind == KMR_INCIDENT_OUTAGE ||
+        g_strcmp0(incident->outcome, "red") == 0) {
         return "critical";
     }
     if (incident->kind == KMR_INCIDENT_FAILOVER ||
         incident->kind == KMR_INCIDENT_STANDBY_LOSS ||
+        g_strcmp0(incident->outcome, "lost") == 0 ||
+        g_strcmp0(incident->outcome, "failed") == 0 ||
+        g_strcmp0(incident->outcome, "fenced") == 0 ||
         g_strcmp0(incident->outcome, "yellow") == 0 ||
         g_strcmp0(incident->outcome, "unreachable") == 0 ||
         (incident->kind == KMR_INCIDENT_HEALTH && incident->vm[0])) {
@@ -168,13 +265,23 @@ json_t *kmr_ctl_incident_json(const struct kmr_incident *incident)
         [KMR_INCIDENT_NEW_STANDBY] = "new-standby",
         [KMR_INCIDENT_NOTICE] = "notice",
         [KMR_INCIDENT_HEALTH] = "health",
+        [KMR_INCIDENT_ADOPTION] = "adoption",
+        [KMR_INCIDENT_OUTAGE] = "outage",
+        [KMR_INCIDENT_HOST] = "host",
+        [KMR_INCIDENT_QUORUM] = "quorum",
+        [KMR_INCIDENT_COMMAND] = "command",
     };
     g_autofree char *when = kmr_ctl_timestamp_rfc3339(incident->start_s);
-    g_autoptr(GString) text = g_string_new(NULL);
+    g_autofree char *text = kmr_ctl_incident_text(incident);
+    /* One event can begin several incidents, as when a host fails. */
+    g_autofree char *id =
+        g_strdup_printf("%016" PRIx64,
+                        kmr_fnv1a(incident->first->id + incident->kind,
+                                  incident->vm, strlen(incident->vm)));
 
-    append_incident(text, incident);
-    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s}", "time", when, "vm",
-                     incident->vm, "node", incident->node ? incident->node : "",
-                     "kind", kinds[incident->kind], "severity",
-                     severity_of(incident), "text", text->str);
+    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "id", id, "time",
+                     when, "vm", incident->vm, "node",
+                     incident->node ? incident->node : "", "kind",
+                     kinds[incident->kind], "severity", severity_of(incident),
+                     "text", text);
 }

@@ -21,7 +21,7 @@
 #include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/monitor/diagnosis_text.h"
 #include "kemarictl/monitor/hosts.h"
-#include "kemarictl/monitor/incident.h"
+#include "kemarictl/monitor/history.h"
 #include "kemarictl/monitor/summary.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
@@ -197,29 +197,27 @@ static int query(const char *command, json_t **ret_reply)
 
 json_t *kmr_ctl_overview_collect(void)
 {
-    json_auto_t *events = NULL, *health = NULL, *reply = NULL;
+    json_auto_t *incidents = NULL, *health = NULL, *reply = NULL;
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
     json_auto_t *overview = NULL;
     g_autofree char *votes = NULL;
-    json_t *incidents;
     int err;
 
     /* The status comes last, so that a slow source does not make it old. */
     kmr_ctl_pacemaker_refresh(PACEMAKER_AGE_MAX_S, TIMEOUT_S);
     kmr_ctl_unfinished_cached();
     votes = kmr_ctl_critical_nodes_query_votes();
-    if ((err = query("events", &events)) || (err = query("health", &health)) ||
-        (err = query("status", &reply))) {
+    if ((err = query("health", &health)) == 0) {
+        incidents = kmr_ctl_history_recent_json(INCIDENTS_MAX);
+        err = query("status", &reply);
+    }
+    if (err) {
         return new_failure(err == -ENOTCONN ? "no-kemarid" : "no-answer", NULL,
                            err);
     }
     status = kmr_info_status_new(reply);
     overview = describe(status, health, votes);
-    incidents = kmr_ctl_incident_list(events);
-    while (json_array_size(incidents) > INCIDENTS_MAX) {
-        json_array_remove(incidents, 0);
-    }
-    json_object_set_new(overview, "incidents", incidents);
+    json_object_set(overview, "incidents", incidents);
     return age_ms(overview) > AGE_MAX_MS
                ? new_failure("stale", "overview-stale", 0)
                : json_incref(overview);

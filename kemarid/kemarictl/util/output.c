@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <glib.h>
+
 /* Escapes markup, and drops the control characters that XML forbids. */
 static void print_xml_text(const char *s)
 {
@@ -84,6 +86,44 @@ static void print_members(json_t *root)
         printf("%s: %s\n", key, text ? text : "");
         free(text);
     }
+}
+
+static void new_line(GString *text, int depth)
+{
+    g_string_append_c(text, '\n');
+    for (int i = 0; i < 2 * depth; i++) {
+        g_string_append_c(text, ' ');
+    }
+}
+
+void kmr_ctl_output_print_json(const char *json)
+{
+    g_autoptr(GString) text = g_string_new(NULL);
+    bool opens = false; /* The last token began an object or an array. */
+    int depth = 0;
+
+    for (const char *c = json; *(c += strspn(c, " \t\r\n"));) {
+        bool closes = *c == '}' || *c == ']';
+        const char *end = c + 1;
+
+        while (*c == '"' && *(end += strcspn(end, "\"\\")) && *end++ == '\\') {
+            end += *end != '\0';
+        }
+        depth -= closes;
+        if (opens != closes) {
+            new_line(text, depth);
+        }
+        g_string_append_len(text, c, end - c);
+        opens = *c == '{' || *c == '[';
+        depth += opens;
+        if (*c == ',') {
+            new_line(text, depth);
+        } else if (*c == ':') {
+            g_string_append_c(text, ' ');
+        }
+        c = end;
+    }
+    puts(text->str);
 }
 
 void kmr_ctl_output_print(json_t *root, enum kmr_ctl_format format)

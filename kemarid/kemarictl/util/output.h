@@ -15,4 +15,10 @@
  */
 void kmr_ctl_output_print(json_t *root, enum kmr_ctl_format format);
 
+/*
+ * Prints valid JSON as the function above would. For a large document, that
+ * takes a fraction of the time of parsing and printing it.
+ */
+void kmr_ctl_output_print_json(const char *json);
+
 #endif

@@ -40,7 +40,7 @@ static const struct {
 } readings[] = {
     { "doctor", "--here" },
     { "domains", "" },
-    { "events", "--verbose" },
+    { "events", "--availability --incidents --since --verbose" },
     { "health", "" },
     { "metrics", "" },
     { "overview", "" },

@@ -40,6 +40,11 @@ int kmr_ctl_client_request_amended(const struct kmr_ctl_args *args,
     if (status < 0) {
         return status;
     }
+    if (args->format == KMR_CTL_JSON && !amend && out && *out == '{') {
+        kmr_ctl_output_print_json(out);
+        print_lines(stderr, err);
+        return status;
+    }
     reply = out ? json_loads(out, 0, NULL) : NULL;
     if (reply && amend) {
         amend(reply);

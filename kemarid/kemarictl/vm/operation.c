@@ -12,6 +12,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/command_log.h"
 #include "kemarictl/vm/drained.h"
 #include "kemarictl/vm/lock.h"
 #include "kemarictl/vm/pair_status.h"
@@ -355,6 +356,7 @@ static int run_phases(struct kmr_ctl_operation *op, char **ret_error)
         puts("This was a dry run, which has changed nothing.");
         return KMR_CTL_SUCCESS;
     }
+    kmr_ctl_command_log_begin(op->args, op->vm.name);
     return exit_status(apply(op, ret_error));
 }
 
@@ -392,6 +394,8 @@ static int run(const struct kmr_ctl_args *args, const char *vm, bool *ret_halt)
         op.halt |= status != KMR_CTL_SUCCESS;
     }
     json_decref(op.guests);
+    kmr_ctl_command_log_end(args, op.vm.name,
+                            status == KMR_CTL_USAGE ? NULL : error);
     kmr_ctl_error_exit_status(error);
     if (command->clear) {
         command->clear(state);

@@ -28,7 +28,7 @@ TWO_HOSTS = "--hosts node1 node2"
 STATE = r"""
 find /etc/kemari /etc/libvirt /var/lib/kemari /var/lib/libvirt/images \
     /run/kemari /var/log/libvirt ! -name '*vm0*' ! -name definitions \
-    ! -name monitor
+    ! -name monitor ! -path '/var/lib/kemari/history*'
 find /run /var/lib/libvirt /var/cache/libvirt -name '*kemari-qual*'
 virsh list --all --name
 ip -oneline link | cut -d: -f2 | cut -d@ -f1; hostname -I; ip route

@@ -63,7 +63,7 @@ def assert_memory_is_reused(vm, fault):
     assert events, f"all memory was copied after {fault.__name__}"
     reason = events[-1]["reason"]
     print(f"{fault.__name__}: {reason}")
-    assert f"vm0: {reason}" in pair.on(vm.third, "kemarictl", "events")
+    assert f"vm0: {reason}" in pair.output(vm.third, "kemarictl events vm0")
     differing, total = re.search(r"(\S+) of (\d+) MiB", reason).groups()
     assert float(differing) < int(total) / 10
     assert ("dirty log is missing" in reason) == (fault is hang_primary)

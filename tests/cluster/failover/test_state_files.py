@@ -88,8 +88,8 @@ def test_takeover_with_full_state_directory(vm):
     wait_admitted(vm, vm.third)
     pair.shell(vm.standby, """
         mount --mkdir -t tmpfs -o size=32k none /run/full
-        cp -a /var/lib/kemari/. /run/full
-        rm /run/full/.*.reserve
+        tar -C /var/lib/kemari -c --exclude=history --exclude='*.reserve' . |
+            tar -C /run/full -x
         mount --bind /run/full /var/lib/kemari
         cat /dev/zero >/var/lib/kemari/filler || :""")
     faults.signal_qemu(vm.primary)

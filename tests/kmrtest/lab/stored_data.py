@@ -143,6 +143,8 @@ def cluster_files(out: Output) -> None:
     (out.directory / "cib").write_text(
         pair.on("node1", "cibadmin", "--query", "--scope", "configuration"))
     out.keep("/run/kemari/events", pack=True)
+    for path in live_path("node1", f"{STATE}/history").glob("*"):
+        out.keep(f"{STATE}/history/{path.name}", pack=True)
 
 
 def reservation(out: Output, stage: Path) -> None:

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_DAEMON_CHRONICLE_H
+#define KMR_DAEMON_CHRONICLE_H
+
+/*
+ * Turns what this node observes into events of the history: changes of phase,
+ * hosts that come and go, and commands. state/history_line.h lists the events.
+ */
+
+#include <stdbool.h>
+
+#include "common/ipc.h"
+#include "daemon/vm.h"
+
+void kmr_chronicle_start(struct kmr_daemon *daemon);
+
+/* Records the stop. Call it while this node can still tell the others. */
+void kmr_chronicle_stop(struct kmr_daemon *daemon);
+
+/* Records a KMR_EFFECT_TRANSITION. `adopted` tells that a boot restores. */
+void kmr_chronicle_transition(struct kmr_vm *vm,
+                              const struct kmr_effect *effect, bool adopted);
+
+/* Records a fault that has stopped or released the guest since `before`. */
+void kmr_chronicle_run_state(struct kmr_vm *vm, enum kmr_run_state before);
+
+/* Records the changes in corosync's membership and quorum. */
+void kmr_chronicle_membership(struct kmr_daemon *daemon);
+
+/* Records the return of a lost member, which has sent its status. */
+void kmr_chronicle_member_seen(struct kmr_daemon *daemon,
+                               const struct kmr_member *member);
+
+/*
+ * Handles the request `record FROM TO VM OBJECT REASON`. A command that has
+ * started has to end with "failed" or with "done", which is not recorded.
+ * Otherwise the exit of its process counts as a failure.
+ */
+void kmr_chronicle_request(struct kmr_daemon *daemon,
+                           struct kmr_ipc_client *client,
+                           const char *const *argv);
+
+#endif

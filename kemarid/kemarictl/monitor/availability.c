@@ -1,0 +1,286 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Follows each VM's owner and standby through the history. An isolated node
+ * adds its own view later, so most events count only if they come from one
+ * of those two. incident.c explains the phases.
+ */
+#include "kemarictl/monitor/availability.h"
+
+#include <string.h>
+
+#include "core/guest_end.h"
+
+#define IS(a, b) (g_strcmp0(a, b) == 0)
+
+struct guest {
+    const char *vm;
+    GPtrArray *periods; /* of all VMs */
+    struct kmr_period *period;
+    const char *owner, *standby;
+    const char *candidate; /* the last node that was synchronized */
+    bool owner_died;
+    bool planned;  /* A person has asked for the guest's end. */
+    bool presumed; /* Only the owner's absence says that it is down. */
+    bool stalled;  /* It is held until the owner reports progress. */
+};
+
+static bool is_in(const struct guest *guest, enum kmr_period_state state)
+{
+    return guest->period && guest->period->state == state;
+}
+
+static bool is_silent(const struct guest *guest)
+{
+    return is_in(guest, KMR_PERIOD_HELD) || is_in(guest, KMR_PERIOD_DOWN);
+}
+
+static bool runs(const struct guest *guest)
+{
+    return is_in(guest, KMR_PERIOD_PROTECTED) ||
+           is_in(guest, KMR_PERIOD_UNPROTECTED);
+}
+
+/* A hold that ends with the loss of the guest was downtime from its start. */
+static void enter(struct guest *guest, enum kmr_period_state state,
+                  const struct kmr_history_event *event)
+{
+    if (is_silent(guest) &&
+        (state == KMR_PERIOD_HELD || state == KMR_PERIOD_DOWN)) {
+        guest->period->state = state;
+    } else if (!is_in(guest, state)) {
+        if (guest->period) {
+            guest->period->next = event;
+        }
+        guest->period = g_new0(struct kmr_period, 1);
+        *guest->period = (struct kmr_period){
+            .vm = guest->vm, .state = state, .first = event, .cause = event
+        };
+        g_ptr_array_add(guest->periods, guest->period);
+    }
+}
+
+static void set_owner(struct guest *guest, const char *node)
+{
+    guest->owner = node;
+    guest->standby = NULL;
+    guest->owner_died = guest->planned = false;
+    guest->presumed = guest->stalled = false;
+}
+
+static void lose_owner(struct guest *guest,
+                       const struct kmr_history_event *event)
+{
+    guest->owner_died = true;
+    guest->stalled = false;
+    if (guest->planned) {
+        enter(guest, KMR_PERIOD_STOPPED, event);
+    } else {
+        enter(guest, guest->standby ? KMR_PERIOD_HELD : KMR_PERIOD_DOWN, event);
+    }
+}
+
+static void lose_standby(struct guest *guest,
+                         const struct kmr_history_event *event)
+{
+    guest->standby = NULL;
+    if (guest->owner_died) {
+        lose_owner(guest, event);
+    } else if (is_in(guest, KMR_PERIOD_PROTECTED) && !guest->planned) {
+        enter(guest, KMR_PERIOD_HELD, event);
+    }
+}
+
+/* 0.2 has not recorded why it shut a guest down. */
+static bool is_planned(const struct kmr_history_event *event)
+{
+    enum kmr_end end = kmr_end_parse(event->object);
+
+    return event->object[0]
+               ? end >= KMR_END_DISABLED && end <= KMR_END_BY_HAND &&
+                     end != KMR_END_NODE_SHUTDOWN
+               : IS(event->to, "SHUTTING_DOWN");
+}
+
+static bool ends_qemu(const struct kmr_history_event *event)
+{
+    return IS(event->to, "KILLING") || IS(event->to, "IDLE") ||
+           IS(event->to, "STOPPED");
+}
+
+/* Returns true if the event makes its node the owner. */
+static bool follow_new_owner(struct guest *guest,
+                             const struct kmr_history_event *event)
+{
+    const char *to = event->to;
+
+    if (IS(to, "BOOTING")) {
+        set_owner(guest, event->node);
+        if (runs(guest) || is_silent(guest)) {
+            enter(guest, KMR_PERIOD_DOWN, event);
+        }
+    } else if (IS(to, "CLAIMED") || IS(to, "TAKING_OVER")) {
+        set_owner(guest, event->node);
+        enter(guest, KMR_PERIOD_HELD, event);
+    } else if (IS(to, "PROTECTED") || IS(to, "protected")) {
+        set_owner(guest, event->node);
+        guest->standby = event->object[0] ? event->object : guest->candidate;
+        enter(guest, KMR_PERIOD_PROTECTED, event);
+    } else if (IS(to, "DEGRADED") || IS(to, "SYNCING") ||
+               IS(to, "unprotected")) {
+        set_owner(guest, event->node);
+        enter(guest, KMR_PERIOD_UNPROTECTED, event);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void on_phase(struct guest *guest, const struct kmr_history_event *event)
+{
+    bool by_owner = !guest->owner || IS(guest->owner, event->node);
+
+    if (follow_new_owner(guest, event)) {
+        return;
+    }
+    if (IS(event->to, "SYNCHRONIZED")) {
+        guest->candidate = event->node;
+    } else if (IS(guest->standby, event->node)) {
+        if (ends_qemu(event)) {
+            lose_standby(guest, event);
+        } else if (IS(event->to, "PRIMARY_LOST") && !guest->planned &&
+                   runs(guest)) {
+            enter(guest, KMR_PERIOD_HELD, event);
+        }
+    } else if (by_owner &&
+               (IS(event->to, "HOLDING") || IS(event->to, "HANDING_OVER"))) {
+        guest->owner = event->node;
+        enter(guest, KMR_PERIOD_HELD, event);
+    } else if (by_owner && IS(event->to, "SHUTTING_DOWN")) {
+        guest->owner = event->node;
+        guest->planned = is_planned(event);
+    } else if (IS(guest->owner, event->node) && ends_qemu(event)) {
+        guest->planned |= is_planned(event);
+        guest->presumed = false;
+        lose_owner(guest, event);
+    }
+}
+
+static void on_stall(struct guest *guest, const struct kmr_history_event *event)
+{
+    if (!IS(guest->owner, event->node)) {
+        return;
+    }
+    if (!IS(event->to, "ok") && runs(guest)) {
+        guest->stalled = true;
+        enter(guest, KMR_PERIOD_HELD, event);
+    } else if (IS(event->to, "ok") && guest->stalled) {
+        guest->stalled = false;
+        enter(guest,
+              guest->standby ? KMR_PERIOD_PROTECTED : KMR_PERIOD_UNPROTECTED,
+              event);
+    }
+}
+
+static void on_vm_event(struct guest *guest,
+                        const struct kmr_history_event *event)
+{
+    if (IS(event->from, "state") || IS(event->from, "ADOPTING")) {
+        /* The node was only out of touch, and its guest has run all along. */
+        if (guest->presumed && IS(guest->owner, event->node) &&
+            !ends_qemu(event)) {
+            guest->period->state = KMR_PERIOD_UNPROTECTED;
+        }
+        on_phase(guest, event);
+    } else if (IS(event->from, "progress") || IS(event->from, "fault")) {
+        on_stall(guest, event);
+    } else if (IS(event->from, "command")) {
+        if (is_in(guest, KMR_PERIOD_DOWN) && IS(event->to, "started") &&
+            (IS(event->object, "stop") || IS(event->object, "release"))) {
+            guest->planned = true;
+            enter(guest, KMR_PERIOD_STOPPED, event);
+        }
+    } else if (g_ascii_isupper(event->from[0]) &&
+               g_ascii_isupper(event->to[0])) {
+        on_phase(guest, event);
+    }
+}
+
+static void on_node_event(void *data, void *user)
+{
+    struct guest *guest = data;
+    const struct kmr_history_event *event = user;
+    const char *host = event->object[0] ? event->object : event->node;
+    bool is_owner = IS(guest->owner, host);
+    bool observed = IS(event->to, "lost");
+
+    if (!(runs(guest) || is_silent(guest)) ||
+        !(is_owner || IS(guest->standby, host))) {
+        return;
+    }
+    if (IS(event->from, "quorate")) {
+        if (observed && is_in(guest, KMR_PERIOD_HELD)) {
+            guest->period->cause = event;
+        }
+        return;
+    }
+    /* If a pair's stream has broken, too, its other side reports that. */
+    if (observed ? is_in(guest, KMR_PERIOD_PROTECTED)
+                 : !IS(event->to, "failed") && !IS(event->to, "booted")) {
+        return;
+    }
+    if (!is_owner) {
+        lose_standby(guest, event);
+    } else {
+        guest->presumed = observed && (guest->presumed || runs(guest));
+        lose_owner(guest, event);
+        if (IS(event->to, "failed")) {
+            guest->period->cause = event;
+        }
+    }
+}
+
+/* A host whose disk had hung dates its failure by an old sign of life. */
+static bool is_misdated(const GArray *events, unsigned index)
+{
+    const struct kmr_history_event *all = (const void *)events->data;
+
+    if (!IS(all[index].from, "host") || !IS(all[index].to, "failed")) {
+        return false;
+    }
+    for (unsigned i = index + 1; i < events->len; i++) {
+        if (IS(all[i].node, all[index].node)) {
+            return !IS(all[i].to, "booted");
+        }
+    }
+    return false;
+}
+
+GPtrArray *kmr_ctl_availability_periods(const GArray *events)
+{
+    GPtrArray *periods = g_ptr_array_new_with_free_func(g_free);
+    g_autoptr(GPtrArray) guests = g_ptr_array_new_with_free_func(g_free);
+    g_autoptr(GHashTable) names = g_hash_table_new(g_str_hash, g_str_equal);
+
+    for (unsigned i = 0; i < events->len; i++) {
+        struct kmr_history_event *event =
+            &g_array_index(events, struct kmr_history_event, i);
+        struct guest *guest;
+
+        if (is_misdated(events, i)) {
+            continue;
+        }
+        if (!event->vm[0]) {
+            g_ptr_array_foreach(guests, on_node_event, event);
+        } else if (!kmr_history_line_is_detail(event->from, event->to)) {
+            if (!(guest = g_hash_table_lookup(names, event->vm))) {
+                guest = g_new0(struct guest, 1);
+                guest->periods = periods;
+                guest->vm = event->vm;
+                g_ptr_array_add(guests, guest);
+                g_hash_table_insert(names, (void *)(uintptr_t)event->vm, guest);
+            }
+            on_vm_event(guest, event);
+        }
+    }
+    return periods;
+}

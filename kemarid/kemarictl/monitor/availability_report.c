@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Sums up each VM's periods (availability.h) and incidents. */
+#include "kemarictl/monitor/availability_report.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "kemarictl/monitor/availability.h"
+#include "kemarictl/monitor/incident.h"
+#include "kemarictl/util/output.h"
+#include "kemarictl/util/timestamp.h"
+
+struct sums {
+    uint64_t us[KMR_PERIOD_STATES];
+    unsigned takeovers, outages;
+};
+
+static int compare_names(const void *a, const void *b, void *unused)
+{
+    (void)unused;
+    return strverscmp(a, b);
+}
+
+static void add_periods(GTree *vms, const GArray *events, uint64_t since_us,
+                        uint64_t until_us)
+{
+    g_autoptr(GPtrArray) periods = kmr_ctl_availability_periods(events);
+
+    for (unsigned i = 0; i < periods->len; i++) {
+        const struct kmr_period *period = periods->pdata[i];
+        uint64_t start_us = MAX(period->first->time_us, since_us);
+        uint64_t end_us =
+            period->next ? MIN(period->next->time_us, until_us) : until_us;
+        struct sums *sums = g_tree_lookup(vms, period->vm);
+
+        if (end_us <= start_us) {
+            continue;
+        }
+        if (!sums) {
+            sums = g_new0(struct sums, 1);
+            g_tree_insert(vms, g_strdup(period->vm), sums);
+        }
+        sums->us[period->state] += end_us - start_us;
+    }
+}
+
+static void add_incidents(GTree *vms, const GArray *events, uint64_t since_us,
+                          uint64_t until_us)
+{
+    g_autoptr(GPtrArray) incidents = kmr_ctl_incident_group(events, until_us);
+
+    for (unsigned i = 0; i < incidents->len; i++) {
+        const struct kmr_incident *incident = incidents->pdata[i];
+        struct sums *sums = g_tree_lookup(vms, incident->vm);
+
+        if (sums &&
+            (!incident->running || incident->running->time_us >= since_us)) {
+            sums->takeovers +=
+                incident->kind == KMR_INCIDENT_FAILOVER && incident->running;
+            sums->outages += incident->kind == KMR_INCIDENT_OUTAGE;
+        }
+    }
+}
+
+static double seconds(const struct sums *sums, enum kmr_period_state state)
+{
+    return (double)sums->us[state] / 1e6;
+}
+
+/* Returns a negative number for a VM that was stopped all the time. */
+static double availability(const struct sums *sums)
+{
+    double up_s = seconds(sums, KMR_PERIOD_PROTECTED) +
+                  seconds(sums, KMR_PERIOD_UNPROTECTED);
+    double all_s =
+        up_s + seconds(sums, KMR_PERIOD_HELD) + seconds(sums, KMR_PERIOD_DOWN);
+
+    return all_s > 0 ? up_s / all_s : -1;
+}
+
+static gboolean add_json(void *name, void *data, void *list)
+{
+    const struct sums *sums = data;
+
+    json_array_append_new(
+        list,
+        json_pack("{s:s, s:o?, s:f, s:f, s:f, s:f, s:f, s:i, s:i}", "name",
+                  name, "availability",
+                  availability(sums) < 0 ? NULL : json_real(availability(sums)),
+                  "protected_s", seconds(sums, KMR_PERIOD_PROTECTED),
+                  "unprotected_s", seconds(sums, KMR_PERIOD_UNPROTECTED),
+                  "held_s", seconds(sums, KMR_PERIOD_HELD), "down_s",
+                  seconds(sums, KMR_PERIOD_DOWN), "stopped_s",
+                  seconds(sums, KMR_PERIOD_STOPPED), "takeovers",
+                  sums->takeovers, "outages", sums->outages));
+    return false;
+}
+
+static gboolean widen(void *name, void *unused, void *width)
+{
+    (void)unused;
+    *(int *)width = MAX(*(int *)width, (int)strlen(name));
+    return false;
+}
+
+static gboolean print_row(void *name, void *data, void *width)
+{
+    const struct sums *sums = data;
+
+    printf("%-*s  ", *(int *)width, (char *)name);
+    if (availability(sums) < 0) {
+        printf("%9s", "-");
+    } else {
+        /* Rounding must not make 100% of a VM that was down. */
+        printf("%8.4f%%", (double)(int)(availability(sums) * 1e6) / 1e4);
+    }
+    for (int state = KMR_PERIOD_DOWN; state > KMR_PERIOD_PROTECTED; state--) {
+        g_autofree char *text = kmr_ctl_incident_duration(seconds(sums, state));
+
+        printf("  %*s", state == KMR_PERIOD_UNPROTECTED ? 11 : 9,
+               sums->us[state] ? text : "-");
+    }
+    printf("  %9u  %7u\n", sums->takeovers, sums->outages);
+    return false;
+}
+
+void kmr_ctl_availability_report(const GArray *events, uint64_t since_us,
+                                 uint64_t until_us, enum kmr_ctl_format format)
+{
+    g_autoptr(GTree) vms = g_tree_new_full(compare_names, NULL, g_free, g_free);
+    g_autofree char *since = kmr_ctl_timestamp_rfc3339((double)since_us / 1e6);
+    g_autofree char *until = kmr_ctl_timestamp_rfc3339((double)until_us / 1e6);
+    json_auto_t *root =
+        json_pack("{s:s, s:s, s:[]}", "since", since, "until", until, "vms");
+    int width = (int)strlen("VM");
+    char when[32];
+
+    add_periods(vms, events, since_us, until_us);
+    add_incidents(vms, events, since_us, until_us);
+    if (format != KMR_CTL_TEXT) {
+        g_tree_foreach(vms, add_json, json_object_get(root, "vms"));
+        kmr_ctl_output_print(root, format);
+        return;
+    }
+    kmr_ctl_timestamp_format((double)since_us / 1e6, when, sizeof(when));
+    g_tree_foreach(vms, widen, &width);
+    printf("Since %s, or the VM's first event:\n", when);
+    printf("%-*s  AVAILABLE       DOWN       HELD  UNPROTECTED  TAKEOVERS  "
+           "OUTAGES\n",
+           width, "VM");
+    g_tree_foreach(vms, print_row, &width);
+}

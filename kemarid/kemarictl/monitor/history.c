@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Fetches the history from kemarid, page by page. See history.h. */
+#include "kemarictl/monitor/history.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/clock.h"
+#include "common/ipc.h"
+#include "kemarictl/monitor/incident.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/vm/client.h"
+#include "state/history_store.h"
+
+#define RECENT_DETAILS 300u
+/* An incident that began this long before a time may have lasted until then. */
+#define LEAD_US (UINT64_C(24) * 3600 * G_USEC_PER_SEC)
+/* This soon after the first event, a handover may look like a failover. */
+#define CUT_S 20
+
+void kmr_ctl_history_clear(struct kmr_ctl_history *history)
+{
+    g_clear_pointer(&history->events, g_array_unref);
+    g_clear_pointer(&history->pages, g_ptr_array_unref);
+    g_clear_pointer(&history->warning, g_free);
+}
+
+static int compare_events(const void *first, const void *second)
+{
+    const struct kmr_history_event *a = first, *b = second;
+
+    return (a->time_us > b->time_us) - (a->time_us < b->time_us);
+}
+
+/* Takes `page`, and returns the `before_us` of the next one. */
+static uint64_t add_page(struct kmr_ctl_history *history, char *page)
+{
+    const char *cursor = page, *end = page + strlen(page);
+    uint64_t before_us = strtoull(page, NULL, 10);
+    struct kmr_history_event event;
+    struct kmr_history_line line;
+
+    g_ptr_array_add(history->pages, page);
+    while (kmr_history_line_next(&cursor, end, &line)) {
+        if (kmr_history_line_check(&line) == KMR_HISTORY_LINE_VALID) {
+            kmr_history_line_split(&line, page + (line.text - page), &event);
+            g_array_append_val(history->events, event);
+        }
+    }
+    return before_us;
+}
+
+int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
+                         const char *classes, uint64_t since_us, unsigned limit,
+                         char **ret_error)
+{
+    g_autofree char *since = g_strdup_printf("%" PRIu64, since_us);
+    uint64_t before_us = 0;
+    unsigned end;
+
+    if (!history->events) {
+        history->events =
+            g_array_new(false, false, sizeof(struct kmr_history_event));
+        history->pages = g_ptr_array_new_with_free_func(free);
+    }
+    end = limit ? history->events->len + limit : G_MAXUINT;
+    do {
+        g_autofree char *before = g_strdup_printf("%" PRIu64, before_us);
+        g_autofree char *count =
+            g_strdup_printf("%u", MIN(end - history->events->len,
+                                      KMR_HISTORY_PAGE_MAX));
+        const char *const request[] = { "history", vm,     classes,
+                                        since,     before, count };
+        g_autofree char *out = NULL, *text = NULL;
+        int code = kmr_ipc_call(G_N_ELEMENTS(request), request,
+                                KMR_CTL_CLIENT_WAIT_MS, &out, &text);
+
+        if (code != 0) {
+            return kmr_ctl_error_set(ret_error, code, "%s",
+                                     code < 0 ? kmr_ctl_client_strerror(code)
+                                              : text);
+        }
+        if (*text && !history->warning) {
+            history->warning = g_steal_pointer(&text);
+        }
+        before_us = add_page(history, g_steal_pointer(&out));
+    } while (before_us != 0 && history->events->len < end);
+    history->has_more = before_us != 0;
+    /* The sort is stable, so events of the same time keep kemarid's order. */
+    g_array_sort(history->events, compare_events);
+    return 0;
+}
+
+/* Details are fetched apart, so that a flood of them hides no failover. */
+static int load_recent(struct kmr_ctl_history *history, const char *vm,
+                       char **ret_error)
+{
+    int err = kmr_ctl_history_load(history, vm, "ln", 0, KMR_HISTORY_PAGE_MAX,
+                                   ret_error);
+    bool has_more = history->has_more && history->events->len > 0;
+    uint64_t since_us =
+        has_more ? g_array_index(history->events, struct kmr_history_event, 0)
+                       .time_us
+                 : 0;
+
+    err = err ? err
+              : kmr_ctl_history_load(history, vm, "d", since_us, RECENT_DETAILS,
+                                     ret_error);
+    history->has_more = has_more;
+    return err;
+}
+
+GPtrArray *kmr_ctl_history_incidents(struct kmr_ctl_history *history,
+                                     const char *vm, uint64_t since_us,
+                                     int *ret_err, char **ret_error)
+{
+    g_autoptr(GHashTable) seen = g_hash_table_new(g_str_hash, g_str_equal);
+    GPtrArray *all, *wanted;
+    double cut_s = 0;
+
+    *ret_err = since_us == 0
+                   ? load_recent(history, vm, ret_error)
+                   : kmr_ctl_history_load(history, vm, "ldn",
+                                          since_us - MIN(since_us, LEAD_US), 0,
+                                          ret_error);
+    if (*ret_err) {
+        return NULL;
+    }
+    if (history->has_more) {
+        cut_s = kmr_ctl_incident_seconds((void *)history->events->data) + CUT_S;
+    }
+    all = kmr_ctl_incident_group(history->events, kmr_wall_us());
+    wanted = g_ptr_array_new_with_free_func(g_free);
+    for (unsigned i = 0; i < all->len; i++) {
+        const struct kmr_incident *incident = all->pdata[i];
+        bool is_cut = incident->start_s < cut_s &&
+                      incident->kind == KMR_INCIDENT_FAILOVER &&
+                      g_hash_table_add(seen, (void *)(uintptr_t)incident->vm);
+
+        if (!is_cut && incident->start_s >= (double)since_us / 1e6 &&
+            (!*vm || strcmp(incident->vm, vm) == 0)) {
+            g_ptr_array_add(wanted, g_steal_pointer(&all->pdata[i]));
+        }
+    }
+    g_ptr_array_unref(all);
+    return wanted;
+}
+
+json_t *kmr_ctl_history_recent_json(unsigned count)
+{
+    KMR_CTL_HISTORY_AUTO struct kmr_ctl_history history = { 0 };
+    json_t *list = json_array();
+    int err;
+    g_autoptr(GPtrArray) incidents =
+        kmr_ctl_history_incidents(&history, "", 0, &err, NULL);
+
+    for (unsigned i = 0; incidents && i < incidents->len; i++) {
+        if (incidents->len - i <= count) {
+            json_array_append_new(list,
+                                  kmr_ctl_incident_json(incidents->pdata[i]));
+        }
+    }
+    return list;
+}

@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Decides which incidents need a message. See notification.h. */
+#include "kemarictl/monitor/notification.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/text.h"
+#include "kemarictl/monitor/availability.h"
+#include "kemarictl/monitor/incident.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/timestamp.h"
+
+/* A takeover that waits for fencing gets only its own message. */
+#define HELD_MIN_S 30
+/* The report of a takeover may still be on its way. */
+#define DOWN_MIN_S 10
+
+#define IS(a, b) (g_strcmp0(a, b) == 0)
+
+struct outbox {
+    GPtrArray *deliveries; /* of struct kmr_history_event */
+    uint64_t since_us;
+    json_t *messages;
+};
+
+static json_t *new_message(const char *type, const char *severity,
+                           uint64_t time_us, const char *vm, const char *node,
+                           const char *text)
+{
+    g_autofree char *key = g_strdup_printf("%s %" PRIu64 " %s %s", type,
+                                           time_us, vm, *vm ? "" : node);
+    g_autofree char *id =
+        g_strdup_printf("%016" PRIx64,
+                        kmr_fnv1a(KMR_FNV1A_INIT, key, strlen(key)));
+    g_autofree char *when = kmr_ctl_timestamp_rfc3339((double)time_us / 1e6);
+
+    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "id", id, "type",
+                     type, "severity", severity, "time", when, "vm", vm, "node",
+                     node, "text", text);
+}
+
+json_t *kmr_ctl_notification_test(const char *node, uint64_t now_us)
+{
+    return new_message("test", "info", now_us, "", node,
+                       "this is a test of notify_command");
+}
+
+static bool was_delivered(const struct outbox *box, const char *type,
+                          const char *vm, uint64_t first_us, uint64_t last_us)
+{
+    for (unsigned i = 0; i < box->deliveries->len; i++) {
+        const struct kmr_history_event *event = box->deliveries->pdata[i];
+
+        if (IS(event->vm, vm) && IS(event->to, type)) {
+            uint64_t time_us = strtoull(event->object, NULL, 10);
+
+            if (time_us >= first_us && time_us <= last_us) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static void add(struct outbox *box, const char *type, const char *severity,
+                const char *vm, const struct kmr_history_event *event,
+                const char *text)
+{
+    size_t i = json_array_size(box->messages);
+    json_t *message;
+
+    if (event->time_us < box->since_us ||
+        was_delivered(box, type, vm, event->time_us, event->time_us)) {
+        return;
+    }
+    message =
+        new_message(type, severity, event->time_us, vm, event->node, text);
+    json_object_set_new(message, "time_us",
+                        json_integer((json_int_t)event->time_us));
+    while (i > 0 && kmr_ctl_json_int(json_array_get(box->messages, i - 1),
+                                     "time_us") > (long long)event->time_us) {
+        i--;
+    }
+    json_array_insert_new(box->messages, i, message);
+}
+
+static void add_outage(struct outbox *box, const struct kmr_incident *outage,
+                       const char *text, double now_s)
+{
+    const struct kmr_history_event *end = outage->running;
+    double length_s = (end ? outage->running_s : now_s) - outage->start_s;
+    bool is_due = outage->was_down ? end || length_s >= DOWN_MIN_S
+                                   : length_s >= HELD_MIN_S &&
+                                         !(end && IS(end->from, "TAKING_OVER"));
+
+    /* A node that returns may know an earlier beginning of the same outage. */
+    if (is_due &&
+        !was_delivered(box, "guest-down", outage->vm, outage->first->time_us,
+                       end ? end->time_us : UINT64_MAX)) {
+        add(box, "guest-down", "critical", outage->vm, outage->first, text);
+    }
+}
+
+static void add_incident(struct outbox *box,
+                         const struct kmr_incident *incident, double now_s)
+{
+    g_autofree char *text = kmr_ctl_incident_text(incident);
+    enum kmr_incident_kind kind = incident->kind;
+    const char *vm = incident->vm;
+
+    if (kind == KMR_INCIDENT_OUTAGE) {
+        add_outage(box, incident, text, now_s);
+    } else if (kind == KMR_INCIDENT_HEALTH && !*vm &&
+               (IS(incident->outcome, "yellow") ||
+                IS(incident->outcome, "red"))) {
+        add(box, "hardware",
+            IS(incident->outcome, "red") ? "critical" : "warning", vm,
+            incident->first, text);
+    } else if (kind == KMR_INCIDENT_COMMAND &&
+               IS(incident->outcome, "failed") &&
+               IS(incident->first->object, "backup")) {
+        add(box, "backup-failed", "warning", vm, incident->first, text);
+    } else if (kind == KMR_INCIDENT_ADOPTION ||
+               (kind == KMR_INCIDENT_BOOT && !incident->was_down)) {
+        return; /* This VM has had no protection to lose. */
+    } else if (incident->running && kind == KMR_INCIDENT_FAILOVER) {
+        add(box, "takeover", "warning", vm, incident->running, text);
+    } else if (incident->running && kind != KMR_INCIDENT_BOOT &&
+               kind != KMR_INCIDENT_SHUTDOWN && !incident->migrated) {
+        add(box, "protection-lost",
+            kind == KMR_INCIDENT_STANDBY_LOSS ? "warning" : "info", vm,
+            incident->running, text);
+    }
+    if (incident->protected) {
+        g_autofree char *restored =
+            g_strdup_printf("runs on %s, and is protected again by %s",
+                            incident->protected->node,
+                            incident->standby ? incident->standby
+                                              : "another node");
+
+        add(box, "protection-restored", "info", vm, incident->protected,
+            restored);
+    }
+}
+
+static bool may_become_due(const GArray *events, uint64_t now_us)
+{
+    g_autoptr(GPtrArray) periods = kmr_ctl_availability_periods(events);
+
+    for (unsigned i = 0; i < periods->len; i++) {
+        const struct kmr_period *period = periods->pdata[i];
+
+        if (!period->next &&
+            (period->state == KMR_PERIOD_HELD ||
+             period->state == KMR_PERIOD_DOWN) &&
+            period->first->time_us + HELD_MIN_S * UINT64_C(1000000) > now_us) {
+            return true;
+        }
+    }
+    return false;
+}
+
+json_t *kmr_ctl_notification_list(const GArray *events, uint64_t now_us,
+                                  bool *ret_pending)
+{
+    g_autoptr(GPtrArray) incidents = kmr_ctl_incident_group(events, now_us);
+    g_autoptr(GPtrArray) deliveries = g_ptr_array_new();
+    struct outbox box = { deliveries, UINT64_MAX, json_array() };
+
+    for (unsigned i = 0; i < events->len; i++) {
+        struct kmr_history_event *event =
+            &g_array_index(events, struct kmr_history_event, i);
+
+        if (IS(event->from, "notify")) {
+            box.since_us = MIN(box.since_us, event->time_us);
+            g_ptr_array_add(deliveries, event);
+        }
+    }
+    box.since_us = MAX(box.since_us,
+                       now_us - MIN(now_us, KMR_CTL_NOTIFICATION_AGE_MAX_US));
+    for (unsigned i = 0; i < incidents->len; i++) {
+        add_incident(&box, incidents->pdata[i], (double)now_us / 1e6);
+    }
+    *ret_pending = may_become_due(events, now_us);
+    return box.messages;
+}

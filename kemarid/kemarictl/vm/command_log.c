@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Records commands and their users in the history. See command_log.h. */
+#include "kemarictl/vm/command_log.h"
+
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <glib.h>
+
+#include "common/file.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/client.h"
+
+#define WAIT_MS 2000
+#define ERROR_MAX 150 /* bytes, which leaves room for the command */
+
+static bool has_begun;
+
+/* Returns the person behind sudo, su or Cockpit, or NULL. */
+static char *login_name(void)
+{
+    const char *sudo = getenv("SUDO_UID"), *polkit = getenv("PKEXEC_UID");
+    const struct passwd *user;
+    char login[16];
+    guint64 uid;
+
+    kmr_file_line(login, sizeof(login), "/proc/self/loginuid");
+    if (!g_ascii_string_to_unsigned(sudo     ? sudo
+                                    : polkit ? polkit
+                                             : login,
+                                    10, 0, G_MAXUINT32 - 1, &uid, NULL)) {
+        return NULL;
+    }
+    user = getpwuid((uid_t)uid);
+    return user ? g_strdup(user->pw_name)
+                : g_strdup_printf("user %u", (unsigned)uid);
+}
+
+static void record(const struct kmr_ctl_args *args, const char *vm,
+                   const char *state, const char *error)
+{
+    g_autofree char *login = login_name();
+    g_autofree char *line = kmr_ctl_command_line(args);
+    bool scheduled = !login && getenv("INVOCATION_ID");
+    g_autofree char *text =
+        g_strdup_printf("%.*s%s%s ran on %s: %s%s",
+                        error ? (int)MIN(strcspn(error, "\n"), ERROR_MAX) : 0,
+                        error ? error : "", error ? "; " : "",
+                        login       ? login
+                        : scheduled ? "systemd"
+                                    : g_get_user_name(),
+                        g_get_host_name(), line,
+                        kmr_ctl_command_flag(args, "--accept-data-loss")
+                            ? " --accept-data-loss"
+                            : "");
+
+    if (scheduled && strcmp(state, "started") == 0 &&
+        (args->command->group == KMR_CTL_GROUP_BACKUP ||
+         strcmp(args->command->name, "verify") == 0)) {
+        state = "scheduled";
+    }
+    kmr_ctl_client_call(KMR_ARGV("record", "command", state, vm ? vm : "",
+                                 args->command->name, text),
+                        WAIT_MS, NULL, NULL);
+}
+
+void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm)
+{
+    has_begun = true;
+    record(args, vm, "started", NULL);
+}
+
+void kmr_ctl_command_log_end(const struct kmr_ctl_args *args, const char *vm,
+                             const char *error)
+{
+    if (has_begun || (error && strcmp(args->command->name, "backup") == 0 &&
+                      !kmr_ctl_command_flag(args, "--dry-run"))) {
+        record(args, vm, error ? "failed" : "done", error);
+    }
+    has_begun = false;
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_COMMAND_LOG_H
+#define KMR_KEMARICTL_VM_COMMAND_LOG_H
+
+/*
+ * Tells the history who has run a command that changes something. Without a
+ * kemarid that answers, the command goes on unrecorded. `vm` may be NULL.
+ */
+
+#include "kemarictl/util/command.h"
+
+/* Call this once the checks have passed. */
+void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm);
+
+/*
+ * Call this at the end, with NULL after a success. A refusal is recorded only
+ * for a backup, whose timer has nobody to read it.
+ */
+void kmr_ctl_command_log_end(const struct kmr_ctl_args *args, const char *vm,
+                             const char *error);
+
+#endif
