@@ -10,7 +10,7 @@ import { moment } from "./format.js";
 import { StatusIcon } from "./status.jsx";
 
 const PAUSE_MS = 1500;
-const KILLED = "The command was killed before it had finished.";
+const KILLED = "The command was killed. Its last line: ";
 
 // Only the newest failure opens by itself, so that the VMs stay in sight.
 function Job({ job: { title, state, output, began_ms }, newest, onDismiss }) {
@@ -36,7 +36,8 @@ function Job({ job: { title, state, output, began_ms }, newest, onDismiss }) {
             )}
             <b role="status">{`${title}: ${state}`}</b>
             <span className="last-line">
-                {state === "interrupted" ? KILLED : !expanded && lines.at(-1)}
+                {state === "interrupted" && KILLED}
+                {(state === "interrupted" || !expanded) && lines.at(-1)}
             </span>
             <time className="subtle">{moment(began_ms)}</time>
             <Button

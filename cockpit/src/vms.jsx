@@ -61,7 +61,8 @@ function Lanes({ pair, hosts }) {
 
 // Returns the title and the percentage of the copy or comparison that runs.
 function activityOf({ state, progress, left_s, verify }) {
-    if (state === "syncing" || state === "migrating") {
+    // Over a dead link, each attempt begins a copy that stays at 0.
+    if ((state === "syncing" || state === "migrating") && progress > 0) {
         return [left_s ? `Copying, ${timeLeft(left_s)}` : "Copying", progress];
     }
     if (verify?.state === "running") {

@@ -125,6 +125,16 @@ def test_stopped_kemarid_has_a_next_step(page, cluster, kemarid_stub):
     assert not page.find_all(f"{ROW} .diagnosis, .host .diagnosis")
 
 
+def test_copy_has_a_bar_once_it_advances(page, cluster):
+    cluster.set(state="syncing", progress=0, reason="no route to host")
+    page.open()
+    page.wait(f"{ROW} .state", "Syncing")
+    assert not page.find_all("[role=progressbar]")
+    assert_shows_diagnosis(page)
+    cluster.set(state="syncing", progress=40)
+    page.wait("[role=progressbar][aria-valuenow='40']")
+
+
 def test_stopped_vm_can_be_started(page, cluster):
     cluster.set(disabled=True, state="stopped", primary=None, standby=None)
     page.open()
@@ -238,7 +248,7 @@ def test_jobs_have_a_time_and_leave_room(page, cluster, built_page):
             command)
     wait_for("all jobs", lambda: len(page.find_all(".job", ": failed")) == 8,
              60)
-    assert page.find_all(".job", "die: interruptedThe command was killed")
+    assert page.find_all(".job", "was killed. Its last line: Copying")
     assert len(page.find_all(".job time", ":")) == 9
     assert len(page.find_all(".job pre")) == 1
     assert page.wait("#vms").rect["y"] - top < 250
