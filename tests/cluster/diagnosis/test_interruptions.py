@@ -67,12 +67,16 @@ def test_transfer(lab, guest, command, step):
 
 
 def test_protect(lab):
-    """The command is killed when the resource has just become a clone."""
+    """It has several steps only if another resource depends on the VM."""
     lab.discard()
     nonpromotable.create()
     node = nonpromotable.wait_running()
+    pair.shell(node, """
+        pcs resource create app ocf:pacemaker:Dummy --disabled
+        pcs constraint order vm0 then app
+        pcs resource enable app --wait""")
     intercept(node, "protect vm0", "crm_mon", "xml",
-              "cibadmin -Q | grep -q '<clone' && kill -9 $KEMARICTL")
+              "cibadmin -Q | grep -q '<clone.*vm0' && kill -9 $KEMARICTL")
     screen = diagnosis.Screen(ledger.LedgerVM("vm0"), pair.others(node)[0])
     screen.follow("operation-unfinished", "warning")
     wait_for("the overview to be OK", lambda: screen.first() is None, 60, 1)
