@@ -1,16 +1,21 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Fixes up mutated streams: magic numbers, trailers, oversized counts and page
- * IDs. Each fix is skipped at random, so that invalid inputs still occur.
+ * Fixes up mutated streams: magic numbers, trailers, oversized counts, page
+ * IDs, masks and checksums. Each fix is skipped at random, so that invalid
+ * inputs still occur.
  */
 #include "qemu/osdep.h"
 
+#include <zlib.h>
+
+#include "ram_model.h"
 #include "stream.h"
 
 #include "migration/kemari/stream/wire.h"
 #include "qemu/bswap.h"
 
-#define PAGE_ON_WIRE (8 + 64) /* bytes of a page ID and its page */
+#define BATCH_HEAD 8   /* bytes of its length and its checksum */
+#define CHANGE_HEAD 16 /* bytes of a page ID and a mask of lines */
 
 GByteArray *fuzz_hello, *fuzz_ready;
 
@@ -43,15 +48,97 @@ static void limit(struct repair *r, uint8_t *number, uint32_t max)
 
 static void repair_page(struct repair *r, uint8_t *entry)
 {
-    uint64_t page = ldq_be_p(entry);
+    uint64_t page = ldq_be_p(entry), block = (page >> 48) % 2;
+    uint64_t pages = block ? FUZZ_BLOCK1 : FUZZ_BLOCK0;
 
     /* Choose a page around the end of a RAM block. */
     if (next_random(r, 32) == 0) {
-        stq_be_p(entry, page % 2 ? 1ull << 48 | (23 + next_random(r, 3))
-                                 : 39 + next_random(r, 3));
+        stq_be_p(entry, KEMARI_PAGE(block, pages - 1 + next_random(r, 3)));
     } else if (mostly(r)) {
-        stq_be_p(entry, (page >> 48) % 2 << 48 | (page & 0xffffffff) % 24);
+        stq_be_p(entry, KEMARI_PAGE(block, (uint32_t)page % pages));
     }
+}
+
+/* Trims the masks of a change until it fits into `room`. Returns its size. */
+static size_t repair_change(struct repair *r, uint8_t *change, size_t room)
+{
+    uint8_t cleared = change[0] & 0x80;
+    uint64_t lines = ldq_le_p(change + 8);
+    size_t size;
+
+    repair_page(r, change);
+    change[0] |= cleared;
+    while (CHANGE_HEAD + (size_t)ctpop64(lines) > room) {
+        lines &= lines - 1;
+    }
+    stq_le_p(change + 8, lines);
+    size = CHANGE_HEAD + ctpop64(lines);
+    for (int i = 0; i < ctpop64(lines); i++) {
+        uint8_t *mask = change + CHANGE_HEAD + i;
+
+        while (size + 8 * ctpop64(*mask) > room) {
+            *mask &= *mask - 1;
+        }
+        size += 8 * ctpop64(*mask);
+    }
+    return size;
+}
+
+/* Returns the size of the batch, or 0 if `room` is too small for one. */
+static size_t repair_batch(struct repair *r, uint8_t *batch, size_t room)
+{
+    uint8_t *data = batch + BATCH_HEAD;
+    size_t len = 0, wanted;
+
+    if (room < BATCH_HEAD + CHANGE_HEAD) {
+        return 0;
+    }
+    room -= BATCH_HEAD;
+    limit(r, batch, room);
+    wanted = CLAMP((uint32_t)ldl_be_p(batch), CHANGE_HEAD, room);
+    while (len + CHANGE_HEAD <= wanted) {
+        len += repair_change(r, data + len, wanted - len);
+    }
+    /* A truncated change must get past the checksum, too. */
+    len -= mostly(r) ? 0 : next_random(r, CHANGE_HEAD);
+    if (mostly(r)) {
+        stl_be_p(batch, len);
+    }
+    if (mostly(r)) {
+        stl_be_p(batch + 4, r->data[1] & FUZZ_TLS ? 0 : crc32(0, data, len));
+    }
+    return BATCH_HEAD + len;
+}
+
+/* Returns the size of the batches and checksums, or 0 if they exceed `room`. */
+static size_t repair_ram(struct repair *r, uint8_t *head, size_t room)
+{
+    uint8_t *body = head + FUZZ_HEADER;
+    size_t at = 0, checks;
+
+    limit(r, head + 16, 3);
+    for (uint32_t n = ldl_be_p(head + 16); n > 0; n--) {
+        size_t size = repair_batch(r, body + at, room - at);
+
+        if (size == 0) {
+            return 0;
+        }
+        at += size;
+    }
+    if (room - at < 4) {
+        return 0;
+    }
+    /* A wrong checksum ends the stream, so most checkpoints have none. */
+    limit(r, body + at, next_random(r, 4) ? 0 : KEMARI_MAX_CHECKS + 1);
+    checks = (uint32_t)ldl_be_p(body + at);
+    at += 4;
+    if (checks > (room - at) / sizeof(KemariWireCheck)) {
+        return 0;
+    }
+    for (; checks > 0; checks--, at += sizeof(KemariWireCheck)) {
+        repair_page(r, body + at);
+    }
+    return at;
 }
 
 /* A packet has a u32 size, u32 flags, a u8 name length, the name and data. */
@@ -91,7 +178,7 @@ static void repair_packets(struct repair *r, uint8_t *data, size_t len)
 static bool repair_checkpoint(struct repair *r)
 {
     uint8_t *head = r->data + r->at, *end;
-    size_t left = r->size - r->at, body, pages, device, packets = 0;
+    size_t left = r->size - r->at, body, device, packets = 0;
 
     if (left < FUZZ_HEADER + FUZZ_TRAILER) {
         return false;
@@ -107,12 +194,11 @@ static bool repair_checkpoint(struct repair *r)
         stq_be_p(head + 8, r->seq);
     }
     left -= FUZZ_HEADER + FUZZ_TRAILER;
-    limit(r, head + 16, MIN(12, left / PAGE_ON_WIRE));
-    pages = ldl_be_p(head + 16);
-    if (pages > left / PAGE_ON_WIRE) {
+    body = repair_ram(r, head, left);
+    if (body == 0) {
         return false;
     }
-    left -= pages * PAGE_ON_WIRE;
+    left -= body;
     limit(r, head + 20, MIN(200, left));
     device = ldl_be_p(head + 20);
     if (device > left) {
@@ -124,10 +210,7 @@ static bool repair_checkpoint(struct repair *r)
     if (packets > left) {
         return false;
     }
-    body = pages * PAGE_ON_WIRE + device;
-    for (size_t i = 0; i < pages; i++) {
-        repair_page(r, head + FUZZ_HEADER + i * 8);
-    }
+    body += device;
     repair_packets(r, head + FUZZ_HEADER + body, packets);
     end = head + FUZZ_HEADER + body + packets;
     if (mostly(r)) {

@@ -20,9 +20,13 @@ struct Error {
 
 struct fuzz_stream fuzz_in;
 GByteArray *fuzz_sent;
-RAMBlock fuzz_blocks[FUZZ_BLOCKS];
+RAMBlock fuzz_blocks[FUZZ_BLOCKS] = {
+    { .idstr = "pc.ram" },
+    { .idstr = "nobody's", .ignored = true },
+    { .idstr = "0000:00:02.0/vga.vram" },
+};
 const uint8_t *fuzz_packets, *fuzz_packets_end;
-static gint64 now_us;
+gint64 fuzz_now_us;
 
 /* This is xorshift32 (Marsaglia, 2003), so each input is reproducible. */
 static uint32_t next_random(uint32_t *state)
@@ -31,6 +35,15 @@ static uint32_t next_random(uint32_t *state)
     *state ^= *state >> 17;
     *state ^= *state << 5;
     return *state;
+}
+
+void fuzz_set_block(size_t index, uint8_t *host, size_t pages)
+{
+    RAMBlock *block = &fuzz_blocks[2 * index];
+
+    block->host = host;
+    block->used_length = pages * FUZZ_PAGE;
+    block->max_length = block->used_length * 2; /* The block is resizable. */
 }
 
 /* ---- errors ---- */
@@ -47,7 +60,15 @@ void error_setg(Error **errp, const char *format, ...)
     va_end(args);
 }
 
-void fuzz_error_free(Error *err)
+Error *error_copy(const Error *err)
+{
+    Error *copy = NULL;
+
+    error_setg(&copy, "%s", err->text);
+    return copy;
+}
+
+void error_free(Error *err)
 {
     if (err) {
         g_free(err->text);
@@ -182,12 +203,18 @@ void kemari_stats_add_bytes(size_t bytes)
     (void)bytes;
 }
 
+void kemari_stats_add_count(KemariCount kind, uint64_t n)
+{
+    (void)kind;
+    (void)n;
+}
+
 void kemari_stats_set_peer_busy_ms(uint32_t ms)
 {
     (void)ms;
 }
 
-/* The channel has no TLS. */
+/* The channel encrypts nothing. */
 void kemari_tls_buffer_install(QIOChannel *ioc)
 {
     (void)ioc;
@@ -217,11 +244,11 @@ int fuzz_poll(struct pollfd *fds, unsigned long n, int timeout_ms)
         uint32_t what = next_random(&fuzz_in.faults) % 64;
 
         if (what == 0 || timeout_ms == 0) {
-            now_us += timeout_ms * 1000LL;
+            fuzz_now_us += timeout_ms * 1000LL;
             return 0;
         }
         if (what < 8) {
-            now_us += next_random(&fuzz_in.faults) % (2000u * 1000);
+            fuzz_now_us += next_random(&fuzz_in.faults) % (2000u * 1000);
             errno = EINTR;
             return -1;
         }
@@ -232,7 +259,7 @@ int fuzz_poll(struct pollfd *fds, unsigned long n, int timeout_ms)
 
 gint64 fuzz_time(void)
 {
-    return now_us;
+    return fuzz_now_us;
 }
 
 /* ---- mappings that end at a guard page ---- */

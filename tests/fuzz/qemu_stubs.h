@@ -6,8 +6,6 @@
  * Stubs for the parts of QEMU that the fuzzed engine files use. The build
  * script substitutes this file for QEMU's headers, except those for byte
  * order, I/O vectors and UUIDs.
- *
- * Pages have 64 bytes here, so that a short input has many of them.
  */
 
 #include <assert.h>
@@ -24,6 +22,7 @@
 #include <sys/socket.h>
 #include <sys/types.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 #include <glib.h>
 
@@ -32,6 +31,40 @@
 #undef ARRAY_SIZE
 #define ARRAY_SIZE(x) (sizeof(x) / sizeof((x)[0]))
 #define ROUND_UP(n, d) (((n) + (d)-1) / (d) * (d))
+#define ROUND_DOWN(n, d) ((n) / (d) * (d))
+
+/* ---- bits ---- */
+
+#define BITS_PER_LONG (8 * sizeof(long))
+#define ctz32 __builtin_ctz
+#define ctz64 __builtin_ctzll
+#define ctzl __builtin_ctzl
+#define ctpop64 __builtin_popcountll
+#define ctpopl __builtin_popcountl
+#define bitmap_new(n) g_new0(unsigned long, (n) / BITS_PER_LONG + 1)
+#define BIT_MASK(n) (1UL << (n) % BITS_PER_LONG)
+#define set_bit(n, map) ((map)[(n) / BITS_PER_LONG] |= BIT_MASK(n))
+#define clear_bit(n, map) ((map)[(n) / BITS_PER_LONG] &= ~BIT_MASK(n))
+#define test_bit(n, map) ((map)[(n) / BITS_PER_LONG] & BIT_MASK(n))
+
+/* ---- threads: the targets have one ---- */
+
+typedef int QemuMutex;
+typedef struct CPUState CPUState;
+#define qemu_mutex_init(lock) ((void)(lock))
+#define QEMU_LOCK_GUARD(lock) ((void)(lock))
+#define WITH_QEMU_LOCK_GUARD(lock)
+#define bql_locked() false
+#define cpu_job_start(func, opaque, max) 0
+#define cpu_job_finish(cancel) abort()
+typedef struct MachineState {
+    struct {
+        unsigned cpus;
+    } smp;
+} MachineState;
+#define current_machine (&(MachineState){ { 1 } })
+#define NANOSECONDS_PER_SECOND 1000000000LL
+#define get_clock() 0
 
 /* ---- errors ---- */
 
@@ -39,29 +72,35 @@ typedef struct Error Error;
 void error_setg(Error **errp, const char *format, ...) G_GNUC_PRINTF(2, 3);
 void error_prepend(Error **errp, const char *format, ...) G_GNUC_PRINTF(2, 3);
 void error_propagate(Error **errp, Error *err);
+Error *error_copy(const Error *err);
+void error_free(Error *err);
 void error_report(const char *format, ...) G_GNUC_PRINTF(1, 2);
 
 /* ---- the channel, which reads the fuzzer's input ---- */
 
 typedef struct QIOChannel {
     int fd;
+    struct QIOChannel *master; /* only with TLS */
 } QIOChannel;
-typedef QIOChannel QIOChannelSocket;
-typedef struct QIOChannelTLS {
-    QIOChannel *master;
-} QIOChannelTLS;
+typedef QIOChannel QIOChannelSocket, QIOChannelTLS;
 typedef struct QEMUFile QEMUFile;
 #define QIO_CHANNEL_ERR_BLOCK (-2)
 #define TYPE_QIO_CHANNEL_SOCKET "socket"
 #define TYPE_QIO_CHANNEL_TLS "tls"
-#define object_dynamic_cast(obj, type) ((type)[0] == 's' ? (obj) : NULL)
+#define object_dynamic_cast(obj, type) \
+    (!((QIOChannel *)(obj))->master == ((type)[0] == 's') ? (obj) : NULL)
 #define QIO_CHANNEL(obj) (obj)
 typedef int KemariBottleneck;
 typedef struct KemariInfo KemariInfo;
 #define qio_channel_set_blocking(ioc, enabled, errp) 0
 #define qio_channel_set_delay(ioc, enabled) ((void)(ioc))
 #define SCALE_US 1000
-#define qemu_poll_ns(fds, n, ns) 1 /* The targets do not reach this. */
+/* The targets do not wait for two things at once, and read nothing ahead. */
+typedef struct EventNotifier EventNotifier;
+#define event_notifier_get_fd(notifier) (abort(), -1)
+#define event_notifier_test_and_clear(notifier) abort()
+#define qemu_poll_ns(fds, n, ns) abort()
+#define qio_channel_read(ioc, buf, size, errp) (abort(), -1)
 ssize_t qio_channel_readv(QIOChannel *ioc, const struct iovec *iov, size_t n,
                           Error **errp);
 ssize_t qio_channel_writev(QIOChannel *ioc, const struct iovec *iov, size_t n,
@@ -96,10 +135,14 @@ extern RAMBlock fuzz_blocks[FUZZ_BLOCKS];
         } else
 #define RCU_READ_LOCK_GUARD() ((void)0)
 #define WITH_RCU_READ_LOCK_GUARD()
+#define qemu_madvise(at, size, advice) ((void)(at))
+typedef void RAMCheckpointFunc(void *opaque, uint32_t block, unsigned long word,
+                               unsigned long pages);
+void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t limit);
 
 static inline size_t qemu_target_page_size(void)
 {
-    return 64;
+    return 4096;
 }
 
 #define sizeof_field(type, field) sizeof(((type *)0)->field)
@@ -112,13 +155,12 @@ static inline void pstrcpy(char *buf, int size, const char *text)
     g_strlcpy(buf, text, (gsize)size);
 }
 
-/* xbzrle.c uses the AVX2 encoder if the CPU supports it. */
-#if defined(__x86_64__) && !defined(FUZZ_PLAIN)
+/* word-diff.c uses the AVX2 encoder if the CPU supports it. */
+#if defined(__x86_64__)
 #define CONFIG_AVX2_OPT
 #define CPUINFO_AVX2 1u
 #define cpuinfo_init() \
     (__builtin_cpu_init(), __builtin_cpu_supports("avx2") ? CPUINFO_AVX2 : 0)
-#define ctz32 __builtin_ctz
 #endif
 
 /* Encodes a number below 2^14 for xbzrle.c. Returns the length, 1 or 2. */
@@ -173,6 +215,9 @@ typedef uint64_t aligned_uint64_t;
 #define qatomic_read(at) (*(at))
 #define qatomic_set(at, value) (*(at) = (value))
 #define qatomic_set_u64 qatomic_set
+#define qatomic_read_u64 qatomic_read
+#define qatomic_fetch_inc(at) ((*(at))++)
+#define qatomic_read__nocheck(at) __atomic_load_n(at, __ATOMIC_RELAXED)
 
 /* The targets change the settings of the engine through this name. */
 extern struct KemariSettings fuzz_settings;

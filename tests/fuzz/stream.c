@@ -3,15 +3,20 @@
  * Fuzz target: the receiving side of the engine's stream. whole_pages.c
  * replaces the delta encoder.
  *
- * An accepted message must encode to the same bytes again. Guest RAM must
- * match a simple model. The receiver must not allocate much more than it has
- * received.
+ * An accepted message must encode to the same bytes again, and guest RAM must
+ * match a simple model. A refused one must not change guest RAM. The receiver
+ * must not allocate much more than it has received.
  */
 #include "qemu/osdep.h"
 
+#include <zlib.h>
+
+#include "ram_model.h"
 #include "stream.h"
 
 #include "migration/kemari/base/settings.h"
+#include "migration/kemari/stream/changes.h"
+#include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/records.h"
 #include "migration/kemari/stream/stream.h"
@@ -20,31 +25,21 @@
 #include "qemu/bswap.h"
 #include "qemu/units.h"
 
-#define PAGE 64
-#define BLOCK0 40 /* pages */
-#define BLOCK1 24
 #define ALLOC_SLACK (2 << 20)       /* bytes that may be allocated in advance */
 #define ZEROS (3 * ALLOC_SLACK / 2) /* bytes that FUZZ_ENDLESS appends */
 
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 
-static QIOChannel channel;
+static QIOChannel plain = { .fd = -1 };
+static QIOChannel channel = { .fd = -1 };
 static KemariCheckpoint c;
-static uint8_t *shadow[2]; /* the expected contents of guest RAM */
 static struct {
     uint64_t hellos, checkpoints, acks, with_packets, machines, with_records;
+    uint64_t with_changes, with_checks;
 } accepted;
 static KemariRecords records;
 static const QemuUUID own = { .data = "own instance...." };
 static const QemuUUID other = { .data = "the other one..." };
-
-static void check(bool valid, const char *what)
-{
-    if (!valid) {
-        fprintf(stderr, "check failed: %s\n", what);
-        abort();
-    }
-}
 
 static void swap_sides(void)
 {
@@ -84,8 +79,8 @@ static void check_records(void)
     const int64_t sizes[] = { ALLOC_SLACK, 4096 };
     Error *err = NULL;
 
-    if (!kemari_records_recv(&channel, &records, NULL, ram, sizes, 2, &err)) {
-        fuzz_error_free(err);
+    if (!kemari_records_recv(&channel, &records, false, ram, sizes, 2, &err)) {
+        error_free(err);
         return;
     }
     for (unsigned i = 0; i < records.headers->len; i++) {
@@ -107,7 +102,7 @@ static void check_records(void)
                                    .iov_len),
               "a segment exceeds its buffer");
     }
-    check(kemari_records_send(&channel, &records, NULL, &err),
+    check(kemari_records_send(&channel, &records, false, &err),
           "sending failed");
     check_same(FUZZ_PRELUDE, "the records encode differently");
     accepted.with_records++;
@@ -129,7 +124,7 @@ static void check_machine(void)
         g_hash_table_unref(machine);
         accepted.machines++;
     }
-    fuzz_error_free(err);
+    error_free(err);
 }
 
 /* A hello of another version cannot encode to the same bytes. */
@@ -160,45 +155,40 @@ static void check_hello(void)
         kemari_stream_send_refusal(&channel, "a reason");
         g_byte_array_set_size(fuzz_sent, 0);
     }
-    fuzz_error_free(err);
+    error_free(err);
 }
 
 /* Checks that nothing was read after a header that exceeds a limit. */
 static void check_refusal(size_t from)
 {
-    bool oversized = c.n_pages > c.max_pages;
+    bool oversized = c.device_len > KEMARI_MAX_DEVICE_STATE ||
+                     c.packets_len > KEMARI_MAX_PACKETS;
 
-    oversized = oversized || c.device_len > KEMARI_MAX_DEVICE_STATE;
-    oversized = oversized || c.packets_len > KEMARI_MAX_PACKETS;
     from = skip_heartbeats(from, FUZZ_HEADER);
+    if (from + FUZZ_HEADER <= fuzz_in.size) {
+        oversized |= (uint32_t)ldl_be_p(fuzz_in.data + from + 16) >
+                     fuzz_settings.staging / KEMARI_BATCH_SIZE;
+    }
+    fuzz_ram_check("a refused checkpoint has changed guest RAM");
     check(!oversized || fuzz_in.at - from <= FUZZ_HEADER,
           "an oversized checkpoint was read");
 }
 
-static void check_checkpoint(size_t from, uint64_t seq)
+/* Returns false if a page has a wrong checksum, which ends the stream. */
+static bool check_checkpoint(size_t from, uint64_t seq)
 {
+    bool equal = fuzz_ram_apply(&c);
     Error *err = NULL;
-    uint64_t n = c.n_pages;
 
     check(c.seq == seq, "a checkpoint out of order");
-    check(kemari_stream_send_checkpoint(&channel, &c, &err) && !err,
+    accepted.with_changes += c.changes.n_pages > 0;
+    accepted.with_checks += equal && c.n_checks > 0;
+    check(kemari_stream_send_checkpoint(&channel, &c, NULL, &err) && !err,
           "sending failed");
     check_same(from, "the checkpoint encodes differently");
-    for (uint64_t i = 0; i < n; i++) {
-        uint64_t page = be64_to_cpu(c.table[i]);
-        uint64_t block = KEMARI_PAGE_BLOCK(page);
-
-        check(block < 2, "invalid RAM block");
-        check(KEMARI_PAGE_NUMBER(page) < (block ? BLOCK1 : BLOCK0),
-              "invalid page number");
-        memcpy(shadow[block] + KEMARI_PAGE_NUMBER(page) * PAGE,
-               c.pages + i * PAGE, PAGE);
-    }
-    kemari_stream_apply_checkpoint(&c, NULL);
-    check(memcmp(shadow[0], fuzz_blocks[0].host, BLOCK0 * PAGE) == 0 &&
-              memcmp(shadow[1], fuzz_blocks[2].host, BLOCK1 * PAGE) == 0,
-          "guest RAM differs from the model");
-    kemari_checkpoint_trim(&c);
+    kemari_changes_clear(&c.changes);
+    g_array_set_size(c.table, 0);
+    return equal;
 }
 
 static void check_packets(void)
@@ -249,7 +239,9 @@ static void receive(void)
             break;
         }
         check(!err, "success with an error set");
-        check_checkpoint(skip_heartbeats(from, FUZZ_HEADER), ++seq);
+        if (!check_checkpoint(skip_heartbeats(from, FUZZ_HEADER), ++seq)) {
+            break;
+        }
         check_packets();
         check(kemari_stream_send_ack(&channel, c.seq, &err) && !err, "no ack");
         check(fuzz_sent->len == FUZZ_TRAILER, "the ACK has the wrong length");
@@ -260,12 +252,10 @@ static void receive(void)
         kept = device;
         kept_alloc = alloc;
     }
-    fuzz_error_free(err);
+    error_free(err);
     g_free(kept);
-    g_free(c.device);
-    c.device = NULL;
-    c.device_alloc = 0;
-    c.seq = 0;
+    kemari_checkpoint_destroy(&c);
+    kemari_checkpoint_init(&c);
 }
 
 static void run_primary(void)
@@ -290,7 +280,7 @@ static void run_primary(void)
         }
     }
     check(err, "failure without an error set");
-    fuzz_error_free(err);
+    error_free(err);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -309,10 +299,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     /* The peer's smaller size then applies. */
     fuzz_settings.staging = KEMARI_STAGING_MAX;
     g_byte_array_set_size(fuzz_sent, 0);
-    memset(fuzz_blocks[0].host, 0, BLOCK0 * PAGE);
-    memset(fuzz_blocks[2].host, 0, BLOCK1 * PAGE);
-    memset(shadow[0], 0, BLOCK0 * PAGE);
-    memset(shadow[1], 0, BLOCK1 * PAGE);
+    fuzz_ram_reset();
+    channel.master = data[1] & FUZZ_TLS ? &plain : NULL;
+    kemari_channel_setup(&channel, KEMARI_ROLE_STANDBY, NULL);
     if (data[0] == FUZZ_RECORDS) {
         check_records();
         return 0;
@@ -348,14 +337,6 @@ size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size,
 
 /* ---- seeds and initialization ---- */
 
-static void add_block(RAMBlock *block, const char *name, size_t pages)
-{
-    g_strlcpy(block->idstr, name, sizeof(block->idstr));
-    block->used_length = pages * PAGE;
-    block->max_length = block->used_length * 2; /* The block is resizable. */
-    block->host = g_malloc(block->used_length);
-}
-
 static void save(const char *directory, const char *name, uint8_t mode)
 {
     g_autofree char *path = g_strdup_printf("%s/%s", directory, name);
@@ -374,21 +355,28 @@ static void send_some(void)
     static uint8_t tail[] = "state of the devices"
                             "\0\0\0\5\0\0\0\1\4net0hello"
                             "\0\0\0\0\0\0\0\0\4bare";
+    uint64_t page[FUZZ_PAGE / 8] = { 0 }, base[FUZZ_PAGE / 8];
+    KemariPagePair pair = { page, base };
     Error *err = NULL;
 
     for (c.seq = 1; c.seq <= 3; c.seq++) {
         c.flags = c.seq == 3 ? KEMARI_CKPT_FINAL : KEMARI_CKPT_RUNNING;
-        c.n_pages = 3;
-        for (uint32_t i = 0; i < c.n_pages; i++) {
-            c.table[i] = cpu_to_be64(KEMARI_PAGE(i / 2, c.seq * i));
-        }
-        memset(c.pages, (int)c.seq, c.n_pages * PAGE);
+        memset((uint8_t *)page + 61 * c.seq, (int)c.seq, 70);
+        kemari_changes_add(&c.changes,
+                           KEMARI_PAGE(1, 2) |
+                               (c.seq == 1 ? KEMARI_PAGE_CLEARED : 0),
+                           pair, pair);
+        c.checks[0].page_id = cpu_to_be64(KEMARI_PAGE(1, 2));
+        c.checks[0].crc = cpu_to_be32(crc32(0, (uint8_t *)page, FUZZ_PAGE));
+        c.n_checks = c.seq == 3;
         c.device = tail;
         c.device_len = 20;
         c.packets = tail + 20;
         c.packets_len = c.seq == 1 ? 0 : sizeof(tail) - 1 - 20;
-        kemari_stream_send_checkpoint(&channel, &c, &err);
+        kemari_stream_send_checkpoint(&channel, &c, NULL, &err);
+        kemari_changes_clear(&c.changes);
     }
+    c.n_checks = 0;
     c.device = NULL;
     c.device_len = 0;
     c.seq = 0;
@@ -400,7 +388,6 @@ static void send_large(void)
     const uint32_t sizes[] = { 150 * 1000, 100, 70 * 1000, 300 * 1000 };
     Error *err = NULL;
 
-    c.n_pages = 0;
     c.packets_len = 0;
     for (c.seq = 1; c.seq <= G_N_ELEMENTS(sizes); c.seq++) {
         c.device_len = sizes[c.seq - 1];
@@ -408,7 +395,7 @@ static void send_large(void)
         for (uint32_t i = 0; i < c.device_len; i++) {
             c.device[i] = (uint8_t)(i * 7 + i / 256);
         }
-        kemari_stream_send_checkpoint(&channel, &c, &err);
+        kemari_stream_send_checkpoint(&channel, &c, NULL, &err);
         g_free(c.device);
     }
     c.device = NULL;
@@ -422,9 +409,8 @@ static void save_large_header(const char *directory, const char *name,
 {
     Error *err = NULL;
 
-    c.n_pages = 0;
     c.seq = 1;
-    kemari_stream_send_checkpoint(&channel, &c, &err);
+    kemari_stream_send_checkpoint(&channel, &c, NULL, &err);
     stl_be_p(fuzz_sent->data + field, value);
     g_byte_array_set_size(fuzz_sent, FUZZ_HEADER);
     save(directory, name, FUZZ_ENDLESS);
@@ -435,15 +421,15 @@ static void send_records(void)
 {
     KemariRecord record = { .kind = KEMARI_RECORD_WRITE,
                             .disk = 1,
-                            .bytes = PAGE + 4 };
+                            .bytes = 64 + 4 };
     Error *err = NULL;
 
     g_array_append_val(records.headers, record);
-    kemari_records_add_segment(&records, (KemariSegment){ 1, PAGE, PAGE });
+    kemari_records_add_segment(&records, (KemariSegment){ 1, 64, FUZZ_PAGE });
     kemari_records_add_data(&records, (const uint8_t *)"data", 4);
     record.kind = KEMARI_RECORD_COMPARE;
     g_array_append_val(records.headers, record);
-    kemari_records_send(&channel, &records, NULL, &err);
+    kemari_records_send(&channel, &records, false, &err);
 }
 
 /*
@@ -478,8 +464,9 @@ static void write_seeds(const char *directory)
     g_hash_table_unref(machine);
     send_records();
     save(directory, "records", FUZZ_RECORDS);
-    save_large_header(directory, "most-pages", 16, c.max_pages);
-    save_large_header(directory, "too-many-pages", 16, UINT32_MAX);
+    save_large_header(directory, "most-batches", 16,
+                      KEMARI_STAGING_MAX / KEMARI_BATCH_SIZE);
+    save_large_header(directory, "too-many-batches", 16, UINT32_MAX);
     save_large_header(directory, "most-devices", 20, KEMARI_MAX_DEVICE_STATE);
     save_large_header(directory, "too-many-devices", 20, UINT32_MAX);
     save_large_header(directory, "most-packets", 24, KEMARI_MAX_PACKETS);
@@ -512,28 +499,23 @@ static void report(void)
     fprintf(stderr,
             "accepted: %" PRIu64 " hellos, %" PRIu64 " checkpoints, %" PRIu64
             " acknowledgements, %" PRIu64 " with packets, %" PRIu64
-            " machines, %" PRIu64 " with records\n",
+            " machines, %" PRIu64 " with records, %" PRIu64
+            " with changes, %" PRIu64 " with checksums\n",
             accepted.hellos, accepted.checkpoints, accepted.acks,
-            accepted.with_packets, accepted.machines, accepted.with_records);
+            accepted.with_packets, accepted.machines, accepted.with_records,
+            accepted.with_changes, accepted.with_checks);
 }
 
 int LLVMFuzzerInitialize(int *argc, char ***argv);
 
 int LLVMFuzzerInitialize(int *argc, char ***argv)
 {
-    add_block(&fuzz_blocks[0], "pc.ram", BLOCK0);
-    add_block(&fuzz_blocks[1], "nobody's", 8);
-    fuzz_blocks[1].ignored = true;
-    add_block(&fuzz_blocks[2], "0000:00:02.0/vga.vram", BLOCK1);
-    shadow[0] = g_malloc(BLOCK0 * PAGE);
-    shadow[1] = g_malloc(BLOCK1 * PAGE);
+    fuzz_ram_reset();
     fuzz_sent = g_byte_array_new();
     fuzz_settings.timeout_ms = 1000;
     fuzz_settings.instance = own;
     fuzz_settings.peer = other;
     fuzz_settings.staging = KEMARI_STAGING_MAX;
-    kemari_checkpoint_init(&c);
-    kemari_checkpoint_destroy(&c);
     kemari_checkpoint_init(&c);
     kemari_records_init(&records);
     record_handshake();

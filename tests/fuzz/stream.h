@@ -23,13 +23,30 @@ extern GByteArray *fuzz_sent;
 /* Each packet that the engine resends must lie in this buffer. */
 extern const uint8_t *fuzz_packets, *fuzz_packets_end;
 
-/* Frees an error, or does nothing with NULL. */
-void fuzz_error_free(Error *err);
+/* The engine's monotonic time */
+extern gint64 fuzz_now_us;
+
+#define FUZZ_PAGE ((size_t)4096)
+
+/* Gives one of the stream's two RAM blocks its memory. */
+void fuzz_set_block(size_t index, uint8_t *host, size_t pages);
+
+/* In the target `delta`, the sender has its own bases. This resets them. */
+void fuzz_reset_sender(void);
+
+static inline void check(bool valid, const char *what)
+{
+    if (!valid) {
+        fprintf(stderr, "check failed: %s\n", what);
+        abort();
+    }
+}
 
 /*
  * An input starts with the mode, and the seeds for short transfers and faults.
  */
 #define FUZZ_PRELUDE 3
+#define FUZZ_TLS 0x80 /* in the second byte: Batches have no checksums. */
 enum fuzz_mode {
     FUZZ_HELLO = 1,    /* The stream starts with a hello. */
     FUZZ_PRIMARY = 2,  /* Act as the primary: receive READY and ACKs. */

@@ -6,7 +6,9 @@
 
 import re
 import struct
+import subprocess
 from pathlib import Path
+from signal import SIGABRT
 
 import pytest
 
@@ -20,6 +22,8 @@ OPTIONS = "-timeout=60", "-rss_limit_mb=768", "-malloc_limit_mb=16"
 # A zstd frame with one byte, and a frame of zstd 0.7 with a window of 128 MiB
 SHORT_FRAME = bytes.fromhex("28b52ffd 20 01 090000") + b"K"
 LEGACY_FRAME = bytes.fromhex("27b52ffd 00 88 400001") + b"K"
+
+SKIPPED = 77  # an exit status of word_diff.c
 
 
 @pytest.fixture(scope="module")
@@ -70,18 +74,52 @@ def test_inputs_have_each_kind_of_message(fuzzer, workdir, part):
 @pytest.mark.parametrize("fuzzer", ["delta"], indirect=True)
 @pytest.mark.parametrize("before", [[], [SHORT_FRAME]], ids=["first", "second"])
 def test_legacy_zstd_frame_allocates_no_window(fuzzer, workdir, before):
-    """The target fills in the checksum of each chunk."""
+    """The target fills in the checksum of each chunk. Byte 0 selects zstd."""
     stream = workdir / "stream"
-    stream.write_bytes(b"".join(struct.pack(">II", len(frame), 0) + frame
-                                for frame in [*before, LEGACY_FRAME]))
+    stream.write_bytes(b"\0" + b"".join(
+        struct.pack(">II", len(frame), 0) + frame
+        for frame in [*before, LEGACY_FRAME]))
     run(fuzzer, *OPTIONS, stream, cwd=workdir)
 
 
 @pytest.mark.ci
-def test_mutations(fuzz):
-    fuzz(30)
+def test_mutations(fuzzer, fuzz):
+    fuzz(5 if fuzzer.name == "delta" else 30)
 
 
 def test_many_mutations(fuzzer, fuzz, runs):
     # delta is much slower than the others, and would exceed the timeout.
     fuzz(runs or (100 if fuzzer.name == "delta" else 500))
+
+
+@pytest.fixture(scope="module")
+def word_diff(build_directory):
+    """Checks a property, and returns the message of a failure, or ""."""
+    program = build_directory / "word_diff"
+    run(Path(__file__).with_name("build"), program.name, build_directory)
+
+    def check(*arguments):
+        done = subprocess.run([program, *map(str, arguments)], text=True,
+                              stderr=subprocess.PIPE)
+        if done.returncode == SKIPPED:
+            pytest.skip("this CPU has no AVX2")
+        assert done.returncode == (-SIGABRT if done.stderr else 0)
+        return done.stderr
+
+    return check
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("name, failure", [
+    ("same", "the encoders differ"),
+    ("applies", "the base differs"),
+    ("racing", "the base differs"),
+], ids=["same", "applies", "racing"])
+def test_word_diff(word_diff, name, failure, seed):
+    assert not word_diff(name, seed)
+    assert failure in word_diff(name, seed, "omit")
+
+
+@pytest.mark.ci
+def test_word_that_is_read_twice_is_noticed(word_diff, seed):
+    assert "the base differs" in word_diff("racing", seed, "reread")

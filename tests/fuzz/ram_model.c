@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* The model decodes changes word by word, without any code of the engine. */
+#include "qemu/osdep.h"
+
+#include <zlib.h>
+
+#include "ram_model.h"
+#include "stream.h"
+
+#include "migration/kemari/stream/stream.h"
+#include "qemu/bswap.h"
+
+static const size_t n_pages[] = { FUZZ_BLOCK0, FUZZ_BLOCK1 };
+static uint8_t *ram[2], *model[2];
+
+void fuzz_ram_reset(void)
+{
+    for (size_t i = 0; i < 2; i++) {
+        size_t size = n_pages[i] * FUZZ_PAGE;
+
+        if (!ram[i]) {
+            ram[i] = g_malloc(size);
+            model[i] = g_malloc(size);
+        }
+        memset(ram[i], 0xa5, size);
+        memset(model[i], 0xa5, size);
+        fuzz_set_block(i, ram[i], n_pages[i]);
+    }
+}
+
+void fuzz_ram_check(const char *what)
+{
+    for (size_t i = 0; i < 2; i++) {
+        check(memcmp(ram[i], model[i], n_pages[i] * FUZZ_PAGE) == 0, what);
+    }
+}
+
+static uint8_t *find_page(uint64_t id)
+{
+    uint64_t block = KEMARI_PAGE_BLOCK(id);
+
+    check(block < 2, "invalid RAM block");
+    check(KEMARI_PAGE_NUMBER(id) < n_pages[block], "invalid page number");
+    return model[block] + KEMARI_PAGE_NUMBER(id) * FUZZ_PAGE;
+}
+
+static const uint8_t *take(const KemariBatch *batch, size_t *at, size_t size)
+{
+    check(size <= batch->len - *at, "a change exceeds its batch");
+    *at += size;
+    return batch->data + *at - size;
+}
+
+/* Applies the change at `at`, and returns its page ID. */
+static uint64_t apply_change(const KemariBatch *batch, size_t *at)
+{
+    uint64_t flagged = ldq_be_p(take(batch, at, 8)), id = flagged & INT64_MAX;
+    uint64_t lines = ldq_le_p(take(batch, at, 8));
+    const uint8_t *mask = take(batch, at, ctpop64(lines));
+    uint8_t *page = find_page(id);
+
+    if (flagged != id) {
+        memset(page, 0, FUZZ_PAGE);
+    }
+    for (size_t line = 0; line < 64; line++) {
+        unsigned words = lines >> line & 1 ? *mask++ : 0;
+
+        for (size_t word = 0; words >> word != 0; word++) {
+            if (words >> word & 1) {
+                memcpy(page + line * 64 + word * 8, take(batch, at, 8), 8);
+            }
+        }
+    }
+    return id;
+}
+
+bool fuzz_ram_apply(KemariCheckpoint *c)
+{
+    const KemariBatch *batch;
+    Error *err = NULL;
+    bool equal = true;
+    unsigned n = 0;
+
+    fuzz_ram_check("guest RAM has changed before the commit");
+    QSIMPLEQ_FOREACH(batch, &c->changes.batches, next)
+    {
+        for (size_t at = 0; at < batch->len; n++) {
+            uint64_t id = apply_change(batch, &at);
+
+            check(n < c->table->len &&
+                      g_array_index(c->table, uint64_t, n) == id,
+                  "the table lacks a changed page");
+        }
+    }
+    check(n == c->table->len && n == c->changes.n_pages,
+          "the pages are not counted right");
+    for (uint32_t i = 0; i < c->n_checks; i++) {
+        const uint8_t *page = find_page(be64_to_cpu(c->checks[i].page_id));
+
+        equal &= crc32(0, page, FUZZ_PAGE) == be32_to_cpu(c->checks[i].crc);
+    }
+    check(kemari_stream_apply_checkpoint(c, NULL, &err) == equal &&
+              !err == equal,
+          "the verdict on the checksums is wrong");
+    fuzz_ram_check("guest RAM differs from the model");
+    error_free(err);
+    return equal;
+}

@@ -1,0 +1,357 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * After each checkpoint, the standby must have the guest's pages, and each
+ * shadow too. Until then, and after a damaged message, it must have those of
+ * the previous one.
+ *
+ * The guest uses 48 pages, and the pool has 16 shadows (see build). In the
+ * cache of the old format, 40 of them share two sets with each other, with the
+ * device state and with the data of writes.
+ */
+#include "qemu/osdep.h"
+
+#include "old_sender.h"
+#include "script.h"
+#include "stream.h"
+
+#include "migration/kemari/base/lazy-alloc.h"
+#include "migration/kemari/base/settings.h"
+#include "migration/kemari/ram/scan.h"
+#include "migration/kemari/stream/channel.h"
+#include "migration/kemari/stream/delta.h"
+#include "migration/kemari/stream/old-pages.h"
+#include "migration/kemari/stream/records.h"
+#include "migration/kemari/stream/shadows.h"
+#include "migration/kemari/stream/stream.h"
+#include "qemu/bswap.h"
+
+#define PAGES 48
+#define FAR_PAGES 40    /* in the first block */
+#define DEVICE_PAGES 34 /* more than a batch */
+#define MAX_STEPS 32
+
+struct fuzz_script_counts fuzz_script_counts;
+
+static const size_t block_pages[] = { FAR_PAGES / 2 * FUZZ_OLD_SETS,
+                                      PAGES - FAR_PAGES };
+static uint8_t *guest[2], *standby[2];
+static uint8_t committed[PAGES][FUZZ_PAGE];
+static uint64_t device[DEVICE_PAGES * FUZZ_PAGE / 8];
+static uint64_t dirty, taken, shadowed; /* masks of pages */
+static QIOChannel channel = { .fd = -1 };
+static KemariCheckpoint sender, receiver;
+
+static uint64_t id_of(unsigned i)
+{
+    return i < FAR_PAGES ? i / 2 * FUZZ_OLD_SETS + (i % 2 ? 6 : 3)
+                         : KEMARI_PAGE(1, i - FAR_PAGES);
+}
+
+static uint8_t *page_of(uint8_t *const *ram, unsigned i)
+{
+    return ram[KEMARI_PAGE_BLOCK(id_of(i))] +
+           KEMARI_PAGE_NUMBER(id_of(i)) * FUZZ_PAGE;
+}
+
+static const uint8_t *shadow_of(unsigned i)
+{
+    return kemari_shadows_find(KEMARI_PAGE_BLOCK(id_of(i)),
+                               KEMARI_PAGE_NUMBER(id_of(i)));
+}
+
+/* The engine's scan gets its dirty pages from here. */
+void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t limit)
+{
+    unsigned long bits = 0;
+
+    for (unsigned i = 0; i < PAGES; i++) {
+        uint64_t id = id_of(i);
+
+        if (dirty >> i & 1 && limit > 0) {
+            limit--;
+            dirty &= ~(1ULL << i);
+            taken |= 1ULL << i;
+            bits |= 1UL << id % BITS_PER_LONG;
+        }
+        if (bits && (i + 1 == PAGES ||
+                     id_of(i + 1) / BITS_PER_LONG != id / BITS_PER_LONG)) {
+            func(opaque, KEMARI_PAGE_BLOCK(id),
+                 KEMARI_PAGE_NUMBER(id) / BITS_PER_LONG, bits);
+            bits = 0;
+        }
+    }
+}
+
+static void use_ram(uint8_t **ram)
+{
+    for (size_t i = 0; i < 2; i++) {
+        if (!ram[i]) {
+            ram[i] = kemari_alloc_lazy(block_pages[i] * FUZZ_PAGE);
+        }
+        fuzz_set_block(i, ram[i], block_pages[i]);
+    }
+}
+
+static void begin(bool old)
+{
+    use_ram(guest);
+    fuzz_settings.staging = 0; /* The pool gets its minimum. */
+    kemari_shadows_init();
+    fuzz_settings.staging = KEMARI_STAGING_MIN;
+    kemari_shadows_begin();
+    use_ram(standby);
+    /* The initial synchronization has copied these contents. */
+    for (unsigned i = 0; i < PAGES; i++) {
+        memset(committed[i], (int)i, FUZZ_PAGE);
+        memset(page_of(guest, i), (int)i, FUZZ_PAGE);
+        memset(page_of(standby, i), (int)i, FUZZ_PAGE);
+    }
+    memset(device, 0, sizeof(device));
+    dirty = taken = shadowed = 0;
+    sender = (KemariCheckpoint){ .seq = 1, .device = (uint8_t *)device };
+    kemari_changes_init(&sender.changes);
+    kemari_checkpoint_init(&receiver);
+    kemari_channel_setup(&channel, KEMARI_ROLE_STANDBY, NULL);
+    if (old) {
+        g_autoptr(GArray) ram = kemari_records_list_ram();
+
+        kemari_old_pages_begin(ram);
+    }
+}
+
+static void end(void)
+{
+    kemari_changes_clear(&sender.changes);
+    kemari_checkpoint_destroy(&receiver);
+    kemari_shadows_destroy();
+    kemari_stream_end();
+    fuzz_reset_sender();
+    fuzz_old_reset();
+}
+
+/* Returns `size` or, more often, a much smaller number. */
+static size_t scale(size_t size, uint8_t kind)
+{
+    return size >> (kind >> 3 & 15);
+}
+
+static void fill(uint8_t *to, size_t size, const uint8_t *step)
+{
+    size_t at = lduw_be_p(step + 2) % FUZZ_PAGE;
+
+    memset(to + at, step[2], MIN(scale(size, step[0]), size - at));
+}
+
+static void write_page(unsigned i, const uint8_t *step)
+{
+    fill(page_of(guest, i), FUZZ_PAGE, step);
+    dirty |= 1ULL << i;
+}
+
+static void scan(uint64_t limit)
+{
+    kemari_scan_take(limit);
+    kemari_scan_run(&sender);
+}
+
+static void send_old(void)
+{
+    struct fuzz_page pages[PAGES];
+    uint32_t n = 0;
+
+    for (unsigned i = 0; i < PAGES; i++) {
+        if (dirty >> i & 1) {
+            pages[n++] = (struct fuzz_page){ id_of(i), page_of(guest, i) };
+        }
+    }
+    dirty = 0;
+    fuzz_old_send(&sender, pages, n);
+}
+
+static void send_new(uint64_t limit)
+{
+    Error *err = NULL;
+    uint64_t before = shadowed;
+
+    scan(limit);
+    shadowed = 0;
+    for (unsigned i = 0; i < PAGES; i++) {
+        shadowed |= shadow_of(i) ? 1ULL << i : 0;
+    }
+    /* The journal's data by reference relies on this. */
+    check(!kemari_shadows_are_complete() || !(taken & ~shadowed),
+          "a page was sent without a shadow, and nothing tells");
+    fuzz_script_counts.evicting += (before & ~shadowed) != 0;
+    fuzz_script_counts.exceeding += !kemari_shadows_are_complete();
+    sender.n_checks = 0;
+    if (sender.flags != KEMARI_CKPT_PART) {
+        fuzz_now_us += 1000;
+        kemari_shadows_add_checks(&sender);
+    }
+    check(kemari_stream_send_checkpoint(&channel, &sender, NULL, &err),
+          "sending failed");
+    kemari_changes_init(&sender.changes);
+    kemari_shadows_begin();
+    taken = 0;
+}
+
+static void check_standby(const char *what)
+{
+    for (unsigned i = 0; i < PAGES; i++) {
+        check(memcmp(page_of(standby, i), committed[i], FUZZ_PAGE) == 0, what);
+    }
+}
+
+static void read_sent(uint8_t kind)
+{
+    fuzz_in = (struct fuzz_stream){ .data = fuzz_sent->data,
+                                    .size = fuzz_sent->len,
+                                    .chunking = kind >> 7 };
+}
+
+static void end_message(void)
+{
+    check(fuzz_in.at == fuzz_sent->len, "bytes are left");
+    g_byte_array_set_size(fuzz_sent, 0);
+}
+
+static void send_message(uint32_t flags, const uint8_t *step)
+{
+    bool part = flags == KEMARI_CKPT_PART;
+
+    sender.flags = flags;
+    sender.device_len =
+        part ? 0 : scale(sizeof(device) - lduw_be_p(step + 2), step[0]);
+    if (kemari_old_pages_are_used()) {
+        send_old();
+    } else {
+        send_new(part ? step[1] : UINT64_MAX);
+    }
+    read_sent(step[0]);
+}
+
+static void transfer(uint32_t flags, const uint8_t *step)
+{
+    Error *err = NULL;
+
+    send_message(flags, step);
+    check(kemari_stream_recv_checkpoint(&channel, &receiver, &err), "refused");
+    end_message();
+    check_standby("guest RAM has changed before the commit");
+    check(receiver.device_len == sender.device_len &&
+              memcmp(receiver.device, device, sender.device_len) == 0,
+          "the device state differs");
+}
+
+static void commit(void)
+{
+    Error *err = NULL;
+
+    check(kemari_stream_apply_checkpoint(&receiver, NULL, &err),
+          "a checksum is wrong");
+    kemari_changes_clear(&receiver.changes);
+    g_array_set_size(receiver.table, 0);
+    sender.seq++;
+    for (unsigned i = 0; i < PAGES; i++) {
+        const uint8_t *shadow = shadow_of(i);
+
+        memcpy(committed[i], page_of(guest, i), FUZZ_PAGE);
+        check(!shadow || memcmp(shadow, committed[i], FUZZ_PAGE) == 0,
+              "a shadow differs from its page");
+    }
+    check_standby("the pages differ");
+    fuzz_script_counts.old_format += kemari_old_pages_are_used();
+    fuzz_script_counts.new_format += !kemari_old_pages_are_used();
+}
+
+/* The inline data of the write is the start of the device state. */
+static void transfer_data(const uint8_t *step)
+{
+    size_t len = scale(sizeof(device) - lduw_be_p(step + 2), step[0]);
+    g_autofree uint8_t *data = g_malloc(len);
+    Error *err = NULL;
+
+    if (kemari_old_pages_are_used()) {
+        fuzz_old_send_data(sender.device, len);
+    } else {
+        check(kemari_delta_send(&channel, KEMARI_DELTA_WRITES, sender.device,
+                                len, &err),
+              "sending data failed");
+    }
+    read_sent(step[0]);
+    check(kemari_delta_recv(&channel, KEMARI_DELTA_WRITES, data, len, &err),
+          "data was refused");
+    end_message();
+    check(len == 0 || memcmp(data, device, len) == 0, "the data differs");
+}
+
+/* Flips a bit in the first batch, or cuts the message short. */
+static void transfer_damaged(const uint8_t *step)
+{
+    size_t at = lduw_be_p(step + 2);
+    Error *err = NULL;
+    uint8_t *batch;
+
+    send_message(KEMARI_CKPT_RUNNING, step);
+    batch = fuzz_sent->data + FUZZ_HEADER;
+    if (step[1] % 2 && !kemari_old_pages_are_used() &&
+        ldl_be_p(fuzz_sent->data + offsetof(KemariWireCheckpoint, n_batches))) {
+        batch[at % (8 + ldl_be_p(batch))] ^= 1 << step[1] / 32;
+    } else {
+        fuzz_in.size -= 1 + at % fuzz_in.size;
+    }
+    check(!kemari_stream_recv_checkpoint(&channel, &receiver, &err) && err,
+          "a damaged checkpoint was accepted");
+    check_standby("a damaged checkpoint has changed guest RAM");
+    error_free(err);
+    g_byte_array_set_size(fuzz_sent, 0);
+    fuzz_script_counts.damaged++;
+}
+
+/* Returns false if the stream has ended. */
+static bool take_step(const uint8_t *step)
+{
+    switch ((enum fuzz_step)(step[0] % 8)) {
+    case FUZZ_WRITE_PAGE:
+        write_page(step[1] % PAGES, step);
+        break;
+    case FUZZ_WRITE_PAGES:
+        for (unsigned i = 0; i <= step[1] % PAGES; i++) {
+            write_page((step[3] + i) % PAGES, step);
+        }
+        break;
+    case FUZZ_WRITE_DEVICE:
+        fill(sender.device, sizeof(device), step);
+        break;
+    case FUZZ_LIVE_ROUND:
+        if (!kemari_old_pages_are_used()) {
+            scan(step[1]);
+        }
+        break;
+    case FUZZ_PART:
+        transfer(KEMARI_CKPT_PART, step);
+        receiver.seq--;
+        break;
+    case FUZZ_CHECKPOINT:
+        transfer(KEMARI_CKPT_RUNNING, step);
+        commit();
+        break;
+    case FUZZ_WRITE_DISK:
+        transfer_data(step);
+        break;
+    case FUZZ_DAMAGE:
+        transfer_damaged(step);
+        return false;
+    }
+    return true;
+}
+
+void fuzz_script_run(const uint8_t *data, size_t size, bool old)
+{
+    size_t steps = MIN(size / 4, MAX_STEPS);
+
+    begin(old);
+    for (size_t i = 0; i < steps && take_step(data + 4 * i); i++) {
+    }
+    end();
+}

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_FUZZ_SCRIPT_H
+#define KMR_FUZZ_SCRIPT_H
+
+/* A guest, its primary and its standby, which follow the fuzzer's script */
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* A step has four bytes. The low three bits of the first are its kind. */
+enum fuzz_step {
+    FUZZ_WRITE_PAGE,
+    FUZZ_WRITE_PAGES,
+    FUZZ_WRITE_DEVICE,
+    FUZZ_LIVE_ROUND,
+    FUZZ_PART,
+    FUZZ_CHECKPOINT,
+    FUZZ_WRITE_DISK,
+    FUZZ_DAMAGE,
+};
+
+/* The kinds of checkpoint that the scripts have transferred */
+struct fuzz_script_counts {
+    uint64_t new_format, old_format, evicting, exceeding, damaged;
+};
+extern struct fuzz_script_counts fuzz_script_counts;
+
+/* Runs a script. With `old`, the primary is that of Kemari 0.2. */
+void fuzz_script_run(const uint8_t *data, size_t size, bool old);
+
+#endif
