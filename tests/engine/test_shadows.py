@@ -143,8 +143,9 @@ def test_random_kills(qemu, tcg, seed, runs):
 
 
 def take_over_repeatedly(qemu, accel, seed, count, before_work=lambda: None):
+    stores = 4096 if accel == "tcg" else 32
     guest = Chain(qemu, "-accel", accel, "-m", "16",
-                  *guest_arguments(qemu, 2, stores=32, tick_ms=20))
+                  *guest_arguments(qemu, 2, stores, tick_ms=20))
     rng = random.Random(seed)
     for _ in range(count):
         guest.protect(interval_ms=10)
@@ -180,7 +181,7 @@ def test_omitted_word_is_noticed(qemu, tcg, workdir, monkeypatch, campaign):
     monkeypatch.setenv("KEMARI_OMIT", str(omit))
 
     def arm():
-        omit.write_text(f"word {AREAS // PAGE + HOT_PAGES - 1}")
+        omit.write_text(f"word {AREAS // PAGE + HOT_PAGES}")
 
     with pytest.raises((AssertionError, QemuError),
                        match="differ|has lost|wrong checksum"):
@@ -271,5 +272,5 @@ def test_only_changed_words_are_sent(qemu):
     after = a.machine.kemari()
     checkpoints = after["checkpoints"] - before["checkpoints"]
     assert after["pages"] - before["pages"] == pages
-    assert after["bytes"] - before["bytes"] < 25 * pages + 1000 * checkpoints
+    assert after["bytes"] - before["bytes"] < 22 * pages + 1000 * checkpoints
     assert_same_memory(a.machine, b.machine, a.memory_mib)

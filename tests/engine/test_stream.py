@@ -387,10 +387,14 @@ def test_accepts_a_standby_with_more_cpu_features(qemu):
 
 
 def test_refuses_a_checkpoint_that_does_not_load(peers):
-    """The proxy renames a device in the first checkpoint."""
+    """The proxy renames a device in the first checkpoint.
+
+    The two names differ by CRC-32's polynomial, so the batch stays valid.
+    """
     peers.assert_refused(
-        peers.listen_behind_proxy((b"/I440FX", 1, 0x63333333)),
-        "checkpoint 1 can't be loaded here: .*unknown.*/c333FX")
+        peers.listen_behind_proxy((b"/I440FX", 3, 0x32419d59),
+                                  (b"0/I4", 0, 0x302f4975)),
+        "checkpoint 1 can't be loaded here: .*unknown.*/Iu2A")
 
 
 def shared_disk(path):

@@ -68,18 +68,18 @@ static size_t repair_change(struct repair *r, uint8_t *change, size_t room)
 
     repair_page(r, change);
     change[0] |= cleared;
-    while (CHANGE_HEAD + (size_t)ctpop64(lines) > room) {
+    while (CHANGE_HEAD + 2 * (size_t)ctpop64(lines) > room) {
         lines &= lines - 1;
     }
     stq_le_p(change + 8, lines);
-    size = CHANGE_HEAD + ctpop64(lines);
-    for (int i = 0; i < ctpop64(lines); i++) {
+    size = CHANGE_HEAD + 2 * ctpop64(lines);
+    for (int i = 0; i < 2 * ctpop64(lines); i++) {
         uint8_t *mask = change + CHANGE_HEAD + i;
 
-        while (size + 8 * ctpop64(*mask) > room) {
+        while (size + 4 * ctpop64(*mask) > room) {
             *mask &= *mask - 1;
         }
-        size += 8 * ctpop64(*mask);
+        size += 4 * ctpop64(*mask);
     }
     return size;
 }

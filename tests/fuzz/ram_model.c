@@ -56,18 +56,22 @@ static uint64_t apply_change(const KemariBatch *batch, size_t *at)
 {
     uint64_t flagged = ldq_be_p(take(batch, at, 8)), id = flagged & INT64_MAX;
     uint64_t lines = ldq_le_p(take(batch, at, 8));
-    const uint8_t *mask = take(batch, at, ctpop64(lines));
+    const uint8_t *mask = take(batch, at, 2 * (size_t)ctpop64(lines));
     uint8_t *page = find_page(id);
 
     if (flagged != id) {
         memset(page, 0, FUZZ_PAGE);
     }
     for (size_t line = 0; line < 64; line++) {
-        unsigned words = lines >> line & 1 ? *mask++ : 0;
+        unsigned words = 0;
 
+        if (lines >> line & 1) {
+            words = mask[0] | (unsigned)mask[1] << 8;
+            mask += 2;
+        }
         for (size_t word = 0; words >> word != 0; word++) {
             if (words >> word & 1) {
-                memcpy(page + line * 64 + word * 8, take(batch, at, 8), 8);
+                memcpy(page + line * 64 + word * 4, take(batch, at, 4), 4);
             }
         }
     }

@@ -14,21 +14,21 @@
 
 #include "migration/kemari/base/word-diff.h"
 
-#define WORDS (KEMARI_PAGE_BYTES / 8)
+#define WORDS (KEMARI_PAGE_BYTES / 4)
 #define ROUNDS 4000
 #define OVERLAPS 100 /* diffs during which the other thread has written */
 #define CANARY 0x5a
 #define SKIPPED 77
 
 struct result {
-    uint64_t base[WORDS];
+    uint32_t base[WORDS];
     uint8_t diff[KEMARI_DIFF_MAX + 64];
     size_t size;
 };
 
 static GRand *dice;
 static const char *fault = "";
-static uint64_t page[WORDS], base[WORDS];
+static uint32_t page[WORDS], base[WORDS];
 static atomic_uint writes;
 static atomic_bool ended;
 
@@ -43,10 +43,10 @@ static void make_pages(void)
     unsigned one_in = 1u << roll(dice, 12);
 
     for (size_t i = 0; i < WORDS; i++) {
-        base[i] = roll(dice, 4) ? (uint64_t)g_rand_int(dice) << i % 33 : 0;
+        base[i] = roll(dice, 4) ? g_rand_int(dice) << i % 32 : 0;
         page[i] = base[i];
         if (roll(dice, one_in) == 0) {
-            page[i] ^= (roll(dice, 2) ? UINT64_MAX : 1) << roll(dice, 64);
+            page[i] ^= (roll(dice, 2) ? UINT32_MAX : 1) << roll(dice, 32);
         }
     }
 }
@@ -55,7 +55,7 @@ static void make_pages(void)
 static void omit_word(struct result *r)
 {
     for (size_t i = 0; i < WORDS; i++) {
-        uint64_t word = qatomic_read__nocheck(&page[i]);
+        uint32_t word = qatomic_read__nocheck(&page[i]);
 
         if (word != r->base[i]) {
             r->base[i] = word;
@@ -119,8 +119,8 @@ static void check_applies(KemariDiffEncoder *encoder)
         make_pages();
         for (size_t i = 0; i < WORDS; i++) {
             if (page[i] != base[i]) {
-                size += 8 + (i / 8 != last_line);
-                last_line = i / 8;
+                size += i / 16 == last_line ? 4 : 6;
+                last_line = i / 16;
             }
         }
         encode(encoder, &r);

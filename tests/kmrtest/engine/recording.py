@@ -22,7 +22,7 @@ CHECKPOINT_MAGIC, COMMIT_MAGIC = b"KMRT", b"KMRC"
 # These are from wire.h of the engine.
 CHECKPOINT, COMMIT = struct.Struct(">4sIQIII"), struct.Struct(">4s4xQ")
 CHECK_BYTES = 12
-WHOLE_PAGE = b"\xff" * (8 + 64)  # the masks of a diff; see word-diff.h
+WHOLE_PAGE = b"\xff" * (8 + 128)  # the masks of a diff; see word-diff.h
 
 
 class Hello:
@@ -119,12 +119,13 @@ def _batch(file):
 def _decode(batch):
     """Returns the next page of a batch, whose base is zeroes."""
     lines = int.from_bytes(batch.read(8), "little")
-    masks, page = iter(batch.read(lines.bit_count())), bytearray(PAGE)
+    masks = struct.iter_unpack("<H", batch.read(2 * lines.bit_count()))
+    page = bytearray(PAGE)
     for line in range(64):
-        mask = next(masks) if lines >> line & 1 else 0
-        for at in (64 * line + 8 * word for word in range(8)
+        mask = next(masks)[0] if lines >> line & 1 else 0
+        for at in (64 * line + 4 * word for word in range(16)
                    if mask >> word & 1):
-            page[at:at + 8] = batch.read(8)
+            page[at:at + 4] = batch.read(4)
     return page
 
 

@@ -11,6 +11,7 @@
 #include "qemu/rcu.h"
 #include "qemu/stats64.h"
 #include "qemu/timer.h"
+#include "system/tcg.h"
 #include "group-commit.h"
 
 /*
@@ -112,11 +113,32 @@ int64_t kemari_group_commit_freeze_us(void)
     return freeze_us;
 }
 
+/*
+ * Returns how long the vCPUs were busy in the last @passed_us.  CPU time misses
+ * a thread that waits for a core or a lock, but KVM offers nothing better.
+ */
+static int64_t sample_vcpus(int64_t passed_us)
+{
+    int64_t busy_us = 0;
+    CPUState *cpu;
+
+    if (!tcg_enabled()) {
+        busy_us = -vcpus_us;
+        vcpus_us = kemari_vcpus_time_us();
+        return busy_us + vcpus_us;
+    }
+    RCU_READ_LOCK_GUARD();
+    CPU_FOREACH(cpu) {
+        busy_us += qatomic_read(&cpu->halted) ? 0 : passed_us;
+    }
+    return busy_us;
+}
+
 int64_t kemari_group_commit_delay_us(void)
 {
     int64_t now_us = g_get_monotonic_time(), passed_us = now_us - sampled_us;
     int64_t step_us = CLAMP(freeze_us / 4, MIN_STEP_US, MAX_STEP_US);
-    int64_t busy_us = -vcpus_us, idle_us, end_us = deadline_us;
+    int64_t busy_us, idle_us, end_us = deadline_us;
 
     if (now_us >= end_us) {
         return 0;
@@ -124,8 +146,7 @@ int64_t kemari_group_commit_delay_us(void)
     /* A shorter sample would not show whether the vCPUs have resumed. */
     if (passed_us >= step_us / 2) {
         sampled_us = now_us;
-        vcpus_us = kemari_vcpus_time_us();
-        busy_us += vcpus_us;
+        busy_us = sample_vcpus(passed_us);
         idle_us = MAX(current_machine->smp.cpus * passed_us - busy_us, 1);
         if (busy_us < passed_us / 2) {
             return 0; /* The guest has nothing else to do. */

@@ -14,8 +14,9 @@
 #include "qemu/host-utils.h"
 #include "word-diff.h"
 
-#define WORD_BYTES 8
-#define LINE_WORDS 8
+#define WORD_BYTES 4
+#define LINE_WORDS 16
+#define MASK_BYTES (LINE_WORDS / 8)
 #define LINE_BYTES (LINE_WORDS * WORD_BYTES)
 #define LINES (KEMARI_PAGE_BYTES / LINE_BYTES)
 
@@ -29,13 +30,13 @@ static inline void prefetch_line(KemariPagePair next, unsigned line)
 size_t kemari_diff_encode_plain(KemariPagePair pair, KemariPagePair next,
                                 uint8_t *diff)
 {
-    const uint64_t *page = pair.page;
-    uint64_t *base = pair.base;
+    const uint32_t *page = pair.page;
+    uint32_t *base = pair.base;
     uint8_t *mask = diff + KEMARI_DIFF_MIN, *to;
     uint64_t lines = 0;
 
     for (unsigned line = 0; line < LINES; line++) {
-        uint64_t changed = 0;
+        uint32_t changed = 0;
 
         prefetch_line(next, line);
         for (unsigned i = 0; i < LINE_WORDS; i++) {
@@ -45,19 +46,20 @@ size_t kemari_diff_encode_plain(KemariPagePair pair, KemariPagePair next,
         lines |= (uint64_t)!!changed << line;
     }
     stq_le_p(diff, lines);
-    for (to = mask + ctpop64(lines); lines; lines &= lines - 1) {
+    for (to = mask + ctpop64(lines) * MASK_BYTES; lines; lines &= lines - 1) {
         unsigned first = ctz64(lines) * LINE_WORDS, words = 0;
 
         for (unsigned i = 0; i < LINE_WORDS; i++) {
-            uint64_t word = qatomic_read__nocheck(&page[first + i]);
+            uint32_t word = qatomic_read(&page[first + i]);
             bool changed = word != base[first + i];
 
             base[first + i] = word;
-            stq_he_p(to, word);
+            stl_he_p(to, word);
             to += changed * WORD_BYTES;
             words |= changed << i;
         }
-        *mask++ = words;
+        stw_le_p(mask, words);
+        mask += MASK_BYTES;
     }
     return to - diff;
 }
@@ -68,10 +70,10 @@ KemariDiffEncoder *kemari_diff_encode = kemari_diff_encode_plain;
 #include <immintrin.h>
 #include "host/cpuinfo.h"
 
-#define VECTOR_WORDS 4
+#define VECTOR_WORDS 8
 
-/* For each mask of four words, the permutation that moves them to the front */
-static uint32_t packing[1 << VECTOR_WORDS][2 * VECTOR_WORDS];
+/* For each mask of a vector, the permutation that moves its words ahead */
+static uint8_t packing[1 << VECTOR_WORDS][VECTOR_WORDS];
 
 /* Appends the changed words of one vector to *@to, and returns their mask. */
 static inline unsigned __attribute__((target("avx2,popcnt")))
@@ -79,9 +81,10 @@ encode_vector(const __m256i *page, __m256i *base, uint8_t **to)
 {
     /* The compiler must not read the page twice. */
     __m256i new = *(const volatile __m256i_u *)page;
-    __m256i same = _mm256_cmpeq_epi64(new, _mm256_loadu_si256(base));
-    unsigned words = _mm256_movemask_pd(_mm256_castsi256_pd(same)) ^ 15;
-    __m256i order = _mm256_loadu_si256((const void *)packing[words]);
+    __m256i same = _mm256_cmpeq_epi32(new, _mm256_loadu_si256(base));
+    unsigned words = _mm256_movemask_ps(_mm256_castsi256_ps(same)) ^ UINT8_MAX;
+    __m256i order =
+        _mm256_cvtepu8_epi32(_mm_loadl_epi64((const void *)packing[words]));
 
     _mm256_storeu_si256(base, new);
     _mm256_storeu_si256((void *)*to, _mm256_permutevar8x32_epi32(new, order));
@@ -107,12 +110,12 @@ encode_avx2(KemariPagePair pair, KemariPagePair next, uint8_t *diff)
         lines |= (uint64_t)!_mm256_testz_si256(changed, changed) << line;
     }
     stq_le_p(diff, lines);
-    for (to = mask + __builtin_popcountll(lines); lines; lines &= lines - 1) {
+    to = mask + __builtin_popcountll(lines) * MASK_BYTES;
+    for (; lines; lines &= lines - 1) {
         unsigned at = 2 * ctz64(lines);
-        unsigned low = encode_vector(page + at, base + at, &to);
-        unsigned high = encode_vector(page + at + 1, base + at + 1, &to);
 
-        *mask++ = low | high << VECTOR_WORDS;
+        *mask++ = encode_vector(page + at, base + at, &to);
+        *mask++ = encode_vector(page + at + 1, base + at + 1, &to);
     }
     return to - diff;
 }
@@ -120,11 +123,10 @@ encode_avx2(KemariPagePair pair, KemariPagePair next, uint8_t *diff)
 static void __attribute__((constructor)) kemari_diff_init(void)
 {
     for (unsigned words = 0; words < ARRAY_SIZE(packing); words++) {
-        uint32_t *order = packing[words];
+        uint8_t *order = packing[words];
 
         for (unsigned rest = words; rest; rest &= rest - 1) {
-            *order++ = 2 * ctz32(rest);
-            *order++ = 2 * ctz32(rest) + 1;
+            *order++ = ctz32(rest);
         }
     }
     if (cpuinfo_init() & CPUINFO_AVX2) {
@@ -133,7 +135,7 @@ static void __attribute__((constructor)) kemari_diff_init(void)
 }
 #endif
 
-/* Counts the bits in @n masks. */
+/* Counts the bits in @n bytes of masks. */
 static size_t count_words(const uint8_t *masks, size_t n)
 {
     size_t words = 0, at = 0;
@@ -150,15 +152,15 @@ static size_t count_words(const uint8_t *masks, size_t n)
 
 size_t kemari_diff_size(const uint8_t *diff, size_t room)
 {
-    size_t lines, size;
+    size_t masks, size;
 
     if (room < KEMARI_DIFF_MIN) {
         return 0;
     }
-    lines = ctpop64(ldq_le_p(diff));
-    size = KEMARI_DIFF_MIN + lines;
+    masks = ctpop64(ldq_le_p(diff)) * MASK_BYTES;
+    size = KEMARI_DIFF_MIN + masks;
     if (size <= room) {
-        size += count_words(diff + KEMARI_DIFF_MIN, lines) * WORD_BYTES;
+        size += count_words(diff + KEMARI_DIFF_MIN, masks) * WORD_BYTES;
     }
     return size <= room ? size : 0;
 }
@@ -167,13 +169,13 @@ size_t kemari_diff_apply(const uint8_t *diff, void *base)
 {
     uint64_t lines = ldq_le_p(diff);
     const uint8_t *mask = diff + KEMARI_DIFF_MIN;
-    const uint8_t *from = mask + ctpop64(lines);
+    const uint8_t *from = mask + ctpop64(lines) * MASK_BYTES;
 
-    for (; lines; lines &= lines - 1) {
+    for (; lines; lines &= lines - 1, mask += MASK_BYTES) {
         uint8_t *line = base + ctz64(lines) * LINE_BYTES;
-        unsigned words = *mask++;
+        unsigned words = lduw_le_p(mask);
 
-        if (words == UINT8_MAX) {
+        if (words == UINT16_MAX) {
             memcpy(line, from, LINE_BYTES);
             from += LINE_BYTES;
             continue;

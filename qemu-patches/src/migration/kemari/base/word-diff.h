@@ -3,9 +3,12 @@
  *
  * A diff has three parts:
  *
- * - a little-endian mask of 64 bits, with the changed lines of 64 bytes;
- * - for each of those lines, a byte with the mask of its changed words;
- * - those words, of 8 bytes each.
+ * - a mask of 64 bits, with the changed lines of 64 bytes;
+ * - for each of those lines, a mask of 16 bits with its changed words;
+ * - those words, of 4 bytes each.
+ *
+ * The masks are little-endian.  Larger words would need more bytes, because
+ * many changes of a pointer or a counter leave its upper half alone.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -17,7 +20,7 @@
 
 /* The sizes of the diffs of an equal page, and of a wholly different one */
 #define KEMARI_DIFF_MIN 8
-#define KEMARI_DIFF_MAX (KEMARI_DIFF_MIN + 64 + KEMARI_PAGE_BYTES)
+#define KEMARI_DIFF_MAX (KEMARI_DIFF_MIN + 128 + KEMARI_PAGE_BYTES)
 
 /* Both pointers are aligned to a word. */
 typedef struct KemariPagePair {

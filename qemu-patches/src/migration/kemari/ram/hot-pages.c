@@ -11,13 +11,14 @@
 #include "qemu/osdep.h"
 #include "migration/ram.h"
 #include "qemu/host-utils.h"
+#include "system/tcg.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/shadows.h"
 #include "hot-pages.h"
 
 /* These costs are multiples of the comparison of a page with its shadow. */
-#define FAULT_COST 6
+#define FAULT_COST (tcg_enabled() ? 1 : 6)
 #define COLD_COST 16
 
 /* A freeze may cost each of up to four workers this much: about 10 ms. */
