@@ -215,9 +215,8 @@ def test_cancel_drain(page):
     configure.kemarid(third, "[node]", "vm_memory_mib = 1")
     wait_for("the obstacle", lambda: pair.status(VM)["spare_plan"]["reason"],
              60)
-    script = (f"script -qec 'kemarictl drain {standby}' /dev/null "
-              "< <(exec sleep 120 2>&-)")
-    with cluster.spawn("node1", "bash", "-c", script) as drain:
+    with cluster.spawn("node1", "script", "-qec", f"kemarictl drain {standby}",
+                       "/dev/null") as drain:
         page.wait(f"[data-host={standby}]", "Draining")
         page.click("button", "Cancel drain")
         assert "back in service" in confirm(page)
