@@ -9,6 +9,10 @@
  *
  * Nodes are named by their role. When the standby's node becomes the owner, the
  * two disks swap places, so takeovers, boots and resyncs need no bound.
+ *
+ * With PIPELINED, a protected primary captures a checkpoint while the previous
+ * one is in flight, and knows the standby's backlog only from the counts in the
+ * acknowledgments, as in kemari_journal_note_progress().
  */
 #ifndef WRITES
 #define WRITES 2
@@ -81,6 +85,22 @@ bool resumable, ack_due;
 byte c_done, c_synced, c_ack;
 bool c_flight;
 
+#ifdef PIPELINED
+/* The counts leave out MARK and CLEAR, which never wait in the backlog. */
+bool piped; /* The first resumable checkpoint is acknowledged. */
+byte in_flight; /* checkpoints whose acknowledgment has not arrived */
+byte later; /* the records of the second of them */
+byte limit; /* So many of the newest cut records may be pending. */
+byte behind; /* the cut records from an OWN_FLUSH on, until it is replayed */
+bool captured; /* A checkpoint is on its way, with these contents. */
+chan wire = [12] of { byte };
+byte w_done, w_synced, w_limit;
+bool w_flight;
+byte c_limit;
+chan acks = [2] of { byte, byte }; /* MARK and CLEAR, and the pending records */
+hidden byte y;
+#endif
+
 bool earlier; /* An earlier owner on S can still write to the region. */
 
 /* These variables serve only the assertions. */
@@ -121,13 +141,17 @@ hidden byte x;
 #else
 #define DATA_FIRST (!data)
 #endif
-#ifdef ACK_EARLY
+#if defined(PIPELINED)
+#define APPLIED (len(backlog) <= c_limit)
+#elif defined(ACK_EARLY)
 #define APPLIED (len(backlog) == 0 || (resumable && !(c_ack & FIRST)))
 #else
 #define APPLIED (len(backlog) == 0 || (resumable && !backlog??[FLUSH]))
 #endif
 #ifdef CLEAR_UNREPLAYED
 #define REPLAYED (len(backlog) < 2) /* This only bounds the backlog. */
+#elif defined(PIPELINED)
+#define REPLAYED (standby && !journal??[OWN_FLUSH] && !behind)
 #else
 #define REPLAYED (standby && !journal??[OWN_FLUSH] && !backlog??[OWN_FLUSH])
 #endif
@@ -191,6 +215,30 @@ hidden byte x;
 #define NEWEST (done + (flight != 0))
 #define CAN_COMMIT (!ack_due)
 
+#ifdef PIPELINED
+#define BOTH 48 /* MARK | CLEAR */
+#define IN_TURN (phase != JOINED)
+#define NONE_CAPTURED (!captured)
+#define MARK_ACKED ((ack & MARK) || acks??[MARK, _] || acks??[BOTH, _])
+#define EMPTY_WIRE captured = false; w_done = 0; w_synced = 0; w_limit = 0;    \
+    w_flight = false; DROP(wire)
+#define END_PIPELINE piped = false; in_flight = 0; later = 0; limit = 0;       \
+    behind = 0; do :: acks?_, _ :: empty(acks) -> break od; skip
+#define LOSE_CAPTURED c_limit = 0; EMPTY_WIRE
+#define SEND_ACK                                                               \
+    if :: piped -> acks!c_ack, len(backlog)                                    \
+    :: else -> WHEN(phase != DEAD, ack = ack | c_ack) fi; c_limit = 0
+#define BEGIN_PIPELINE piped = (phase == JOINED)
+#else
+#define IN_TURN true
+#define NONE_CAPTURED true
+#define MARK_ACKED (ack & MARK)
+#define END_PIPELINE skip
+#define LOSE_CAPTURED skip
+#define SEND_ACK WHEN(phase != DEAD, ack = ack | c_ack)
+#define BEGIN_PIPELINE skip
+#endif
+
 /* Updates the region's state for a write. */
 inline touch()
 {
@@ -204,15 +252,29 @@ inline touch()
     fi
 }
 
+/* The standby receives record x. The bitmap's records overtake the backlog. */
+inline receive()
+{
+    if
+    :: x & (MARK | CLEAR) -> standby_bit = (x == MARK); c_ack = c_ack | x
+    :: else -> backlog!x
+    fi
+}
+
+/* The primary learns that the standby has these bitmap records. */
+inline acknowledged(records)
+{
+    WHEN((records & CLEAR) && region == CLEARING, region = CLEAN);
+    WHEN((records & MARK) && region == SETTING, region = WRITABLE);
+    WHEN((records & MARK) && ahead == REQUESTED, ahead = MARKED)
+}
+
 /* Takes and commits a checkpoint. A lost checkpoint changes nothing. */
 inline checkpoint()
 {
     do
     :: journal?x ->
-        if /* The bitmap's records overtake the backlog. */
-        :: x & (MARK | CLEAR) -> standby_bit = (x == MARK); c_ack = c_ack | x
-        :: else -> backlog!x
-        fi;
+        receive();
         WHEN(x != FLUSH && x != OWN_FLUSH, SENT)
     :: empty(journal) -> break
     od;
@@ -226,7 +288,8 @@ inline kill_primary()
 {
     done = NEWEST; flight = 0; phase = DEAD; region = CLEAN;
     bitmap_valid = false; map = UNKNOWN; ahead = 0; clear_due = false;
-    cleaning = false; ack = 0; reads[P] = 0; wrote[P] = false; DROP(journal)
+    cleaning = false; ack = 0; reads[P] = 0; wrote[P] = false; DROP(journal);
+    END_PIPELINE
 }
 
 inline kill_standby()
@@ -234,7 +297,7 @@ inline kill_standby()
     standby = false; standby_bit = false; resumable = false; ack_due = false;
     data = 0;
     c_done = 0; c_synced = 0; c_flight = false; c_ack = 0;
-    reads[S] = 0; wrote[S] = false; DROP(backlog); DROP(journal)
+    reads[S] = 0; wrote[S] = false; DROP(backlog); DROP(journal); LOSE_CAPTURED
 }
 
 /* The old primary gets no new acknowledgment, but one may be in flight. */
@@ -243,7 +306,7 @@ inline swap_roles()
     assert(!partial); /* NO PARTIAL RESYNC */
     earlier = phase != DEAD &&
               (phase != JOINED || MAY_WRITE || flight >= ISSUED ||
-              ahead == MARKED || (ack & MARK));
+              ahead == MARKED || MARK_ACKED);
     kill_primary();
     x = on_disk[P]; on_disk[P] = on_disk[S]; on_disk[S] = x
 }
@@ -313,8 +376,49 @@ end:
 
     /* ---- checkpoints ---- */
     :: d_step {
-        phase >= COPYING && standby && CAN_COMMIT && DATA_FIRST -> checkpoint()
+        phase >= COPYING && standby && CAN_COMMIT && DATA_FIRST && IN_TURN ->
+        checkpoint()
     }
+#ifdef PIPELINED
+    :: d_step { /* The primary cuts the journal. */
+        piped && standby && in_flight < 2 && !captured ->
+        do
+        :: journal?x ->
+            wire!x;
+            WHEN(x != FLUSH && x != OWN_FLUSH, SENT);
+            WHEN(!(x & (MARK | CLEAR)),
+                 later = later + in_flight;
+                 limit = (x == FLUSH -> 0 : limit + 1);
+                 behind = (x == OWN_FLUSH -> 1 : behind + (behind != 0)))
+        :: empty(journal) -> break
+        od;
+        captured = true; in_flight++;
+        w_done = done; w_synced = synced; w_flight = (flight != 0);
+        w_limit = limit
+    }
+    :: d_step { /* The standby commits, even after the primary's death. */
+        captured && CAN_COMMIT ->
+        do :: wire?x -> receive() :: empty(wire) -> break od;
+        ack_due = true; c_done = w_done; c_synced = w_synced;
+        c_flight = w_flight; c_limit = w_limit; EMPTY_WIRE
+    }
+#ifdef LAST_LIMIT /* A later checkpoint's limit replaces this one's. */
+    :: d_step { ack_due && captured -> c_limit = w_limit }
+#endif
+    :: d_step { /* The acknowledgment of the older checkpoint arrives. */
+        acks?x, y;
+#ifdef LAST_RECORDS /* It is taken for the records of the newer one, too. */
+        WHEN(wire??[MARK], x = x | MARK);
+#endif
+        acknowledged(x);
+#ifndef OWN_PENDING
+        y = y + later;
+#endif
+        WHEN(y < behind, behind = 0);
+        WHEN(y < limit, limit = y);
+        in_flight--; later = 0
+    }
+#endif
     :: d_step {
         backlog?x ->
         if
@@ -329,16 +433,14 @@ end:
              assert(reads[S] == c_done ||
                     reads[S] == c_done + c_flight)); /* EQUAL */
         WHEN(phase == JOINED && resumable, seen = c_done; durable = c_synced);
-        WHEN(phase != DEAD, ack = ack | c_ack);
+        SEND_ACK;
         ack_due = false; c_ack = 0
     }
     :: d_step { /* The acknowledgment arrives, even in degraded mode. */
         ack ->
-        WHEN((ack & CLEAR) && region == CLEARING, region = CLEAN);
-        WHEN((ack & MARK) && region == SETTING, region = WRITABLE);
-        WHEN((ack & MARK) && ahead == REQUESTED, ahead = MARKED);
+        acknowledged(ack);
         WHEN(ack & FIRST, bitmap_valid = true; map = UNKNOWN;
-             claimed = (phase == JOINED));
+             claimed = (phase == JOINED); BEGIN_PIPELINE);
         ack = 0
     }
 
@@ -427,7 +529,7 @@ end:
         WHEN(standby, c_ack = FIRST; checkpoint())
     }
     :: d_step { phase >= FLUSHED && !standby && IS_DEGRADED ->
-        phase = STANDALONE; ahead = 0; RELEASE }
+        phase = STANDALONE; ahead = 0; RELEASE; END_PIPELINE }
 
     /* ---- the record: a claim may be decided after its QEMU died ---- */
     :: d_step { claimed -> claimed = false; record = PAIRED }
@@ -436,7 +538,7 @@ end:
     :: d_step { record == PAIRED -> record = TAKEN_OVER }
     :: d_step { /* A clean stop: the last checkpoint flushes both disks. */
         phase == JOINED && standby && resumable && !flight && !ack_due &&
-        len(journal) == 0 && len(backlog) == 0 ->
+        len(journal) == 0 && len(backlog) == 0 && NONE_CAPTURED ->
         FLUSH_P;
 #ifndef STOP_UNFLUSHED
         on_disk[S] = BIT(reads[S]);

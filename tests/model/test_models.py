@@ -37,6 +37,12 @@ CORRECT = [
     "two_voters ANY_VALUE",
     ci("replicated_disks WRITES=3"),
     "replicated_disks NO_WAIT AT_END",
+    "replicated_disks PIPELINED",
+    ci("shadows JOURNAL"),
+    "shadows JOURNAL PIPELINED",
+    "shadows JOURNAL BITMAP",
+    "shadows JOURNAL RING",
+    ci("shadows RING"),
     ci("replica EPOCHS=4"),
     "replica SPARES EPOCHS=4",
     ci("lineage"),
@@ -155,6 +161,22 @@ BROKEN = [
     "replicated_disks LAZY_FLUSH",
     "replicated_disks OVERLAP",
     "replicated_disks FAILED",
+    "replicated_disks PIPELINED OWN_PENDING",
+    "replicated_disks PIPELINED LAST_RECORDS",
+    "replicated_disks PIPELINED LAST_LIMIT",
+    "shadows RING FORGET_HOT",
+    "shadows RING NO_RESET",
+    "shadows RING RESET_DROPS",
+    "shadows BITMAP PROTECT_LATE",
+    "shadows REREAD",
+    "shadows KEEP_FILLED",
+    "shadows NOT_CLEARED",
+    "shadows JOURNAL EVICT_USED",
+    "shadows JOURNAL IGNORE_INCOMPLETE",
+    "shadows JOURNAL NO_WRITING",
+    "shadows JOURNAL PART_UNCOMPARED",
+    "shadows JOURNAL IGNORE_READ",
+    "shadows JOURNAL PIPELINED COPY_LATE",
     ci("replica NO_STAMP"),
     "replica ANY_TIMELINE",
     "replica NO_MIN_EPOCH",
@@ -231,7 +253,7 @@ def result(variant, workdir, record_property):
         Path(__file__).with_name(f"{model}.pml"), cwd=workdir)
     run("cc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", "-DMEMLIM=6000",
         "-DVECTORSZ=1024", "-o", "pan", "pan.c", cwd=workdir)
-    output = run("./pan", "-n", "-m20000", "-w24", cwd=workdir)
+    output = run("./pan", "-n", "-m1000000", "-w24", cwd=workdir)
     print(output)
     record_property("states", re.search(r"(\S+) states, stored", output)[1])
     return output
