@@ -411,9 +411,10 @@ end:
         WHEN(wire??[MARK], x = x | MARK);
 #endif
         acknowledged(x);
-#ifndef OWN_PENDING
-        y = y + later;
+#ifdef OWN_PENDING
+        WHEN(y < behind, behind = 0);
 #endif
+        y = y + later;
         WHEN(y < behind, behind = 0);
         WHEN(y < limit, limit = y);
         in_flight--; later = 0
