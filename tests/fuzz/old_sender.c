@@ -5,6 +5,7 @@
 #include "old_sender.h"
 #include "stream.h"
 
+#include "migration/kemari/stream/checkpoint.h"
 #include "migration/xbzrle.h"
 #include "qemu/bswap.h"
 

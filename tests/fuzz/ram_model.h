@@ -4,7 +4,9 @@
 
 /* A small guest RAM, and what it must contain after a peer's checkpoints */
 
-#include "migration/kemari/stream/checkpoint.h"
+#include <stdbool.h>
+
+struct KemariCheckpoint;
 
 /* The pages of the two blocks that the stream knows */
 #define FUZZ_BLOCK0 5
@@ -20,6 +22,6 @@ void fuzz_ram_check(const char *what);
  * Lets the engine apply the accepted `c`, and checks the result. Returns false
  * if a page then has a wrong checksum.
  */
-bool fuzz_ram_apply(KemariCheckpoint *c);
+bool fuzz_ram_apply(struct KemariCheckpoint *c);
 
 #endif

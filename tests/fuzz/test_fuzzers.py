@@ -123,3 +123,16 @@ def test_word_diff(word_diff, name, failure, seed):
 @pytest.mark.ci
 def test_word_that_is_read_twice_is_noticed(word_diff, seed):
     assert "the base differs" in word_diff("racing", seed, "reread")
+
+
+@pytest.mark.ci
+def test_clang_tidy(word_diff, build_directory):
+    """tests/lint/tidy lacks the stubs that these files need."""
+    here = Path(__file__).parent
+    exempt = (here.parent / "lint/exempt.list").read_text().split()
+    files = [file for file in here.glob("*.c")
+             if '#include "qemu/osdep.h"' in file.read_text()
+             and f"tests/fuzz/{file.name}" not in exempt]
+    run("clang-tidy", "--quiet", *files, "--", "-std=gnu11", f"-I{here}",
+        "-isystem", build_directory / "include",
+        *run("pkg-config", "--cflags", "glib-2.0").split())
