@@ -8,8 +8,8 @@
  * DATA: a write that refers to RAM finds its data there.
  *
  * The guest has two pages of one bit, and the pool has one shadow. Any freeze
- * may protect the pages, leave some for a part, or scan them live. Each search has
- * one of these dirty logs:
+ * may protect the pages, leave some for a part, or scan them live. Each search
+ * has one of these dirty logs:
  *
  *   (none)  TCG: a page is writable exactly while it is in QEMU's log.
  *   BITMAP  KVM's bitmap, whose pages are protected just before their scan.
