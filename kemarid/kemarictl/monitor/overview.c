@@ -26,6 +26,7 @@
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/output.h"
+#include "kemarictl/util/reading.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/last_backup.h"
@@ -291,7 +292,9 @@ static int overview_main(const struct kmr_ctl_args *args)
     if (kmr_ctl_command_flag(args, "--publish")) {
         return publish_forever();
     }
-    overview = geteuid() == 0 ? kmr_ctl_overview_collect() : read_published();
+    overview = geteuid() == 0 || kmr_ctl_reading_is_member()
+                   ? kmr_ctl_overview_collect()
+                   : read_published();
     json_object_set_new(overview, "age_ms",
                         json_integer((json_int_t)age_ms(overview)));
     if (args->format == KMR_CTL_TEXT) {
