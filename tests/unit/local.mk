@@ -69,6 +69,7 @@ unit_tests = \
 	tests/unit/test_stream_address \
 	tests/unit/test_streamkey \
 	tests/unit/test_sync_progress \
+	tests/unit/test_terminal \
 	tests/unit/test_virt_loop \
 	tests/unit/test_wire
 check_PROGRAMS += $(unit_tests)
@@ -150,6 +151,7 @@ tests_unit_test_state_LDADD = $(io_test_libs)
 tests_unit_test_stream_address_LDADD = $(io_test_libs)
 tests_unit_test_streamkey_LDADD = $(io_test_libs)
 tests_unit_test_taps_LDADD = $(io_test_libs)
+tests_unit_test_terminal_LDADD = $(io_test_libs)
 tests_unit_test_hw_usage_LDADD = $(io_test_libs)
 tests_unit_test_virt_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_virt_loop_LDADD = $(io_test_libs)
@@ -171,6 +173,10 @@ tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 	kemarid/kemarictl/monitor/availability.c \
 	kemarid/kemarictl/monitor/notification.c \
 	kemarid/kemarictl/util/timestamp.c
+tests_unit_test_terminal_SOURCES = tests/unit/test_terminal.c \
+	kemarid/kemarictl/util/progress.c kemarid/kemarictl/util/terminal.c \
+	kemarid/kemarictl/util/wrap.c
+tests_unit_test_terminal_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=clock_gettime
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
