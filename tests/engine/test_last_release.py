@@ -8,6 +8,7 @@ from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BLOCK, MIB, OUT, REGION, Vm, fill,
                                        two_nodes)
+from kmrtest.engine.spare import SpareVm
 from kmrtest.qmp import QemuError
 
 pytestmark = pytest.mark.timeout(1800)  # The first run builds that emulator.
@@ -47,6 +48,25 @@ def test_guest_moves_from_a_release(qemu, release):
     vm.protect(a)
     vm.complete((OUT, 0, BLOCK))
     vm.assert_in_sync()
+
+
+def test_spare_in_the_old_emulator_is_refused(qemu):
+    vm = SpareVm(qemu, size=MIB)
+    qemu.emulator = build.release_emulator("0.2.0")
+    vm.start_spare()
+    vm.feed()
+    assert "the spare has an old emulator" in vm.wait_feed("refused")
+    vm.assert_in_sync()
+
+
+def test_old_primary_feeds_a_new_spare(qemu):
+    new, qemu.emulator = qemu.emulator, build.release_emulator("0.2.0")
+    vm = SpareVm(qemu, size=MIB)
+    qemu.emulator = new
+    vm.add_spare()
+    vm.lose_standby()
+    vm.switch()
+    vm.assert_equal()
 
 
 @pytest.mark.parametrize("old_side", ["primary", "standby"])

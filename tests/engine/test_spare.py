@@ -303,7 +303,7 @@ def test_malformed_feed_ends_only_the_connection(qemu):
             feed.connect(vm.feed_path())
             feed.sendall(hello)
             answer = feed.recv(256)
-            assert answer and not any(answer)
+            assert answer and not answer[0]  # no refusal
             with contextlib.suppress(ConnectionError):
                 feed.sendall(struct.pack(
                     ">HHIQ", vm.rng.randrange(6), vm.rng.randrange(3),

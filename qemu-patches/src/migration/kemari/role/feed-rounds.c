@@ -15,6 +15,7 @@
 #include "system/kvm.h"
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/stream/handshake.h"
+#include "migration/kemari/stream/wire.h"
 #include "migration/kemari/disk/resync-read.h"
 #include "migration/kemari/disk/shared-images.h"
 #include "migration/kemari/ram/kept-memory.h"
@@ -109,6 +110,13 @@ static bool exchange(KemariFeed *feed)
             *c = qemu_isprint(*c) ? *c : '?';
         }
         error_setg(&feed->err, "the spare refused: %s", reply.refusal);
+        feed->refused = true;
+        return false;
+    }
+    /* Such a spare takes the feed, but would refuse the stream in the end. */
+    if (be32_to_cpu(reply.version) < KEMARI_WORDS_VERSION) {
+        error_setg(&feed->err, "the spare has an old emulator: install that of "
+                   "Kemari 0.3 on its host");
         feed->refused = true;
         return false;
     }

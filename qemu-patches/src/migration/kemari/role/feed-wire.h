@@ -52,7 +52,8 @@ typedef struct QEMU_PACKED KemariFeedRequest {
 } KemariFeedRequest;
 
 typedef struct KemariFeedReply {
-    char refusal[256];          /* empty on success */
+    char refusal[252];          /* empty on success */
+    uint32_t version;           /* KEMARI_VERSION; Kemari 0.2 sends zero */
 } KemariFeedReply;
 
 typedef struct KemariFeedDigests {

@@ -92,7 +92,7 @@ static bool coroutine_fn receive(KemariClient *client, void *buf, size_t size)
 /* Returns true if the feed continues. */
 static bool coroutine_fn send_reply(KemariClient *client, const Error *err)
 {
-    KemariFeedReply reply = {};
+    KemariFeedReply reply = { .version = cpu_to_be32(KEMARI_VERSION) };
 
     if (err) {
         pstrcpy(reply.refusal, sizeof(reply.refusal), error_get_pretty(err));
