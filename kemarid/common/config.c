@@ -24,10 +24,10 @@
 #define MEMORY_PER_STAGING 128u
 #define STAGING_MIN_MIB 128u
 #define STAGING_MAX_MIB 1024u
-/* These size the engine's delta cache, as in its delta.c. */
-#define MEMORY_PER_DELTA_CACHE 8u
-#define DELTA_CACHE_MIN_MIB 32u
-#define DELTA_CACHE_MAX_STAGINGS 4u
+/* These size the engine's pool of shadows, as in its shadows.c. */
+#define MEMORY_PER_SHADOWS 8u
+#define SHADOWS_MIN_MIB 32u
+#define SHADOWS_MAX_STAGINGS 4u
 /* One core compresses no faster than a link above this speed carries. */
 #define SLOW_LINK_MBIT 1000u
 #define MEMORY_PER_CHANNEL_MIB 2048u
@@ -35,9 +35,8 @@
 #define PREALLOC_FREE_MIB 16384u /* The plain timeouts cover this much. */
 #define PREALLOC_MS_PER_GIB 1000u
 #define DIRTY_BITMAP_MAX_MIB 16384u
-#define DIRTY_RING_MIN 1024u /* KVM reserves up to 576 entries of a ring. */
-#define DIRTY_RING_MAX 4096u /* The throttle acts only on a full ring. */
-#define PAGES_PER_MIB 256u
+/* Hot pages stay in the ring, and a full ring forces the vCPU to wait. */
+#define DIRTY_RING_ENTRIES 16384u
 
 void kmr_config_init(struct kmr_config *config)
 {
@@ -53,7 +52,7 @@ void kmr_config_init(struct kmr_config *config)
     config->max_syncs = 2; /* One QEMU can start while another one copies. */
     config->verify_rate_mib_s = 50; /* low enough for a busy hard disk */
     config->vm.checkpoint_interval_ms = 100;
-    config->vm.max_in_flight = 1;
+    config->vm.max_in_flight = 2;
     config->vm.timeouts = kmr_timeouts_default();
     kmr_health_limits_init(&config->health);
     config->moves = kmr_move_limits_default();
@@ -265,25 +264,14 @@ struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
     return result.vm;
 }
 
-/*
- * The engine can stop polling an idle guest if all rings together cover at most
- * a quarter of the staging buffer. KVM requires a power of two.
- */
 uint32_t kmr_config_dirty_ring_size(const struct kmr_vm_config *vm,
-                                    uint32_t memory_mib, unsigned vcpus)
+                                    uint32_t memory_mib)
 {
-    uint32_t limit = vm->staging_mib * PAGES_PER_MIB / 4 / vcpus;
-    uint32_t size = DIRTY_RING_MAX;
+    bool has_ring = vm->dirty_ring == KMR_SWITCH_AUTO
+                        ? memory_mib > DIRTY_BITMAP_MAX_MIB
+                        : vm->dirty_ring == KMR_SWITCH_YES;
 
-    if (vm->dirty_ring == KMR_SWITCH_NO ||
-        (vm->dirty_ring == KMR_SWITCH_AUTO &&
-         memory_mib <= DIRTY_BITMAP_MAX_MIB)) {
-        return 0;
-    }
-    while (size > limit && size > DIRTY_RING_MIN) {
-        size /= 2;
-    }
-    return size;
+    return has_ring ? DIRTY_RING_ENTRIES : 0;
 }
 
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm)
@@ -317,12 +305,13 @@ int kmr_config_read(const char *path, struct kmr_config *config,
     return err;
 }
 
+/* A standby has no shadows, but needs the room for them after a takeover. */
 uint32_t kmr_config_engine_mib(const struct kmr_vm_config *vm,
                                uint32_t memory_mib)
 {
-    return vm->staging_mib + CLAMP(memory_mib / MEMORY_PER_DELTA_CACHE,
-                                   DELTA_CACHE_MIN_MIB,
-                                   vm->staging_mib * DELTA_CACHE_MAX_STAGINGS);
+    return vm->staging_mib + CLAMP(memory_mib / MEMORY_PER_SHADOWS,
+                                   SHADOWS_MIN_MIB,
+                                   vm->staging_mib * SHADOWS_MAX_STAGINGS);
 }
 
 bool kmr_config_compresses(const struct kmr_vm_config *vm, uint32_t link_mbit)

@@ -136,7 +136,7 @@ struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
  * `vm` is the result of kmr_config_for_vm() for this `memory_mib`.
  */
 uint32_t kmr_config_dirty_ring_size(const struct kmr_vm_config *vm,
-                                    uint32_t memory_mib, unsigned vcpus);
+                                    uint32_t memory_mib);
 
 /* Returns the VM's position in move_priority. Unlisted VMs come last. */
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm);

@@ -155,6 +155,8 @@
     X(bottleneck, OBJECT_OR_NULL(bottleneck))             \
     X(compressed, BOOL)                                   \
     X(checkpoint_period_ms, INT)                          \
+    X(shadows_mib, INT)                                   \
+    X(shadows_exceeded, BOOL)                             \
     X(spare, OBJECT_OR_NULL(instance))                    \
     X(spare_plan, OBJECT(spare_plan))                     \
     X(standby_storage_fault, TEXT)                        \

@@ -341,6 +341,10 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     walk_text(walk, pair->resource, sizeof(pair->resource));
     walk_bool(walk, &pair->abstains);
     walk_side(walk, pair);
+    if (walk->version >= KMR_WIRE_PROBES) {
+        walk_u32(walk, &pair->stream.shadows_mib);
+        walk_bool(walk, &pair->stream.shadows_exceeded);
+    }
     end_part(walk, part);
 }
 

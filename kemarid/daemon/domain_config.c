@@ -182,8 +182,7 @@ int kmr_domain_config_derive(struct kmr_vm *vm,
         const struct kmr_domxml *dom = primary ? primary : local;
 
         options.dirty_ring_size =
-            kmr_config_dirty_ring_size(&vm->config, vm->guest_mib,
-                                       kmr_domxml_vcpus(dom));
+            kmr_config_dirty_ring_size(&vm->config, vm->guest_mib);
         err = kmr_domxml_derive(dom, emulator, &options, ret_text);
         snprintf(ret_error, KMR_REASON_MAX,
                  "cannot generate the domain XML: %s", strerror(-err));

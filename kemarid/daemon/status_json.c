@@ -413,6 +413,8 @@ static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
         .bottleneck = bottleneck_info(&best->stream),
         .compressed = best->stream.compressed,
         .checkpoint_period_ms = best->stream.period_ms,
+        .shadows_mib = best->stream.shadows_mib,
+        .shadows_exceeded = best->stream.shadows_exceeded,
 
         .reserved = best->record.reserved,
         .replicated_disks = kmr_disk_report_info(pool, vm, best),

@@ -255,13 +255,17 @@ static struct kmr_stream_load get_stream_load(const json_t *obj)
 {
     int bottleneck = lookup(json_object_get(obj, "bottleneck"), bottlenecks,
                             KMR_BOTTLENECK_COUNT);
-    uint64_t percent = 0;
+    const json_t *shadows = json_object_get(obj, "shadows");
+    uint64_t percent = 0, shadow_bytes = 0;
 
+    get_u64(shadows, "size", &shadow_bytes);
     get_u64(obj, "bottleneck-percent", &percent);
     return (struct kmr_stream_load){
         .bottleneck = (uint8_t)MAX(bottleneck, KMR_BOTTLENECK_NONE),
         .percent = (uint8_t)MIN(percent, 100),
         .compressed = json_is_true(json_object_get(obj, "compressed")),
+        .shadows_mib = (uint32_t)MIN(shadow_bytes >> 20, UINT32_MAX),
+        .shadows_exceeded = json_is_true(json_object_get(shadows, "exceeded")),
     };
 }
 
@@ -447,7 +451,7 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
         json_object_set_new(args, "sync-channels",
                             json_integer(settings->sync_channels));
     }
-    if (settings->max_in_flight > 1) {
+    if (settings->max_in_flight) {
         json_object_set_new(args, "max-in-flight",
                             json_integer(settings->max_in_flight));
     }

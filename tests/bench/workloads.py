@@ -30,7 +30,7 @@ PGBENCH = ("setpriv --reuid postgres /usr/lib/postgresql/*/bin/pgbench "
            "-U postgres -n -c 2 -T {} bench")
 DISK_MS = 20
 
-# With `warm_up`, a first run fills the delta cache that other work has taken.
+# With `warm_up`, a first run fills the shadows that other work has taken.
 Workload = collections.namedtuple("Workload", "title unit run warm_up",
                                   defaults=[False])
 

@@ -7,7 +7,7 @@ from kmrtest.engine.machine import dirty_ring_sizes
 from kmrtest.lab import configure, faults, nested, pair
 from kmrtest.wait import now_us
 
-RING_SIZE = 4096  # for one vCPU
+RING_SIZE = 16384
 
 
 def rings(node):

@@ -98,6 +98,38 @@ def unmet():
     return {row["id"]: row["text"] for row in rows}
 
 
+def first_condition():
+    status = json.loads(kemarictl("status", "--full", "--output-as=json"))
+    return status["pairs"][0]["diagnosis"][0]
+
+
+@cases("exceeded, limit, cause, action",
+       pool=(True, "link", "its 512 MiB of shadows hold", "replication link"),
+       disk=(False, "disk", "faster than it can be replicated", "faster disk"),
+       cpu=(True, "memory", "whole pages are sent", "more CPU time"))
+def test_throttling_is_explained(cluster, exceeded, limit, cause, action):
+    cluster()
+    set_status(throttle=40, shadows_mib=512, shadows_exceeded=exceeded,
+               bottleneck={"cause": limit, "percent": 90, "text": f"a {limit}"})
+    row = first_condition()
+    assert row["id"] == "guest-throttled" and action in row["action"]
+    assert re.search(f"40 %.*{cause}.*the limit is a {limit}", row["cause"])
+
+
+@cases("reason",
+       primary="the standby has an old emulator: install that of Kemari 0.3",
+       standby="the peer speaks versions 28 to 28 of the protocol, not 26")
+def test_old_emulator_is_named(cluster, reason):
+    cluster()
+    run("crm_resource", "--resource=vm0-clone", "--meta",
+        "--set-parameter=promotable", "--parameter-value=true")
+    set_status(state="unprotected", standby=None,
+               reason=f"standby on node2: {reason}")
+    row = first_condition()
+    assert (row["id"], row["verdict"]) == ("standby-emulator-old", "warning")
+    assert row["action"] == "install the emulator of Kemari 0.3 on node2"
+
+
 def define(workdir):
     xml = workdir / "new.xml"
     xml.write_text("<domain type='qemu'><name>new</name><memory>16384</memory>"

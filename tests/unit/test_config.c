@@ -81,6 +81,7 @@ static void bandwidth(void **state)
     assert_int_equal(config.verify_rate_mib_s, 7);
     assert_rejected("[replication]\nsync_rate_mib_s = 0\n",
                     ":2: bad value for 'sync_rate_mib_s' in [replication]");
+    assert_int_equal(config.vm.max_in_flight, 2);
     assert_int_equal(read_text("[replication]\nmax_in_flight = 8\n"), 0);
     assert_int_equal(config.vm.max_in_flight, 8);
     assert_rejected("[replication]\nmax_in_flight = 9\n", ":2: bad value");
@@ -363,11 +364,11 @@ static void guest_size(void **state)
     }
 }
 
-static uint32_t ring_size(const char *name, uint32_t gib, unsigned vcpus)
+static uint32_t ring_size(const char *name, uint32_t gib)
 {
     struct kmr_vm_config vm = kmr_config_for_vm(&config, name, gib << 10);
 
-    return kmr_config_dirty_ring_size(&vm, gib << 10, vcpus);
+    return kmr_config_dirty_ring_size(&vm, gib << 10);
 }
 
 static void dirty_ring(void **state)
@@ -377,14 +378,10 @@ static void dirty_ring(void **state)
                                "staging_mib = 64\n"
                                "[overload off]\ndirty_ring = no\n"),
                      0);
-    assert_int_equal(ring_size("a", 16, 1), 0);
-    assert_int_equal(ring_size("a", 17, 1), 4096);
-    assert_int_equal(ring_size("a", 17, 3), 2048);
-    assert_int_equal(ring_size("a", 17, 8), 1024);
-    assert_int_equal(ring_size("a", 32, 8), 2048);
-    assert_int_equal(ring_size("on", 1, 2), 2048);
-    assert_int_equal(ring_size("on", 1, 8), 1024);
-    assert_int_equal(ring_size("off", 128, 8), 0);
+    assert_int_equal(ring_size("a", 16), 0);
+    assert_int_equal(ring_size("a", 17), 16384);
+    assert_int_equal(ring_size("on", 1), 16384);
+    assert_int_equal(ring_size("off", 128), 0);
 }
 
 static void overrides(void **state)

@@ -58,6 +58,19 @@ static void test_many_disks(void **state)
     assert_int_equal(rest->unreadable, 512);
 }
 
+static void test_shadows(void **state)
+{
+    static const char reply[] =
+        "{\"return\":{\"role\":\"primary\",\"state\":\"protected\","
+        "\"generation\":3,\"shadows\":{\"size\":33554432,\"exceeded\":true}}}";
+    struct kmr_qmp_status st;
+
+    (void)state;
+    assert_int_equal(kmr_qmp_parse_query(reply, &st), 0);
+    assert_int_equal(st.stream.shadows_mib, 32);
+    assert_true(st.stream.shadows_exceeded);
+}
+
 static void test_standby_with_disk(void **state)
 {
     static const char reply[] =
@@ -315,7 +328,7 @@ static void test_commands(void **state)
         text, "{\"execute\":\"x-kemari-prepare\",\"arguments\":{\"instance\":"
               "\"" UUID_A "\",\"generation\":7,\"peer\":\"" UUID_B "\","
               "\"timeout-ms\":1000,\"overload\":\"wait\","
-              "\"staging\":4294967296,\"confirm\":true}}");
+              "\"staging\":4294967296,\"max-in-flight\":1,\"confirm\":true}}");
     settings.max_in_flight = 4;
     settings.interval_ms = 5000;
     settings.min_interval_ms = 25;
@@ -413,6 +426,7 @@ int main(void)
         cmocka_unit_test(test_event),
         cmocka_unit_test(test_cause),
         cmocka_unit_test(test_many_disks),
+        cmocka_unit_test(test_shadows),
         cmocka_unit_test(test_standby_with_disk),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_query),

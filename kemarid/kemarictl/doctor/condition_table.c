@@ -276,6 +276,17 @@ static const struct kmr_ctl_precondition incidents[] = {
         .command = "kemarictl discard {vm}",
         .at = "{name}",
     },
+    /* A host has the [emulator of 0.2](maintenance.md#coming-from-02). */
+    {
+        .id = "standby-emulator-old",
+        .topic = "guests",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .flags = KMR_CTL_PRECONDITION_REPLACES_ADVICE,
+        .explains = KMR_CTL_PLIGHT_NO_STANDBY,
+        .check_vm = kmr_ctl_needs_guest_standby_emulator,
+        .cause = "{name} has an old emulator, to which the guest cannot return",
+        .action = "install the emulator of Kemari 0.3 on {name}",
+    },
     /* Each other host is excluded. */
     {
         .id = "no-standby-host",
@@ -556,9 +567,8 @@ static const struct kmr_ctl_precondition incidents[] = {
         .severity = KMR_CTL_PRECONDITION_REMARK,
         .check_vm = kmr_ctl_needs_guest_unthrottled,
         .impact = "The guest is slowed down.",
-        .cause = "overload: throttled {value} % of the time",
-        .action = "use a faster replication link, or see [overload] in "
-                  "kemari.conf",
+        .cause = "overload: throttled {value} % of the time: {name}",
+        .action = "{wanted}, or see [overload] in kemari.conf",
     },
     /* A newer QEMU is installed. */
     {

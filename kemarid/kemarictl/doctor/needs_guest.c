@@ -290,6 +290,20 @@ void kmr_ctl_needs_guest_standby(struct kmr_ctl_facts *facts,
     }
 }
 
+/* The reason is that of either QEMU, whichever has reported first. */
+void kmr_ctl_needs_guest_standby_emulator(struct kmr_ctl_facts *facts,
+                                          const struct kmr_info_pair *pair)
+{
+    g_auto(GStrv) parts = g_regex_split_simple(
+        "^standby on ([^:]+): .*(?:has an old emulator|the peer speaks "
+        "versions .* not 26)",
+        pair->reason, 0, 0);
+
+    if (g_strv_length(parts) > 1 && kmr_ctl_needs_guest_seeks_standby(pair)) {
+        KMR_CTL_UNMET(facts, .name = parts[1]);
+    }
+}
+
 void kmr_ctl_needs_guest_in_sync(struct kmr_ctl_facts *facts,
                                  const struct kmr_info_pair *pair)
 {
@@ -377,13 +391,44 @@ void kmr_ctl_needs_guest_enabled(struct kmr_ctl_facts *facts,
     }
 }
 
+static char *overload_cause(const struct kmr_info_pair *pair)
+{
+    const struct kmr_info_bottleneck *limit = &pair->bottleneck;
+    GString *text = g_string_new(NULL);
+
+    if (pair->shadows_exceeded) {
+        g_string_printf(text,
+                        "it writes more new memory than its %lld MiB of "
+                        "shadows hold, so whole pages are sent",
+                        pair->shadows_mib);
+    } else {
+        g_string_assign(text, "it writes faster than it can be replicated");
+    }
+    if (limit->present) {
+        g_string_append_printf(text, ", and the limit is %s", limit->text);
+    }
+    return g_string_free(text, false);
+}
+
+static const char *overload_action(const struct kmr_info_pair *pair)
+{
+    if (g_strcmp0(pair->bottleneck.cause, "disk") == 0) {
+        return "give the standby a faster disk";
+    }
+    return g_strcmp0(pair->bottleneck.cause, "memory") == 0
+               ? "leave more CPU time free on both hosts"
+               : "use a faster replication link";
+}
+
 void kmr_ctl_needs_guest_unthrottled(struct kmr_ctl_facts *facts,
                                      const struct kmr_info_pair *pair)
 {
     g_autofree char *percent = g_strdup_printf("%lld", pair->throttle);
+    g_autofree char *cause = overload_cause(pair);
 
     if (pair->throttle > 0) {
-        KMR_CTL_UNMET(facts, .value = percent);
+        KMR_CTL_UNMET(facts, .value = percent, .name = cause,
+                      .wanted = overload_action(pair));
     }
 }
 

@@ -20,7 +20,7 @@ def usage(proc, guest_bytes=0):
 
     Memory is the resident anonymous memory, without the guest's RAM and TCG's
     code buffer. Those two have a fixed size, and become resident over time.
-    So do the engine's staging buffer and delta cache (MAP_NORESERVE). Each
+    So do the engine's staging buffer and shadows (MAP_NORESERVE). Each
     standby gets new ones, which could leak, so they count with their size.
     """
     kib = 0
