@@ -48,6 +48,9 @@ enum kmr_engine_role {
 #undef X
 };
 
+/* Both QEMUs have this in their reason if the standby's memory was wrong. */
+#define KMR_ENGINE_WRONG_CHECKSUM "has a wrong checksum"
+
 /* The cause of a failed replication stream: KemariCause in QAPI. */
 #define KMR_ENGINE_CAUSES(X)              \
     X(OTHER, "other")                     \

@@ -28,6 +28,14 @@ void kmr_owner_forget_candidate(struct kmr_pair *pair)
     pair->peer_node[0] = '\0';
 }
 
+void kmr_owner_forget_failures(struct kmr_pair *pair)
+{
+    pair->failures = 0;
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        pair->peers[i].failed_ms = 0;
+    }
+}
+
 void kmr_owner_cancel_migration(struct kmr_step *step, const char *reason)
 {
     struct kmr_pair *pair = step->pair;
@@ -76,6 +84,7 @@ void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason)
     /* Another node may be tried soon, but this one only after a backoff. */
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 2;
     if (peer && !busy) {
+        peer->failed_ms = now_ms;
         peer->avoid_until_ms =
             now_ms + kmr_owner_backoff_ms(pair->failures, KMR_BACKOFF_MAX_MS);
     }

@@ -35,6 +35,9 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer);
 /* Clears the pair's `peer` and `peer_node`. */
 void kmr_owner_forget_candidate(struct kmr_pair *pair);
 
+/* Forgets how many standbys have failed, and on which nodes. */
+void kmr_owner_forget_failures(struct kmr_pair *pair);
+
 /* Drops a failed candidate, backs off from its node, and enters DEGRADED. */
 void kmr_owner_lost_candidate(struct kmr_step *step, const char *reason);
 

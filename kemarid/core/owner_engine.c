@@ -21,6 +21,8 @@
  */
 #include "core/owner_engine.h"
 
+#include <string.h>
+
 #include "core/disks.h"
 #include "core/guest_fault.h"
 #include "core/owner.h"
@@ -28,11 +30,25 @@
 #include "core/step.h"
 #include "core/text.h"
 
+/* The primary may only see a broken stream, so the standby's word counts. */
+static void note_wrong_checksum(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (kmr_pair_owns(pair) &&
+        strstr(step->event->reason, KMR_ENGINE_WRONG_CHECKSUM)) {
+        pair->wrong_checksum_ms = step->event->now_ms + KMR_WRONG_CHECKSUM_MS;
+    }
+}
+
 void kmr_owner_engine_on_invite_reply(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX] = "the standby on ";
 
+    if (step->event->type == KMR_EVENT_REFUSED) {
+        note_wrong_checksum(step);
+    }
     /* Ignore a reply unless it is from the standby that is being set up. */
     if (!kmr_text_equal(pair->peer, step->event->invite_reply.id) ||
         pair->peer[0] == '\0' ||
@@ -232,6 +248,7 @@ static void enter_holding(struct kmr_step *step, const char *reason)
     if (reason[0] == '\0') {
         reason = "the stream broke";
     }
+    note_wrong_checksum(step);
     kmr_disks_stream_broke(step, step->event->engine.cause);
     kmr_owner_migration_failed(step, reason);
     kmr_owner_lost_standby(step, reason);
@@ -282,6 +299,9 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
     const struct kmr_event *event = step->event;
     struct kmr_effect *effect;
 
+    if (event->now_ms >= pair->wrong_checksum_ms) {
+        pair->wrong_checksum_ms = 0;
+    }
     if (handle_stale_sync(step)) {
         return;
     }
@@ -323,7 +343,7 @@ void kmr_owner_engine_on_state(struct kmr_step *step)
         if (pair->phase == KMR_PHASE_SYNCING) {
             char text[KMR_REASON_MAX] = "standby on ";
 
-            pair->failures = 0;
+            kmr_owner_forget_failures(pair);
             kmr_text_add(text, sizeof(text), pair->peer_node);
             kmr_text_add(text, sizeof(text), " acknowledged checkpoint ");
             kmr_text_add_u64(text, sizeof(text), event->engine.checkpoint);

@@ -60,7 +60,8 @@ bool kmr_pair_hosts_standby(const struct kmr_pair *pair)
 /*
  * The cases are in order of urgency: a second copy of the VM, a guest that has
  * stopped for a fault, tampered images, a failed boot or promote, and a network
- * fault. A healthy pair shows a reason only if a change of roles is blocked.
+ * fault. A healthy pair shows a reason only if a change of roles is blocked, or
+ * after a wrong checksum.
  */
 const char *kmr_pair_reason(const struct kmr_pair *pair)
 {
@@ -95,6 +96,12 @@ const char *kmr_pair_reason(const struct kmr_pair *pair)
     if (pair->phase == KMR_PHASE_BOOTING &&
         pair->reason_code == KMR_REASON_OTHER) {
         return "the guest does not run yet; waiting for libvirt to start QEMU";
+    }
+    if (pair->wrong_checksum_ms != 0 && pair->phase == KMR_PHASE_PROTECTED &&
+        pair->reason_code != KMR_REASON_BLOCKED) {
+        return "a standby was replaced because its memory had a wrong "
+               "checksum; find its host with `kemarictl events`, and test the "
+               "memory of both hosts";
     }
     return healthy && pair->reason_code != KMR_REASON_BLOCKED ? ""
                                                               : pair->reason;

@@ -84,7 +84,8 @@ struct kmr_peer {
     struct kmr_side_report side;
     uint64_t answered, passed_ms; /* our last request that it answered; when */
     uint64_t avoid_until_ms;      /* the backoff after a failed standby */
-    struct kmr_replica replica;   /* all zero unless the node is present */
+    uint64_t failed_ms; /* its last failure since the VM had a standby, or 0 */
+    struct kmr_replica replica; /* all zero unless the node is present */
 };
 
 struct kmr_pair {
@@ -160,6 +161,9 @@ struct kmr_pair {
     enum kmr_reason_code failure_code;
     uint64_t failure_ms;             /* when `failure` expires */
     enum kmr_blocker logged_blocker; /* avoids repeated log lines */
+
+    /* Until then, the status says that a standby had a wrong checksum. */
+    uint64_t wrong_checksum_ms;
 
     /* No standby is invited before this time; see suspension.h. */
     uint64_t suspended_until_ms;

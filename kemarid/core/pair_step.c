@@ -475,7 +475,8 @@ static void apply_event(struct kmr_step *step)
     case KMR_EVENT_RESYNC:
         /* End every wait and backoff that delays a new standby. */
         pair->disks.rebuild_ms = event->now_ms;
-        pair->failures = pair->spare.failures = 0;
+        kmr_owner_forget_failures(pair);
+        pair->spare.failures = 0;
         pair->retry_ms = pair->spare.retry_ms = 0;
         for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
             pair->peers[i].avoid_until_ms = 0;

@@ -62,6 +62,9 @@
 #define KMR_BACKOFF_MIN_MS 1000u
 #define KMR_BACKOFF_MAX_MS 60000u
 
+/* A standby's wrong checksum stays in the status until somebody can see it. */
+#define KMR_WRONG_CHECKSUM_MS (24u * 3600 * 1000)
+
 /* After an overload, the guest runs without a standby for this long. */
 #define KMR_OVERLOAD_MS 60000u
 

@@ -21,6 +21,7 @@ enum resync {
 /* Nodes are compared by these in turn, and the lower value wins. */
 enum criterion {
     BY_REQUEST,
+    BY_FAILURE,
     BY_FAULT,
     BY_HEALTH,
     BY_REFUSAL,
@@ -167,6 +168,11 @@ static struct rating rating_of(const struct kmr_step *step,
     struct rating rating = { 0 };
 
     rating.by[BY_REQUEST] = !kmr_text_equal(peer->node, step->pair->standby_to);
+    /*
+     * The nodes take turns while standbys fail. The backoff does not ensure
+     * that: an old emulator refuses only after the copy, which may outlast it.
+     */
+    rating.by[BY_FAILURE] = peer->failed_ms;
     rating.by[BY_FAULT] = peer->side.fault == KMR_SIDE_NO_VOTE;
     rating.by[BY_HEALTH] = kmr_color_rank(peer->color);
     rating.by[BY_REFUSAL] = resync == RESYNC_REFUSED;

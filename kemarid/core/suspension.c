@@ -51,7 +51,7 @@ static void resume(struct kmr_step *step, const char *reason)
     }
     kmr_step_set_reason(pair, KMR_REASON_OTHER, reason);
     /* The operator may have fixed what made the earlier standbys fail. */
-    pair->failures = 0;
+    kmr_owner_forget_failures(pair);
     pair->disks.rebuild_ms = 0;
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         pair->peers[i].avoid_until_ms = 0;

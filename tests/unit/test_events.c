@@ -185,6 +185,21 @@ static void test_failover_inherits_no_earlier_link_failure(void **state)
                   "to take over\n");
 }
 
+#define CHECKSUM "20 node2 SYNCHRONIZED -> KILLING (it has a wrong checksum)\n"
+#define BROKEN "20 node1 PROTECTED -> HOLDING (broken pipe)\n"
+
+/* The primary may have missed the standby's refusal. */
+static void test_wrong_checksum_is_the_cause(void **state)
+{
+    const char *text =
+        BOOTED "2026-02-03 12:00:20 vm0: its standby on node2 "
+               "was lost (it has a wrong checksum), not protected yet\n";
+
+    (void)state;
+    expect(BOOT CHECKSUM BROKEN, text);
+    expect(BOOT BROKEN CHECKSUM, text);
+}
+
 static void test_qemu_dies_before_the_guest_runs(void **state)
 {
     (void)state;
@@ -429,6 +444,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failover),
         cmocka_unit_test(test_failover_inherits_no_earlier_link_failure),
+        cmocka_unit_test(test_wrong_checksum_is_the_cause),
         cmocka_unit_test(test_qemu_dies_before_the_guest_runs),
         cmocka_unit_test(test_standby_lost),
         cmocka_unit_test(test_standby_lost_without_the_owners_report),

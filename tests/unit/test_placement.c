@@ -194,6 +194,27 @@ static void test_target_has_the_last_word(void **state)
     assert_non_null(strstr(scenario_log(), "node2: it lacks 1000 MiB"));
 }
 
+/* Two old emulators refuse after a copy that outlasts their backoff. */
+static void test_failing_nodes_take_turns(void **state)
+{
+    (void)state;
+    sim.node[0].script.sync_stalls = true;
+    sim.node[3].load.pairs = 1;
+    boot();
+    for (unsigned i = 0; i < 2; i++) {
+        scenario_run(STATUS_MS);
+        assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_SYNCING);
+        scenario_kill_qemu(1 + i);
+    }
+    sim.node[0].script.sync_stalls = false;
+    expect_standby(3);
+
+    /* Those failures do not count against the next standby's node. */
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        assert_int_equal(scenario_pair(0)->peers[i].failed_ms, 0);
+    }
+}
+
 static void test_slow_syncs_are_overtaken(void **state)
 {
     (void)state;
@@ -415,6 +436,7 @@ int main(void)
         cmocka_unit_test_setup(test_other_room, four_nodes),
         cmocka_unit_test_setup(test_fits_nowhere, four_nodes),
         cmocka_unit_test_setup(test_target_has_the_last_word, four_nodes),
+        cmocka_unit_test_setup(test_failing_nodes_take_turns, four_nodes),
         cmocka_unit_test_setup(test_slow_syncs_are_overtaken, four_nodes),
         cmocka_unit_test(test_order_and_bandwidth),
         cmocka_unit_test(test_no_copy_to_draining_node),

@@ -201,6 +201,29 @@ static void test_overload(void **state)
     assert_int_equal(sim.max_running, 1);
 }
 
+/* Either QEMU's reason stays in the status after the standby is replaced. */
+static void test_wrong_checksum_is_shown(void **state)
+{
+    (void)state;
+    for (unsigned node = 0; node < 2; node++) {
+        struct kmr_pair *owner;
+
+        scenario_init(3);
+        scenario_protect();
+        owner = scenario_pair(0);
+        scenario_engine(node, node ? KMR_ENGINE_FAILED : KMR_ENGINE_HOLDING,
+                        "page 1 of RAM block 0 has a wrong checksum");
+        scenario_run(10000);
+        assert_non_null(strstr(scenario_log(), "IN_SYNC -> PROTECTED"));
+        assert_int_equal(owner->phase, KMR_PHASE_PROTECTED);
+        assert_non_null(strstr(kmr_pair_reason(owner), "wrong checksum"));
+
+        owner->wrong_checksum_ms -= KMR_WRONG_CHECKSUM_MS; /* a day later */
+        scenario_engine(0, KMR_ENGINE_PROTECTED, "");
+        assert_string_equal(kmr_pair_reason(owner), "");
+    }
+}
+
 /* The message names the node and the port, and suggests the firewall. */
 static void test_blocked_port_is_explained(void **state)
 {
@@ -336,6 +359,7 @@ int main(void)
         cmocka_unit_test(test_memory_lost),
         cmocka_unit_test(test_takeover_goes_on_once_disconnected),
         cmocka_unit_test(test_wait_is_explained),
+        cmocka_unit_test(test_wrong_checksum_is_shown),
         cmocka_unit_test(test_blocked_port_is_explained),
         cmocka_unit_test(test_standby_memory_lost),
         cmocka_unit_test(test_memory_lost_without_standby),

@@ -23,6 +23,7 @@
 
 #include <glib.h>
 
+#include "core/engine.h"
 #include "core/reason.h"
 #include "kemarictl/monitor/availability.h"
 
@@ -191,6 +192,9 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
                          const struct event *e)
 {
     struct kmr_incident *incident = guest->incident;
+    /* Other kills only follow a cause that another entry has. */
+    bool has_cause = !equals(e->to, "KILLING") ||
+                     strstr(e->reason, KMR_ENGINE_WRONG_CHECKSUM);
 
     if (equals(e->from, "KILLING") || equals(e->from, "HANDED_OVER") ||
         has_reason(e, KMR_REASON_SUPERSEDED)) {
@@ -200,7 +204,7 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         equals(e->from, "SPARE") || g_str_has_prefix(e->from, "STANDBY_")) {
         return; /* The node had neither a primary nor a standby. */
     }
-    if (equals(e->from, "SYNCHRONIZED") && !equals(e->to, "KILLING") &&
+    if (equals(e->from, "SYNCHRONIZED") && has_cause &&
         counts_as_protected(guest) && !guest->migrates &&
         (!guest->standby || equals(guest->standby, e->node))) {
         /* The owner's kemarid may be down, and so never report this. */
@@ -211,8 +215,7 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
          * If this is the lost primary or standby of the last incident, and its
          * QEMU has died by itself, the node now reports the actual cause.
          */
-        if (incident && equals(incident->node, e->node) &&
-            !equals(e->to, "KILLING") &&
+        if (incident && equals(incident->node, e->node) && has_cause &&
             (incident->kind == KMR_INCIDENT_FAILOVER ||
              incident->kind == KMR_INCIDENT_STANDBY_LOSS)) {
             incident->reason = e->reason;
