@@ -32,6 +32,7 @@ static const char *const users[] = { "libvirt-qemu", "qemu", "nobody" };
 
 struct kmr_emulator {
     json_t *machines, *devices; /* QEMU's descriptions, by name */
+    bool has_shadows;
 };
 
 struct probe {
@@ -56,6 +57,11 @@ const char *kmr_emulator_resolve_machine(const struct kmr_emulator *caps,
 bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type)
 {
     return json_object_get(caps->devices, type) != NULL;
+}
+
+bool kmr_emulator_has_shadows(const struct kmr_emulator *caps)
+{
+    return caps->has_shadows;
 }
 
 bool kmr_emulator_is_trusted(const char *path)
@@ -115,6 +121,8 @@ static enum kmr_emulator_kind parse_responses(const char *out,
             collect_names(caps->machines, ret, "alias");
         } else if (id && strcmp(id, "devices") == 0) {
             collect_names(caps->devices, ret, "name");
+        } else if (id && strcmp(id, "engine") == 0) {
+            caps->has_shadows = json_object_get(ret, "shadows") != NULL;
         } else if (json_is_integer(json_object_get(qemu, "major"))) {
             snprintf(version, sizeof(version), "QEMU %d.%d.%d",
                      (int)json_integer_value(json_object_get(qemu, "major")),
@@ -185,6 +193,7 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
     static const char session[] =
         "{\"execute\":\"qmp_capabilities\"}\n{\"execute\":\"query-version\"}\n"
         "{\"execute\":\"query-commands\",\"id\":\"commands\"}\n"
+        "{\"execute\":\"query-kemari\",\"id\":\"engine\"}\n"
         "{\"execute\":\"query-machines\",\"id\":\"machines\"}\n"
         "{\"execute\":\"qom-list-types\",\"id\":\"devices\","
         "\"arguments\":{\"implements\":\"device\"}}\n{\"execute\":\"quit\"}\n";
@@ -230,7 +239,8 @@ void kmr_emulator_probe(const char *path, kmr_emulator_cb cb, void *user)
     } else if (!(probe.run_as = find_user(uid, gid))) {
         err = -ENOENT;
     }
-    *caps = (struct kmr_emulator){ json_object(), json_object() };
+    *caps = (struct kmr_emulator){ .machines = json_object(),
+                                   .devices = json_object() };
     if (err || (err = kmr_child_run(&spec, on_qemu_exit, &probe))) {
         snprintf(probe.text, sizeof(probe.text), "%s", strerror(-err));
     }

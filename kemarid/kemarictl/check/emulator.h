@@ -50,6 +50,9 @@ const char *kmr_emulator_resolve_machine(const struct kmr_emulator *caps,
 /* Returns true if the QOM device `type` is built into the emulator. */
 bool kmr_emulator_has_device(const struct kmr_emulator *caps, const char *type);
 
+/* Returns false for the engine of Kemari 0.2, to which no guest can return. */
+bool kmr_emulator_has_shadows(const struct kmr_emulator *caps);
+
 /*
  * Returns true if `path` resolves to a file in a directory that packages or
  * qemu-patches/build install to. A path from a domain XML must pass this test

@@ -99,12 +99,11 @@ static uint16_t release_of(const struct kmr_ctl_vm *vm)
 
 /* A guest cannot leave a new release again, so each host has to have it. */
 static int check_release(const struct kmr_ctl_vm *vm,
-                         const struct target *target, char **ret_error)
+                         const struct target *target, json_t *hosts,
+                         char **ret_error)
 {
-    json_auto_t *hosts = NULL;
     const char *node;
     json_t *value;
-    int err;
 
     if (release_of(vm) == target->release) {
         return 0;
@@ -115,7 +114,6 @@ static int check_release(const struct kmr_ctl_vm *vm,
             "it runs on QEMU %s, and cannot go back to %s without a restart",
             vm->pair->primary.qemu, target->version);
     }
-    err = kmr_ctl_nodes_hosts(vm->name, &hosts, ret_error);
     json_object_foreach(hosts, node, value) {
         const json_t *result = json_object_get(target->nodes, node);
 
@@ -126,7 +124,53 @@ static int check_release(const struct kmr_ctl_vm *vm,
                                      target->version);
         }
     }
-    return err;
+    return 0;
+}
+
+/*
+ * Nor can it return to the engine of Kemari 0.2, which has no shadows, but may
+ * have the same release. An offline host counts until the guest has left that.
+ */
+static int check_engine(const struct kmr_ctl_vm *vm,
+                        const struct target *target, json_t *hosts,
+                        char **ret_error)
+{
+    g_autoptr(GString) old = g_string_new(NULL);
+    bool has_left = vm->pair->shadows_mib != 0, is_offered = false;
+    const char *node;
+    json_t *value;
+
+    json_object_foreach(hosts, node, value) {
+        const json_t *result = json_object_get(target->nodes, node);
+
+        if (kmr_ctl_json_bool(result, "shadows")) {
+            is_offered = true;
+        } else if (result ? *kmr_ctl_json_str(result, "version") : !has_left) {
+            g_string_append_printf(old, "%s%s%s", old->len ? ", " : "", node,
+                                   result ? "" : " (offline)");
+        }
+    }
+    if (old->len == 0 || (!has_left && !is_offered)) {
+        return 0;
+    }
+    return kmr_ctl_error_set(
+        ret_error, -EINVAL,
+        "a guest cannot return to the emulator of Kemari 0.2; first install "
+        "kemari and kemari-qemu-" KMR_RELEASE_FORMAT " of Kemari 0.3 on %s",
+        KMR_RELEASE_ARGS(target->release), old->str);
+}
+
+static int check_hosts(const struct kmr_ctl_vm *vm, const struct target *target,
+                       char **ret_error)
+{
+    json_auto_t *hosts = NULL;
+    int err;
+
+    if ((err = kmr_ctl_nodes_hosts(vm->name, &hosts, ret_error)) ||
+        (err = check_release(vm, target, hosts, ret_error))) {
+        return err;
+    }
+    return check_engine(vm, target, hosts, ret_error);
 }
 
 /* Refuses to move a guest onto other data, or away from its network. */
@@ -173,7 +217,7 @@ static int check_pair(const struct kmr_ctl_operation *op, char **ret_error)
          (err = kmr_ctl_protection_check_memory(vm, vm->primary, ret_error)))) {
         return err;
     }
-    return check_release(vm, op->state, ret_error);
+    return check_hosts(vm, op->state, ret_error);
 }
 
 static int parse(struct kmr_ctl_operation *op, char **ret_error)

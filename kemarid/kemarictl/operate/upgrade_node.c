@@ -25,6 +25,7 @@
 
 struct probe {
     char *version, *error;
+    bool has_shadows;
 };
 
 static void on_probed(enum kmr_emulator_kind kind, const char *detail,
@@ -32,7 +33,7 @@ static void on_probed(enum kmr_emulator_kind kind, const char *detail,
 {
     struct probe *probe = user;
 
-    (void)caps;
+    probe->has_shadows = caps && kmr_emulator_has_shadows(caps);
     if (kind == KMR_EMULATOR_PATCHED) {
         probe->version = g_strdup(strpbrk(detail, "0123456789"));
     } else if (kind == KMR_EMULATOR_UNPATCHED) {
@@ -63,7 +64,8 @@ static json_t *probe_emulator(const char *path)
         result = json_pack("{s:o}", "error",
                            json_sprintf("cannot use %s: %s", path, error));
     } else {
-        result = json_pack("{s:s}", "version", probe.version);
+        result = json_pack("{s:s, s:b}", "version", probe.version, "shadows",
+                           probe.has_shadows);
     }
     g_free(probe.version);
     g_free(probe.error);

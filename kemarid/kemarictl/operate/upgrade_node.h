@@ -11,8 +11,9 @@
 
 /*
  * Runs the node's emulator of the request's "release", or its newest one for
- * "". The result has its "version", such as "10.2.1", or is empty if the node
- * has no emulator. kemarid also broadcasts a fresh status.
+ * "". The result has its "version", such as "10.2.1", and whether its engine
+ * has "shadows". It is empty if the node has no emulator. kemarid also
+ * broadcasts a fresh status.
  *
  * A request with a "digest" only asks whether that build is "running" here.
  */

@@ -54,7 +54,6 @@ def install(node, release, stage):
 def upgrade(node, release, stage):
     before = qemus()
     install(node, release, stage)
-    emulators.install(build.emulator(), nodes=[node])
     # The new agent and kemarictl meet the old kemarid at first.
     pair.on(node, "crm_resource", "--refresh", "--node", node)
     pacemaker.settle()
@@ -111,7 +110,7 @@ def test_upgrade_from_release(release, new_stage, vm):
     pacemaker.clear("vm0-clone")
 
     upgrade(third, release, new_stage)
-    # The guest moves to the old node, to a new emulator, and back.
+    # The guest moves to the old node, to a new one, and its standby back.
     for node in second, first, second:
         drain(node)
     assert tuple(pair.sides()) == (third, first)
@@ -120,7 +119,15 @@ def test_upgrade_from_release(release, new_stage, vm):
     for node in first, second:
         copy_files(node)
 
+    before = qemus()
+    emulators.install(build.emulator(), nodes=[second, third])
+    refusal = f"kemari-qemu-10.0 of Kemari 0.3 on {first}"
+    assert_kemarictl(second, "upgrade vm0", 1, refusal)
     upgrade(first, release, new_stage)
+    assert_kemarictl(second, "upgrade vm0", 1, refusal)
+    assert qemus() == before
+
+    emulators.install(build.emulator(), nodes=[first])
     pair.wait_for_output(first, "kemarictl status", "1 on an old emulator")
     with intruder.listen(third) as messages:
         run_tasks()
@@ -132,6 +139,30 @@ def test_upgrade_from_release(release, new_stage, vm):
     since_us = now_us()
     drain(pair.primary(), "")
     assert pair.transitions(since_us, "INVITING", reason="to the spare")
+
+
+@pytest.mark.parametrize("release", ["0.2.0"])
+def test_failover_into_the_new_emulator(release, new_stage, vm):
+    """Two failures move the guest before its first host is upgraded."""
+    old = vm.primary
+    for node in vm.standby, vm.third:
+        upgrade(node, release, new_stage)
+        emulators.install(build.emulator(), nodes=[node])
+    for node in vm.standby, old:
+        since_us = now_us()
+        faults.signal_qemu(node)
+        pair.wait_protected_again(since_us)
+    primary, standby = pair.sides()
+    assert old not in (primary, standby)
+    vm.assert_recovers(on=primary)
+
+    pacemaker.ban("vm0-clone", standby)
+    pair.wait_for_output(primary, "kemarictl status",
+                         f"install the emulator of Kemari 0.3 on {old}")
+    emulators.install(build.emulator(), nodes=[old])
+    vm.assert_recovers(on=primary)
+    assert tuple(pair.sides()) == (primary, old)
+    pacemaker.clear("vm0-clone")
 
 
 @pytest.mark.parametrize("release", ["0.1.0"])
