@@ -149,7 +149,7 @@ static void sync_twice(uint64_t second)
     kmr_ctl_progress_percent("syncing", second % 15 * 2, second < 15 ? 0 : 7);
 }
 
-static void test_progress_begins_anew(void **state)
+static void test_progress_begins_again(void **state)
 {
     g_autofree char *text = record(sync_twice, 30);
 
@@ -169,7 +169,7 @@ int main(void)
         cmocka_unit_test(test_command_stays_whole),
         cmocka_unit_test(test_shell_reads_a_broken_command_as_before),
         cmocka_unit_test(test_pipe_gets_few_lines_with_the_recent_rate),
-        cmocka_unit_test(test_progress_begins_anew),
+        cmocka_unit_test(test_progress_begins_again),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
