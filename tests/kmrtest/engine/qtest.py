@@ -162,6 +162,8 @@ def submit(bus, queue, *descriptors, features=0, slot=5, vector=None,
     for at, one in enumerate(descriptors):
         bus.write(ring + 16 * at, struct.pack("<QIHH", *one))
     bus.write(ring + 16 * number, struct.pack("<3H", 0, bool(descriptors), 0))
+    # A checkpoint with the used index of an earlier request would not load.
+    bus("writel", (ring + 18 * number + 6 + 0xfff) & ~0xfff, 0)
     bus("outl", port + 8, ring >> 12)
     bus("outb", port + 18, 7)
     bus("outw", port + 16, queue)

@@ -75,12 +75,14 @@ KemariDiffEncoder *kemari_diff_encode = kemari_diff_encode_plain;
 /* For each mask of a vector, the permutation that moves its words ahead */
 static uint8_t packing[1 << VECTOR_WORDS][VECTOR_WORDS];
 
+/* The compiler must not read a page twice. */
+typedef const volatile __m256i_u GuestVector;
+
 /* Appends the changed words of one vector to *@to, and returns their mask. */
 static inline unsigned __attribute__((target("avx2,popcnt")))
 encode_vector(const __m256i *page, __m256i *base, uint8_t **to)
 {
-    /* The compiler must not read the page twice. */
-    __m256i new = *(const volatile __m256i_u *)page;
+    __m256i new = *(GuestVector *)page;
     __m256i same = _mm256_cmpeq_epi32(new, _mm256_loadu_si256(base));
     unsigned words = _mm256_movemask_ps(_mm256_castsi256_ps(same)) ^ UINT8_MAX;
     __m256i order =

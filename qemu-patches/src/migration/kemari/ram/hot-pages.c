@@ -34,7 +34,7 @@
 /* Fewer pages say nothing about the guest. */
 #define FEW_PAGES 256
 
-/* A page with a shadow is charged 1 to WHOLE parts, as its last changes were. */
+/* A page with a shadow is charged 1 to WHOLE parts, like its last changes. */
 #define WHOLE 8
 
 #define EXCEEDED_US (2 * G_USEC_PER_SEC)

@@ -64,7 +64,7 @@ void kemari_message_pack(KemariMessage *m)
     c->n_checks = 0;
     if (c->flags & KEMARI_CKPT_PART) {
         if (kemari_settings->replicated_disks) {
-            /* This packs no record, but notes the buffers that @c overwrites. */
+            /* This packs nothing, but notes the buffers that @c overwrites. */
             kemari_journal_pack(&m->records);
         }
         return;

@@ -7,8 +7,8 @@
  * A lone reply should not wait for more threads than necessary.  So the stream
  * thread sends a small message itself, and the link thread commits by itself.
  * But a commit needs the BQL, and the standby would not get a heartbeat in the
- * middle of a message.  If the link thread has more to send, it therefore leaves
- * the commit to the main loop.
+ * middle of a message.  If the link thread has more to send, it therefore
+ * leaves the commit to the main loop.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -32,7 +32,7 @@
 /* A shorter round trip is over before an overlap gains anything. */
 #define MIN_TRIP_US 500
 
-/* On a longer one, output does not wait for the captures to be spread evenly. */
+/* On a longer one, output does not wait for evenly spread captures. */
 #define MAX_TRIP_US 50000
 
 static struct {
@@ -47,7 +47,7 @@ static struct {
     KemariMessage *next;
     int64_t submitted_us;
 
-    /* These are atomic, and all but the first change with the channel locked. */
+    /* These are atomic.  All but the first change with the channel locked. */
     unsigned n_submitted, n_sent, n_acked;
     Stat64 silent_us;           /* since when a reply is due, or 0 */
     Stat64 trip_us;
@@ -56,7 +56,7 @@ static struct {
     /* kemari_trigger.lock protects the rest.  A commit also needs the BQL. */
     unsigned n_committed;
     int64_t committed_us;
-    GSList *unused;             /* the last one first, as its buffers are warm */
+    GSList *unused;             /* the last one first: its buffers are warm */
     bool awaited;               /* The stream thread waits for a commit. */
     bool ended;
     Error *err;
@@ -343,8 +343,8 @@ static bool wait_for_commits(int64_t turn_us)
     pipeline.awaited = true;
     while (!pipeline.ended &&
            (n = pipeline.n_submitted - pipeline.n_committed) &&
-           kemari_trigger_sleep(n < kemari_settings->max_in_flight ? turn_us :
-                                                                     INT64_MAX)) {
+           kemari_trigger_sleep(n < kemari_settings->max_in_flight ?
+                                turn_us : INT64_MAX)) {
         /* Look again. */
     }
     pipeline.awaited = false;
