@@ -41,6 +41,7 @@ def test_connections_survive_adoption_and_release(lab, kind, record_property):
     record_property("adopt_blackout_ms", client.longest_gap_ms())
     primary, standby = pair.sides()
     assert primary == "node2"
+    assert_kemarictl("node3", "events", 0, "adopted on node2 while it ran")
     assert not pair.output("node2", "find /etc/libvirt -name 'vm0*'")
     pacemaker.settle()
     assert not pair.failed_actions()
