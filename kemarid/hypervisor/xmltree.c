@@ -70,17 +70,39 @@ bool kmr_xml_prop_is(const xmlNode *node, const char *attr, const char *value)
     return ret;
 }
 
-xmlNode *kmr_xml_find(const xmlNode *node, const char *path)
+static xmlXPathObject *evaluate(const xmlNode *node, const char *path)
 {
     xmlXPathContext *context = node ? xmlXPathNewContext(node->doc) : NULL;
     xmlXPathObject *result =
         context ? xmlXPathNodeEval((xmlNode *)node, BAD_CAST path, context)
                 : NULL;
+
+    xmlXPathFreeContext(context);
+    return result;
+}
+
+xmlNode *kmr_xml_find(const xmlNode *node, const char *path)
+{
+    xmlXPathObject *result = evaluate(node, path);
     xmlNode *found = result ? xmlXPathNodeSetItem(result->nodesetval, 0) : NULL;
 
     xmlXPathFreeObject(result);
-    xmlXPathFreeContext(context);
     return found;
+}
+
+xmlDoc *kmr_xml_collect(const xmlNode *node, const char *path, const char *name)
+{
+    xmlXPathObject *result = evaluate(node, path);
+    const xmlNodeSet *set = result ? result->nodesetval : NULL;
+    xmlDoc *doc = xmlNewDoc(BAD_CAST "1.0");
+    xmlNode *root = xmlNewDocNode(doc, NULL, BAD_CAST name, NULL);
+
+    xmlDocSetRootElement(doc, root);
+    for (int i = 0; i < xmlXPathNodeSetGetLength(set); i++) {
+        xmlAddChild(root, xmlDocCopyNode(set->nodeTab[i], doc, 1));
+    }
+    xmlXPathFreeObject(result);
+    return doc;
 }
 
 xmlNode *kmr_xml_findf(const xmlNode *node, const char *format, ...)

@@ -43,6 +43,11 @@ xmlNode *kmr_xml_find(const xmlNode *node, const char *path);
 xmlNode *kmr_xml_findf(const xmlNode *node, const char *format, ...)
     G_GNUC_PRINTF(2, 3);
 
+/* Returns a document for xmlFreeDoc(). Its root is called `name`, and has a
+ * copy of each element that the XPath `path` selects from `node`. */
+xmlDoc *kmr_xml_collect(const xmlNode *node, const char *path,
+                        const char *name);
+
 /* Sets an attribute, or removes it if `value` is NULL. */
 void kmr_xml_set(xmlNode *node, const char *attr, const char *value);
 

@@ -28,6 +28,7 @@
 #include "kemarictl/util/output.h"
 #include "kemarictl/util/reading.h"
 #include "kemarictl/util/timestamp.h"
+#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -204,6 +205,7 @@ json_t *kmr_ctl_overview_collect(void)
     g_autofree char *votes = NULL;
     int err;
 
+    kmr_ctl_cib_share_queries();
     /* The status comes last, so that a slow source does not make it old. */
     kmr_ctl_pacemaker_refresh(PACEMAKER_AGE_MAX_S, TIMEOUT_S);
     kmr_ctl_unfinished_cached();

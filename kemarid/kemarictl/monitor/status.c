@@ -25,6 +25,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/terminal.h"
 #include "kemarictl/util/timestamp.h"
+#include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pair_status.h"
@@ -427,6 +428,7 @@ static int request_status(const struct kmr_ctl_args *args,
     bool full = kmr_ctl_command_flag(args, "--full") ||
                 kmr_ctl_command_flag(args, "--backups");
 
+    kmr_ctl_cib_share_queries();
     return kmr_ctl_client_request_amended(args, KMR_CTL_CLIENT_TIMEOUT_MS,
                                           full && args->format != KMR_CTL_TEXT
                                               ? add_from_pacemaker

@@ -9,6 +9,7 @@
 
 #include <glib.h>
 
+#include "common/clock.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
@@ -18,6 +19,8 @@
 #define QUERY_TIMEOUT_MS 30000u
 #define CHANGE_TIMEOUT_MS 60000u
 #define WAIT_TIMEOUT_MS 180000u
+#define SHARED_MS 500u
+#define CONFIGURATION "/cib/configuration"
 #define NOT_CONNECTED 102 /* exit codes of cibadmin */
 #define NO_SUCH_OBJECT 105
 #define MATCHES "xpath-query" /* cibadmin's wrapper of several matches */
@@ -42,7 +45,7 @@ static int cibadmin(const char *const *argv, const char *input,
                              g_strdelimit(error, "\n", ' '));
 }
 
-int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
+static int query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
 {
     g_autofree char *out = NULL, *text = NULL;
     int err = cibadmin(KMR_ARGV("cibadmin", "--query", "--xpath", xpath), NULL,
@@ -62,6 +65,35 @@ int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
                                  "cibadmin has printed invalid XML");
     }
     *ret_doc = doc;
+    return 0;
+}
+
+static bool sharing;
+
+void kmr_ctl_cib_share_queries(void)
+{
+    sharing = true;
+}
+
+int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error)
+{
+    static xmlDoc *shared;
+    static uint64_t read_ms;
+
+    if (!sharing || !g_str_has_prefix(xpath, CONFIGURATION)) {
+        return query(xpath, ret_doc, ret_error);
+    }
+    if (!shared || kmr_now_ms() > read_ms + SHARED_MS) {
+        int err;
+
+        g_clear_pointer(&shared, xmlFreeDoc);
+        if ((err = query(CONFIGURATION, &shared, ret_error))) {
+            return err;
+        }
+        xmlNodeSetName(xmlDocGetRootElement(shared), BAD_CAST "cib");
+        read_ms = kmr_now_ms();
+    }
+    *ret_doc = kmr_xml_collect(xmlDocGetRootElement(shared), xpath, MATCHES);
     return 0;
 }
 
@@ -136,7 +168,7 @@ int kmr_ctl_cib_delete(const char *xpath, char **ret_error)
 int kmr_ctl_cib_read(struct kmr_ctl_cib *cib, char **ret_error)
 {
     g_autoptr(xmlDoc) doc = NULL;
-    int err = kmr_ctl_cib_query("/cib/configuration", &doc, ret_error);
+    int err = kmr_ctl_cib_query(CONFIGURATION, &doc, ret_error);
     xmlNode *root = xmlDocGetRootElement(doc);
 
     if (!kmr_xml_find(root, "configuration[resources][constraints]")) {

@@ -32,6 +32,12 @@
 int kmr_ctl_cib_query(const char *xpath, xmlDoc **ret_doc, char **ret_error);
 
 /*
+ * Lets the queries of the configuration within half a second share one run of
+ * cibadmin. Only a command that changes nothing may call this.
+ */
+void kmr_ctl_cib_share_queries(void);
+
+/*
  * Merges the element `xml` into the resources section, by its IDs. This is
  * refused without quorum, where the change could be lost or undo another.
  */
