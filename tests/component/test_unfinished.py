@@ -47,7 +47,7 @@ OPERANDS = {"VM": "vm0", "FILE": "/run/vm0.xml", "DISK": "vdb", "DRIVE": "sda",
 # The last one has to stop a guest that another site has taken over.
 ALWAYS = {"handover", "takeover", "drill", "reset", "resync", "protect",
           "force-quorum", "import", "rebalance", "site sync"}
-QUERIES = {"status", "events", "health", "history", "rebalance"}
+QUERIES = {"status", "events", "health", "history", "record", "rebalance"}
 
 
 def attributes(**values):
