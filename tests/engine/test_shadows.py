@@ -184,7 +184,7 @@ def test_omitted_word_is_noticed(qemu, tcg, workdir, monkeypatch, campaign):
         omit.write_text(f"word {AREAS // PAGE + HOT_PAGES}")
 
     with pytest.raises((AssertionError, QemuError),
-                       match="differ|has lost|wrong checksum"):
+                       match="differ|increments|wrong checksum"):
         if campaign == "kills":
             kill_repeatedly(qemu, 1, 5, arm)
         else:
