@@ -73,9 +73,12 @@ def test_man_page_has_all_commands_and_options():
 @cases("file, omitted",
        ansible=("cluster-configs/ansible/roles/kemari/meta/argument_specs.yml",
                 ()),
-       cockpit=("cockpit/src/adopt.jsx", ("--disks=",)))
+       cockpit=("cockpit/src/adopt.jsx", ("--disks=", "--allow-")))
 def test_front_end_has_the_options_of_adopt(file, omitted):
-    """Without a terminal, only an option can give adopt a consent."""
+    """Without a terminal, only an option can give adopt a consent.
+
+    The page takes the consents from the dry run.
+    """
     def options(text):
         return {option for option in re.findall(r"--[a-z][a-z=-]+", text)
                 if not option.startswith(("--dry-run", *omitted))}

@@ -414,7 +414,7 @@ static const struct kmr_ctl_precondition incidents[] = {
         .severity = KMR_CTL_PRECONDITION_WARNING,
         .is = KMR_CTL_PLIGHT_UNREPORTED,
         .check_vm = kmr_ctl_needs_guest_reported,
-        .impact = "The guest may still run, but cannot count on a takeover.",
+        .impact = "It is unknown whether the guest runs.",
         .cause = "kemarid does not report from {name}",
         .action = "look at the status there",
     },

@@ -124,11 +124,34 @@ void kmr_ctl_needs_fencing_started_device(struct kmr_ctl_facts *facts)
     }
 }
 
+/* Before the fencing, Pacemaker starts nothing on a host that has returned. */
+static bool waits_for_instance(const struct kmr_ctl_facts *facts,
+                               const struct kmr_info_pair *pair)
+{
+    bool has_host = false;
+
+    KMR_INFO_EACH(member, facts->status->members) {
+        if (!member->responsive || member->vote_only ||
+            g_str_equal(member->name, pair->primary.node)) {
+            continue;
+        }
+        if (kmr_xml_findf(kmr_ctl_pacemaker_section("resources"),
+                          ".//resource[@id='%s']/node[@name='%s']",
+                          pair->resource, member->name)) {
+            return false;
+        }
+        has_host = true;
+    }
+    return has_host;
+}
+
 /* With more voters, and disks of its own, a held guest waits only for votes. */
 static bool waits_for_fencing(const struct kmr_ctl_facts *facts,
                               const struct kmr_info_pair *pair)
 {
     return kmr_ctl_needs_guest_is_down(facts, pair) ||
+           (kmr_ctl_needs_guest_seeks_standby(pair) &&
+            waits_for_instance(facts, pair)) ||
            (kmr_ctl_pair_status_is(pair, "holding") &&
             (kmr_ctl_pair_status_has_shared_disks(pair) ||
              kmr_info_count(pair->voters) == 2));

@@ -135,13 +135,14 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "correct its address and password, and run: {command}",
         .command = "pcs stonith cleanup",
     },
-    /* While a guest is down or waits for it, each lost node is fenced. */
+    /* While a guest or a standby waits for it, each lost node is fenced. */
     {
         .id = "node-not-fenced",
         .topic = "fencing",
         .severity = KMR_CTL_PRECONDITION_ERROR,
         .flags = KMR_CTL_PRECONDITION_REPLACES_ADVICE,
-        .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD,
+        .explains = KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD |
+                    KMR_CTL_PLIGHT_NO_STANDBY,
         .check = kmr_ctl_needs_fencing_lost_nodes,
         .cause = "{node} is lost and not fenced",
         .action = "boot it; or, if it is certainly off, run: {command}",

@@ -38,7 +38,9 @@ static int cibadmin(const char *const *argv, const char *input,
     if (status == NOT_CONNECTED) {
         return kmr_ctl_error_set(
             ret_error, -EHOSTDOWN,
-            "Pacemaker does not respond; as root, run: pcs cluster start");
+            geteuid() == 0
+                ? "Pacemaker does not respond; run: pcs cluster start"
+                : "Pacemaker refuses this user, or is stopped; try it as root");
     }
     /* Callers would take -ENOENT for an object that does not exist. */
     return kmr_ctl_error_set(ret_error, -EIO, "%s",

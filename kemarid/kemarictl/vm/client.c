@@ -127,8 +127,8 @@ const char *kmr_ctl_client_strerror(int err)
         return "kemarid did not answer in time";
     case -EACCES:
     case -EPERM:
-        return "permission denied: use root, or join the "
-               "group " KMR_READERS_GROUP " to only look";
+        return "permission denied: changes need root; to only look, join the "
+               "group " KMR_READERS_GROUP;
     case -EPROTO:
         return "kemarid and kemarictl have incompatible versions";
     default:

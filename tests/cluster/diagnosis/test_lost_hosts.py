@@ -27,6 +27,30 @@ def test_guest_is_held_without_quorum(site, role):
     faults.repair()
 
 
+def follow_other(screen, identifier):
+    """Runs the command of a condition that is not the root cause."""
+    vm, = screen.json("overview")["pairs"]
+    condition, = (each for each in vm["diagnosis"] if each["id"] == identifier)
+    screen.type(condition)
+
+
+def test_forced_quorum_while_one_host_stays_off(site):
+    screen = site.screen(site.primary)
+    faults.vanish(site.third)
+    screen.asks_for("no-next-standby", "warning", site.third, "offline")
+    faults.vanish(site.standby)
+    screen.asks_for("no-quorum", "critical", site.third, site.standby)
+    follow_other(screen, "votes-missing")
+    site.guest.write(protected=False)
+
+    faults.power_on(site.standby)
+    screen.follow("node-not-fenced", "warning")
+    screen.asks_for("no-standby-host", "warning", site.third, "offline")
+    follow_other(screen, "replica-kept")
+    site.guest.write()
+    faults.repair()
+
+
 def test_host_of_an_unprotected_guest_is_lost(site):
     site.guest.kemarictl(site.primary, "unprotect", "--for=1h")
     faults.vanish(site.primary)
