@@ -14,6 +14,8 @@
 #include "kemarictl/util/progress.h"
 #include "kemarictl/util/wrap.h"
 
+#define WIDE "仮想" /* takes four columns */
+
 #define MIB (UINT64_C(1) << 20)
 
 static time_t now_s = 1000;
@@ -53,7 +55,8 @@ static void test_counts_columns_and_not_bytes(void **state)
     (void)state;
     assert_wraps("\033[2Jäää äää äää äää ääää", 20,
                  "\033[2Jäää äää äää äää ääää");
-    assert_wraps("仮想仮想 仮想仮想 仮想", 20, "仮想仮想 仮想仮想\n  仮想");
+    assert_wraps(WIDE WIDE " " WIDE WIDE " " WIDE, 20,
+                 WIDE WIDE " " WIDE WIDE "\n  " WIDE);
     assert_wraps("\xff\xfe bad bytes stay as such \xe4", 20,
                  "\xff\xfe bad bytes stay as\n  such \xe4");
 }
