@@ -73,7 +73,7 @@ def test_man_page_has_all_commands_and_options():
 @cases("file, omitted",
        ansible=("cluster-configs/ansible/roles/kemari/meta/argument_specs.yml",
                 ()),
-       cockpit=("cockpit/src/adopt.jsx", ("--disks=", "--allow-")))
+       cockpit=("cockpit/src/adopt.jsx", ("--disks=", "--allow-", "--drop-")))
 def test_front_end_has_the_options_of_adopt(file, omitted):
     """Without a terminal, only an option can give adopt a consent.
 
