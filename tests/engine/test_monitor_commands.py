@@ -58,7 +58,9 @@ def assert_refused(machine, reason, command, /, **arguments):
 
 def assert_snapshots_refused(machine):
     for command in "savevm", "loadvm", "delvm":
-        assert PROTECTED in machine.hmp(f"{command} one"), command
+        refusal = machine.hmp(f"{command} one")
+        assert PROTECTED in refusal, command
+        assert "kemarictl backup --label" in refusal, command
     for command in "snapshot-save", "snapshot-load":
         machine.command(command, job_id="s", tag="one", vmstate="disk0",
                         devices=["disk0"])

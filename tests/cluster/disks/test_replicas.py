@@ -195,9 +195,11 @@ def test_snapshot_is_refused_without_standby(guest):
     pacemaker.ban(guest.resource, "node2")
     guest.wait_only_on("node1")
     guest.wait("to be degraded", lambda: guest.status()["state"] == "degraded")
-    assert "pinned to their images" in pair.output(
+    refusal = pair.output(
         "node1",
         f"virsh snapshot-create-as {guest.name} s --disk-only --no-metadata")
+    assert "pinned to their images" in refusal
+    assert "kemarictl backup --label" in refusal
     guest.write(protected=False)
     pacemaker.clear(guest.resource)
     guest.write()

@@ -58,7 +58,8 @@ void kemari_blockers_add(void)
 
     disk_hotplug = false;
     if (!reason) {
-        error_setg(&reason, "the VM is protected (x-kemari)");
+        error_setg(&reason, "the VM is protected (x-kemari)"
+                   KEMARI_SNAPSHOT_ADVICE);
     }
     bdrv_graph_rdlock_main_loop();
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
@@ -98,8 +99,8 @@ static void set_pinned_error(BlockBackend *blk, Error **errp)
 {
     error_setg(errp, "disk '%s': the writable disks of this VM are pinned to "
                "their images, also while it has no standby "
-               "(x-kemari-pin-disks): shut the VM down to change them",
-               kemari_blk_name(blk));
+               "(x-kemari-pin-disks): shut the VM down to change them"
+               KEMARI_SNAPSHOT_ADVICE, kemari_blk_name(blk));
 }
 
 static bool GRAPH_RDLOCK uses_node(BlockDriverState *top, BlockDriverState *bs)

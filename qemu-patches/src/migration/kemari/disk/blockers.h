@@ -14,6 +14,13 @@
 #ifndef MIGRATION_KEMARI_BLOCKERS_H
 #define MIGRATION_KEMARI_BLOCKERS_H
 
+/*
+ * Part of each refusal that a snapshot can get.  It is not an error hint,
+ * because QMP drops those.
+ */
+#define KEMARI_SNAPSHOT_ADVICE \
+    "; instead of a snapshot, use: kemarictl backup --label"
+
 /**
  * kemari_blockers_add:
  *

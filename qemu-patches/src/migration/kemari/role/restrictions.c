@@ -13,6 +13,7 @@
 #include "qapi/error.h"
 #include "system/runstate.h"
 #include "migration/kemari/base/state.h"
+#include "migration/kemari/disk/blockers.h"
 
 /*
  * Returns true if a change of this machine would make it differ from its peer.
@@ -42,7 +43,8 @@ bool migration_check_not_standby(const char *what, Error **errp)
 bool migration_check_unprotected(Error **errp)
 {
     if (must_match_peer()) {
-        error_setg(errp, "the VM is protected (x-kemari)");
+        error_setg(errp, "the VM is protected (x-kemari)"
+                   KEMARI_SNAPSHOT_ADVICE);
         return false;
     }
     return true;
