@@ -4,8 +4,8 @@
 
 /*
  * Replays recorded hardware errors. A recording is either a directory of raw
- * ring buffer pages, or a text file with one record per line. RECORDINGS in
- * kemari-mced(8) describes both formats.
+ * ring buffer pages, or a text file with one record per line. README.md
+ * describes both formats.
  */
 
 #include <stddef.h>

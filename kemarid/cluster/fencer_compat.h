@@ -7,8 +7,17 @@
  * notifications, but its public headers no longer name them.
  *
  * Subscribing to an unknown name fails silently, so configure refuses untested
- * versions of Pacemaker. docs/develop/pitfalls.md explains why kemarid uses
- * this interface.
+ * versions of Pacemaker. Otherwise kemarid could wait forever.
+ *
+ * Pacemaker 3.0.1 deprecates libstonithd for external programs, but its
+ * successor has no subscription. The alternatives are worse:
+ *
+ * - pcmk_fence_history() must be polled while a takeover waits, and only
+ *   another node's clock tells new entries from old ones. Debian 12 lacks its
+ *   header. It would be the fallback.
+ * - An alert agent needs configuration, starts a process at the worst moment,
+ *   and does not repeat missed events.
+ * - The CIB's node_state shows that a node is down, but not that it is off.
  */
 #include <crm/stonith-ng.h>
 
