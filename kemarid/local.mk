@@ -7,6 +7,7 @@ kemari_core_sources = \
 	kemarid/core/command.h \
 	kemarid/core/consensus.c kemarid/core/consensus.h \
 	kemarid/core/consensus_peers.c kemarid/core/consensus_peers.h \
+	kemarid/core/cost_meter.c kemarid/core/cost_meter.h \
 	kemarid/core/disks.c kemarid/core/disks.h \
 	kemarid/core/effect.h \
 	kemarid/core/engine.h \

@@ -40,6 +40,12 @@ function spareOf({ spare, spare_plan: plan }) {
     return `${instance(spare)}: ${state[spare.state] ?? spare.state}`;
 }
 
+function trafficOf({ bytes_per_s, link_mbit, link_permille }) {
+    const rate = `${((bytes_per_s * 8) / 1e6).toFixed(1)} Mbit/s`;
+
+    return link_mbit ? `${rate}, ${link_permille / 10}% of the link` : rate;
+}
+
 function factsOf(pair) {
     return Object.entries({
         "State since": pair.since && dayAndClock(pair.since),
@@ -50,6 +56,8 @@ function factsOf(pair) {
         Disks: disksOf(pair),
         "Last verification": pair.verify && when(pair.verify.verified),
         "Last backup": when(pair.last_backup),
+        Traffic: pair.cost && trafficOf(pair.cost),
+        Frozen: pair.cost && `${pair.cost.frozen_permille / 10}% of the time`,
         "Freeze time": quantiles(pair.freeze_us),
         Acknowledgment: quantiles(pair.ack_us),
     }).filter(([, value]) => value);

@@ -53,6 +53,12 @@
     X(bytes, INT)                    \
     X(mono_ms, INT)
 
+#define KMR_INFO_COST(X, OPTIONAL) \
+    X(bytes_per_s, INT)            \
+    X(link_mbit, INT)              \
+    X(link_permille, INT)          \
+    X(frozen_permille, INT)
+
 #define KMR_INFO_BOTTLENECK(X, OPTIONAL) \
     X(cause, TEXT)                       \
     X(percent, INT)                      \
@@ -151,6 +157,7 @@
     X(left_s, INT)                                        \
     X(stale, BOOL)                                        \
     X(stream, OBJECT_OR_NULL(stream))                     \
+    X(cost, OBJECT_OR_NULL(cost))                         \
     X(voters, TEXTS)                                      \
     X(bottleneck, OBJECT_OR_NULL(bottleneck))             \
     X(compressed, BOOL)                                   \
@@ -211,6 +218,7 @@
     X(spare_plan, KMR_INFO_SPARE_PLAN)             \
     X(transport, KMR_INFO_TRANSPORT)               \
     X(stream, KMR_INFO_STREAM)                     \
+    X(cost, KMR_INFO_COST)                         \
     X(bottleneck, KMR_INFO_BOTTLENECK)             \
     X(network, KMR_INFO_NETWORK)                   \
     X(disk, KMR_INFO_DISK)                         \

@@ -32,6 +32,14 @@ struct kmr_stream_load {
     bool shadows_exceeded; /* The guest writes more new memory than that. */
 };
 
+/* What the stream has cost between the last two polls of the engine. */
+struct kmr_stream_cost {
+    bool measured;
+    uint64_t bytes_per_s;
+    uint32_t link_mbit; /* 0 if it is unknown */
+    uint16_t frozen_permille;
+};
+
 struct kmr_transport_status {
     uint8_t used;      /* enum kmr_transport */
     uint32_t fallback; /* Linux's reason why SMC fell back to TCP, or 0 */

@@ -168,6 +168,7 @@ struct kmr_pair_status {
     /* of the stream that it sends */
     struct kmr_transport_status transport;
     struct kmr_stream_load stream;
+    struct kmr_stream_cost cost;
     uint32_t suspended_s;          /* the rest of a suspension */
     struct kmr_binary binary;      /* of its QEMU */
     bool draining;                 /* A stop is planned. */

@@ -54,10 +54,26 @@ struct kmr_engine_driver {
 static void run_sequence(struct kmr_vm *vm);
 static void poll_engine(void *data);
 
+/* Returns the speed of the slower NIC. A restart forgets the standby's. */
+static uint32_t link_mbit(struct kmr_vm *vm)
+{
+    struct kmr_stream_end *end = &vm->engine->end;
+    uint32_t local;
+
+    if (!end->links) {
+        end->links = kmr_links_test(vm->daemon->config.replication_address, "");
+    }
+    local = kmr_links_mbit(end->links, kmr_links_choose(end->links, 0));
+    return local && end->link_mbit ? MIN(local, end->link_mbit)
+                                   : MAX(local, end->link_mbit);
+}
+
 static void store_status(struct kmr_vm *vm, const struct kmr_qmp_status *status)
 {
     vm->engine->overloaded = status->unprotected;
-    kmr_status_set_engine(vm, status);
+    kmr_status_set_engine(vm, status,
+                          status->state == KMR_ENGINE_PROTECTED ? link_mbit(vm)
+                                                                : 0);
 }
 
 void kmr_engine_driver_reset(struct kmr_vm *vm)

@@ -20,6 +20,7 @@
 
 #include "common/clock.h"
 #include "common/loop.h"
+#include "core/cost_meter.h"
 #include "core/disks.h"
 #include "core/group.h"
 #include "core/message.h"
@@ -41,6 +42,7 @@ struct kmr_status {
     struct kmr_qmp_status engine; /* the last reply to query-kemari */
     uint64_t engine_ms;           /* when it arrived */
     struct kmr_sync_progress progress;
+    struct kmr_cost_meter meter;
     struct kmr_network_report network, spare_network;
     char spare_address[KMR_NODE_MAX];
     struct kmr_transport_status transport;
@@ -70,8 +72,26 @@ static void update_transport(struct kmr_vm *vm)
     vm->status->transport = now;
 }
 
+static void update_cost(struct kmr_status *status, uint32_t link_mbit)
+{
+    const struct kmr_qmp_status *engine = &status->engine;
+    const struct kmr_cost_totals totals = {
+        .time_ms = status->engine_ms,
+        .bytes = engine->bytes,
+        .frozen_us = engine->frozen_us,
+    };
+
+    if (engine->state == KMR_ENGINE_PROTECTED) {
+        kmr_cost_meter_update(&status->meter, totals);
+        status->meter.cost.link_mbit = link_mbit;
+    } else {
+        status->meter = (struct kmr_cost_meter){ 0 };
+    }
+}
+
 void kmr_status_set_engine(struct kmr_vm *vm,
-                           const struct kmr_qmp_status *status)
+                           const struct kmr_qmp_status *status,
+                           uint32_t link_mbit)
 {
     struct kmr_verify_status verify;
 
@@ -86,6 +106,7 @@ void kmr_status_set_engine(struct kmr_vm *vm,
     vm->status->engine = *status;
     vm->status->engine_ms = kmr_now_ms();
     update_transport(vm);
+    update_cost(vm->status, link_mbit);
 }
 
 void kmr_status_set_network(struct kmr_vm *vm,
@@ -262,6 +283,7 @@ static void fill_status(struct kmr_vm *vm, struct kmr_pair_status *ret)
     ret->throttle = (uint32_t)status->engine.throttle;
     if (pair->phase == KMR_PHASE_PROTECTED) {
         ret->stream = status->engine.stream;
+        ret->cost = status->meter.cost;
         ret->stream.period_ms = status->period_ms < 0
                                     ? (uint8_t)vm->config.checkpoint_period_ms
                                     : (uint8_t)status->period_ms;

@@ -48,9 +48,13 @@ struct kmr_status_stream {
 void kmr_status_attach(struct kmr_vm *vm);
 void kmr_status_detach(struct kmr_vm *vm);
 
-/* Stores the engine's status. The owner logs an event for changed disks. */
+/*
+ * Stores the engine's status, and the speed of its stream's link or 0. The
+ * owner logs an event for changed disks.
+ */
 void kmr_status_set_engine(struct kmr_vm *vm,
-                           const struct kmr_qmp_status *status);
+                           const struct kmr_qmp_status *status,
+                           uint32_t link_mbit);
 
 /* Returns false unless this node runs the guest, and it is protected. */
 bool kmr_status_get_stream(const struct kmr_vm *vm,

@@ -19,6 +19,7 @@
 #include "common/info.h"
 #include "common/ipc.h"
 #include "common/json_text.h"
+#include "core/cost_meter.h"
 #include "core/group.h"
 #include "core/network.h"
 #include "core/verify.h"
@@ -223,6 +224,17 @@ static struct kmr_info_stream stream_info(const struct kmr_vm *vm)
     };
 }
 
+static struct kmr_info_cost cost_info(const struct kmr_stream_cost *cost)
+{
+    return (struct kmr_info_cost){
+        .present = cost->measured,
+        .bytes_per_s = cost->bytes_per_s,
+        .link_mbit = cost->link_mbit,
+        .link_permille = kmr_cost_meter_link_permille(cost),
+        .frozen_permille = cost->frozen_permille,
+    };
+}
+
 static struct kmr_info_bottleneck bottleneck_info(
     const struct kmr_stream_load *load)
 {
@@ -405,6 +417,7 @@ static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
 
         .transport = transport_info(pool, view),
         .stream = stream_info(vm),
+        .cost = cost_info(&best->cost),
         .checkpoints = best->checkpoints,
         .freeze_us = quantiles_info(&best->freeze_us),
         .ack_us = quantiles_info(&best->ack_us),

@@ -322,6 +322,7 @@ int kmr_qmp_parse_query(const char *json, struct kmr_qmp_status *ret_status)
         return -EBADMSG;
     }
     st.stream = get_stream_load(obj);
+    get_u64(json_object_get(obj, "freeze-us"), "sum", &st.frozen_us);
     for (size_t i = 0; i < G_N_ELEMENTS(counters); i++) {
         uint64_t *to = (uint64_t *)((char *)&st + counters[i].offset);
 

@@ -49,6 +49,7 @@ struct kmr_qmp_status {
      */
     uint64_t checkpoints, pages, bytes, held_requests, held_packets, lag_ms;
     struct kmr_qmp_quantiles freeze_us, ack_us, hold_us;
+    uint64_t frozen_us; /* the sum of all freezes */
     uint64_t silent_ms; /* how long QEMU has waited for data from its peer */
     struct kmr_disk_list disks;
     struct kmr_stream_load stream;

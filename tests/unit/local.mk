@@ -43,6 +43,7 @@ unit_tests = \
 	tests/unit/test_child \
 	tests/unit/test_config \
 	tests/unit/test_config_docs \
+	tests/unit/test_cost_meter \
 	tests/unit/test_devices \
 	tests/unit/test_udp_channel \
 	tests/unit/test_domxml \
@@ -110,6 +111,7 @@ tests_unit_test_voters_LDADD = $(scenario_libs)
 
 core_test_libs = kemarid/libkmrcore.a $(CMOCKA_LIBS)
 tests_unit_test_ballot_timeout_LDADD = $(core_test_libs)
+tests_unit_test_cost_meter_LDADD = $(core_test_libs)
 tests_unit_test_health_random_LDADD = $(core_test_libs)
 tests_unit_test_group_LDADD = $(core_test_libs)
 tests_unit_test_health_LDADD = $(core_test_libs)

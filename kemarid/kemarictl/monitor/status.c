@@ -105,6 +105,19 @@ static void print_spare(const struct kmr_info_pair *pair)
     printf("%s%s\n", *reason ? ": " : "", reason);
 }
 
+static void print_cost(const struct kmr_info_cost *cost)
+{
+    if (!cost->present) {
+        return;
+    }
+    printf("  %-9s %.1f Mbit/s", "cost", (double)cost->bytes_per_s * 8 / 1e6);
+    if (cost->link_mbit) {
+        printf(", %.1f %% of the link", (double)cost->link_permille / 10);
+    }
+    printf("; frozen %.1f %% of the time\n",
+           (double)cost->frozen_permille / 10);
+}
+
 static void print_stream(const struct kmr_info_pair *pair)
 {
     const struct kmr_info_bottleneck *bottleneck = &pair->bottleneck;
@@ -256,6 +269,7 @@ static void print_details(const struct kmr_info_pair *pair)
         printf("  %-9s %lld checkpoints, the last one %lld ms ago\n", "engine",
                pair->checkpoints, pair->lag_ms);
     }
+    print_cost(&pair->cost);
     /* Each checkpoint freezes the guest, and then awaits the standby's ack. */
     print_quantiles("freeze", &pair->freeze_us);
     print_quantiles("ack", &pair->ack_us);

@@ -53,6 +53,10 @@ def test_healthy_cluster(vm):
         for each in pair.kemarictl(vm.third, "streams")["pairs"]), 60, 1)
     assert_kemarictl(vm.third, "streams", 0, f"GiB  {vm.primary}")
     assert_kemarictl(vm.primary, "status vm0", 0, "hold      p50")
+    cost = wait_for("the cost on a third node", lambda: pair.status(
+        nodes=[vm.third])["cost"], 60, 1)
+    assert cost["bytes_per_s"] > 0 and cost["link_mbit"] == 10000
+    assert_kemarictl(vm.third, "status vm0", 0, "% of the link; frozen ")
 
     pair.shell(vm.standby, f'virsh define <(echo "{DOMAIN}")')
     assert pair.kemarictl(vm.standby, "domains")["domains"] == [
