@@ -28,6 +28,7 @@ LAB_OPTIONS = cluster.RELAXED_TIMEOUTS | {
 TIMEOUT_S = 120
 LEDGER_OFFSET = 0x8000 * 512
 WRITTEN_ADDRESS = 0x8200
+BOOTED_ADDRESS = 0x8204
 BOOT_SECTOR = f"{base.DATA}/ledger"
 DOMAIN = """<domain type='qemu'><name>{name}</name><uuid>{uuid}</uuid>
 <memory unit='MiB'>16</memory><vcpu>1</vcpu>
