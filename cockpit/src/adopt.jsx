@@ -22,13 +22,14 @@ const NO_DOMAIN =
 export function Adopt() {
     const answer = useAnswer(() => query("domains"), "domains");
     const domains = answer?.data?.domains;
-    const [name, setName] = useState("");
+    const [vm, setVm] = useState("");
+    const name = domains?.find((domain) => domain.vm === vm)?.name;
 
     return (
         <Confirm
             title={`Adopt ${name || "a VM"}`}
             verb="Adopt"
-            args={name ? ["adopt", name] : null}
+            args={vm ? ["adopt", vm] : null}
             obstacle={domains?.length === 0 ? NO_DOMAIN : answer?.error}
             extras={EXTRAS}
         >
@@ -39,9 +40,9 @@ export function Adopt() {
             <FormGroup label="Virtual machine" fieldId="domain">
                 <FormSelect
                     id="domain"
-                    value={name}
+                    value={vm}
                     isDisabled={!domains}
-                    onChange={(_, value) => setName(value)}
+                    onChange={(_, value) => setVm(value)}
                 >
                     <FormSelectOption
                         isPlaceholder
@@ -50,8 +51,8 @@ export function Adopt() {
                     />
                     {domains?.map((domain) => (
                         <FormSelectOption
-                            key={domain.name}
-                            value={domain.name}
+                            key={domain.vm}
+                            value={domain.vm}
                             label={`${domain.name} (${domain.running ? "running" : "shut off"})`}
                         />
                     ))}

@@ -13,6 +13,7 @@
 
 #include "common/qemu_package.h"
 #include "common/setting.h"
+#include "common/vm_id.h"
 #include "core/text.h"
 
 #define FILE_MAX_BYTES (1u << 20)
@@ -61,15 +62,16 @@ void kmr_config_init(struct kmr_config *config)
 }
 
 /* Stores a valid `value` for one VM. Returns like apply(). */
-static int add_override(struct kmr_config *config, const char *vm,
+static int add_override(struct kmr_config *config, const char *name,
                         const struct kmr_setting *setting, const char *value,
                         char *ret_error, size_t size)
 {
     struct kmr_config_override *override =
         config->overrides + config->override_count;
+    g_autofree char *vm = kmr_vm_id(name);
 
-    if (!kmr_text_is_name(vm) || strlen(vm) >= sizeof(override->vm)) {
-        snprintf(ret_error, size, "'%s' is not a valid name of a VM", vm);
+    if (!kmr_vm_id_is_domain_name(name)) {
+        snprintf(ret_error, size, "'%s' is not a valid name of a VM", name);
     } else if (!kmr_setting_is_per_vm(setting)) {
         snprintf(ret_error, size,
                  "'%s' cannot be set for one VM; move it to [%s]", setting->key,
@@ -149,7 +151,7 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size)
 {
     char line[KMR_CONFIG_LINE_MAX + 1]; /* with the newline and a NUL */
-    char section[64 + KMR_VM_MAX] = "";
+    char section[64 + KMR_VM_ID_DOMAIN_NAME_MAX] = "";
     unsigned number = 0;
     size_t bytes = 0;
     uint32_t timeout_min_ms;

@@ -23,4 +23,5 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/readers.h \
 	kemarid/common/safepath.c kemarid/common/safepath.h \
 	kemarid/common/setting.c kemarid/common/setting.h \
-	kemarid/common/throwaway.h
+	kemarid/common/throwaway.h \
+	kemarid/common/vm_id.c kemarid/common/vm_id.h

@@ -14,10 +14,10 @@
 
 #include "common/file.h"
 #include "common/loop.h"
+#include "common/vm_id.h"
 
 #define RUN_DIR "/run/libvirt/qemu"
 #define CMDLINE_MAX 65536
-#define NAME_MAX_LEN 255
 
 struct kmr_proc_watch {
     struct kmr_proc proc;
@@ -183,13 +183,13 @@ static bool cmdline_matches(const char *args, size_t len, const char *name,
 {
     bool name_ok = false, marker_ok = !marker;
     const char *prev = "";
-    char want[NAME_MAX_LEN + 8];
-    size_t want_len;
+    g_autoptr(GString) want = g_string_new("guest=");
 
-    want_len = (size_t)snprintf(want, sizeof(want), "guest=%s", name);
+    g_string_append(want, name);
+    g_string_replace(want, ",", ",,", 0); /* QEMU's escape */
     for (const char *p = args; p < args + len; p += strlen(p) + 1) {
-        if (strcmp(prev, "-name") == 0 && strncmp(p, want, want_len) == 0 &&
-            (p[want_len] == '\0' || p[want_len] == ',')) {
+        if (strcmp(prev, "-name") == 0 && g_str_has_prefix(p, want->str) &&
+            (p[want->len] == '\0' || p[want->len] == ',')) {
             name_ok = true;
         }
         marker_ok = marker_ok || strstr(p, marker);
@@ -198,16 +198,17 @@ static bool cmdline_matches(const char *args, size_t len, const char *name,
     return name_ok && marker_ok;
 }
 
-int kmr_proc_of_domain(const char *rundir, const char *name, const char *marker,
+int kmr_proc_of_domain(const char *rundir, const char *vm, const char *marker,
                        struct kmr_proc *ret_proc)
 {
+    g_autofree char *name = kmr_vm_id_name(vm);
     char buf[CMDLINE_MAX], *end;
     struct kmr_proc proc;
     ssize_t n;
     long pid;
     int err;
 
-    if (!*name || strchr(name, '/') || strlen(name) > NAME_MAX_LEN) {
+    if (!kmr_vm_id_is_domain_name(name)) {
         return -EINVAL;
     }
     n = kmr_file_read(buf, sizeof(buf), "%s/%s.pid", rundir ? rundir : RUN_DIR,

@@ -42,7 +42,7 @@ struct kmr_proc {
 int kmr_proc_read(pid_t pid, struct kmr_proc *ret_proc);
 
 /*
- * Finds the QEMU of the domain `name` from RUNDIR/NAME.pid, without calling
+ * Finds the QEMU of the domain of `vm` from RUNDIR/NAME.pid, without calling
  * libvirt. A NULL `rundir` means /run/libvirt/qemu. The command line must have
  * `-name guest=NAME` and, unless `marker` is NULL, an argument that contains
  * `marker`. Callers pass kmr_qmp_client_path() to match one instance.
@@ -50,7 +50,7 @@ int kmr_proc_read(pid_t pid, struct kmr_proc *ret_proc);
  * Returns 0, -ENOENT without a pid file, -ESRCH if the process is gone or does
  * not match, or another -errno.
  */
-int kmr_proc_of_domain(const char *rundir, const char *name, const char *marker,
+int kmr_proc_of_domain(const char *rundir, const char *vm, const char *marker,
                        struct kmr_proc *ret_proc);
 
 /* Returns 1 if the process is alive, 0 if it is dead, or -errno. */

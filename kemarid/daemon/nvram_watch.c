@@ -12,10 +12,10 @@
 #include "common/loop.h"
 #include "common/throwaway.h"
 #include "core/text.h"
+#include "hypervisor/live_domain.h"
 #include "hypervisor/xmltree.h"
 #include "storage/filepoll.h"
 
-#define STATUS_FILE "/run/libvirt/qemu/%s.xml"
 #define POLL_MS 500u
 #define RETRY_MS 10000u
 #define PUBLISH_TIMEOUT_MS 180000u
@@ -134,7 +134,7 @@ static void forget_file(struct kmr_nvram_watch *watch)
 static void begin(struct kmr_vm *vm)
 {
     struct kmr_nvram_watch *watch = vm->nvram;
-    g_autofree char *status = g_strdup_printf(STATUS_FILE, vm->pair.vm);
+    g_autofree char *status = kmr_live_domain_status_file(vm->pair.vm);
     g_autoptr(xmlDoc) doc = kmr_xml_read_file(status);
     const xmlNode *root = xmlDocGetRootElement(doc);
 

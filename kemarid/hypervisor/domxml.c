@@ -16,6 +16,7 @@
 
 #include "hypervisor/xmltree.h"
 #include "common/file.h"
+#include "common/vm_id.h"
 
 /* This namespace must never change, or VMs without a <uuid> get a new one. */
 #define NAME_UUID_NS "6b656d61-7269-5d00-8000-6e616d657300"
@@ -23,7 +24,7 @@
 struct kmr_domxml {
     xmlDoc *doc;
     char *source;
-    char *name;
+    char *name, *vm;
     char *emulator;
     char uuid[37];
     unsigned vcpus;
@@ -53,14 +54,22 @@ __attribute__((format(printf, 4, 5))) static int fail(
     return -EBADMSG;
 }
 
-static bool is_valid_name(const char *name)
+char *kmr_domxml_read_name(const xmlNode *root)
 {
-    size_t len = strlen(name);
+    xmlChar *content = xmlNodeGetContent(kmr_xml_child(root, "name"));
+    char *name = content && kmr_vm_id_is_domain_name((char *)content)
+                     ? g_strdup((char *)content)
+                     : NULL;
 
-    return len > 0 && len <= KMR_DOMXML_NAME_MAX && name[0] != '.' &&
-           name[0] != '-' &&
-           strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-                        "0123456789._-") == len;
+    xmlFree(content);
+    return name;
+}
+
+char *kmr_domxml_read_vm(const xmlNode *root)
+{
+    g_autofree char *name = kmr_domxml_read_name(root);
+
+    return name ? kmr_vm_id(name) : NULL;
 }
 
 /* Returns the size of one of libvirt's units, or 0 for an unknown unit. Case is
@@ -148,13 +157,14 @@ static int validate(struct kmr_domxml *dom, struct kmr_domxml_error *error)
                     "<domain> needs type='kvm' or type='qemu'");
     }
     node = kmr_xml_child(root, "name");
-    dom->name = kmr_xml_text(node);
-    if (!dom->name || !is_valid_name(dom->name)) {
+    dom->name = kmr_domxml_read_name(root);
+    if (!dom->name) {
         return fail(error, dom->source, kmr_xml_line(node ? node : root),
-                    "<domain> needs a <name> of at most %d letters, digits, "
-                    "'.', '_' and '-'",
-                    KMR_DOMXML_NAME_MAX);
+                    "<domain> needs a <name> of at most %d bytes, without a "
+                    "slash or a line break",
+                    KMR_VM_ID_DOMAIN_NAME_MAX);
     }
+    dom->vm = kmr_vm_id(dom->name);
     node = kmr_xml_child(root, "uuid");
     text = kmr_xml_text(node);
     if (text) {
@@ -286,12 +296,18 @@ void kmr_domxml_free(struct kmr_domxml *dom)
         xmlFreeDoc(dom->doc);
     }
     g_free(dom->source);
-    free(dom->name);
+    g_free(dom->name);
+    g_free(dom->vm);
     free(dom->emulator);
     g_free(dom);
 }
 
 const char *kmr_domxml_name(const struct kmr_domxml *dom)
+{
+    return dom->vm;
+}
+
+const char *kmr_domxml_domain_name(const struct kmr_domxml *dom)
 {
     return dom->name;
 }

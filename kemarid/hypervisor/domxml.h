@@ -21,7 +21,6 @@
 #define KMR_DOMXML_QEMU_NS "http://libvirt.org/schemas/domain/qemu/1.0"
 #define KMR_DOMXML_NIC_ALIAS "ua-kemari-net" /* the prefix of such aliases */
 #define KMR_DOMXML_TEXT_MAX (1u << 20)
-#define KMR_DOMXML_NAME_MAX 64
 #define KMR_DOMXML_LARGE_BYTES (4ull << 30) /* Such a QEMU exits slowly. */
 
 /* This directory caches the XML of each VM that is defined in the CIB. */
@@ -44,9 +43,8 @@ struct kmr_domxml_error {
 
 /*
  * Reads and validates a domain. It must have type 'kvm' or 'qemu', and a <name>
- * of at most KMR_DOMXML_NAME_MAX characters from [A-Za-z0-9._-]. Returns 0,
- * -EBADMSG, -E2BIG, or an error of open(2) or read(2). On failure `ret_error`
- * (may be NULL) has a message.
+ * that libvirt accepts. Returns 0, -EBADMSG, -E2BIG, or an error of open(2) or
+ * read(2). On failure `ret_error` (may be NULL) has a message.
  */
 int kmr_domxml_read_file(const char *path, struct kmr_domxml **ret_dom,
                          struct kmr_domxml_error *ret_error);
@@ -59,8 +57,11 @@ int kmr_domxml_read_text(const char *text, size_t len, const char *source,
 /* Frees a domain and the strings that its getters returned. NULL is allowed. */
 void kmr_domxml_free(struct kmr_domxml *dom);
 
-/* Returns the domain's <name>. */
+/* Returns the VM's ID (vm_id.h), which is its name everywhere but in libvirt. */
 const char *kmr_domxml_name(const struct kmr_domxml *dom);
+
+/* Returns the domain's <name>. */
+const char *kmr_domxml_domain_name(const struct kmr_domxml *dom);
 
 /* Returns the <uuid>, or else a version 5 UUID (RFC 4122) of the name, which is
  * the same on every node. */
@@ -124,6 +125,13 @@ int kmr_domxml_derive(const struct kmr_domxml *dom, const char *emulator,
 
 struct _xmlDoc;
 struct _xmlNode;
+
+/*
+ * These return the <name> of the <domain> `root` with any surrounding spaces,
+ * and the VM's ID, to g_free(). They return NULL if it has no valid name.
+ */
+char *kmr_domxml_read_name(const struct _xmlNode *root);
+char *kmr_domxml_read_vm(const struct _xmlNode *root);
 
 /*
  * Returns an element's size in bytes. Returns 0 unless it is a positive number

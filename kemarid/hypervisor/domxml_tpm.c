@@ -58,7 +58,7 @@ bool kmr_domxml_tpm_is_image(const xmlNode *disk)
 
 char *kmr_domxml_tpm_default_path(const xmlNode *root, bool replicated)
 {
-    g_autofree char *vm = kmr_xml_text(kmr_xml_child(root, "name"));
+    g_autofree char *vm = kmr_domxml_read_vm(root);
     g_autofree char *directory = NULL;
     char path[PATH_MAX];
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/file.h"
+#include "common/vm_id.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 
@@ -140,6 +141,13 @@ static void add_swtpm(struct kmr_live_domain *live, const xmlNode *domain)
     }
 }
 
+char *kmr_live_domain_status_file(const char *vm)
+{
+    g_autofree char *name = kmr_vm_id_name(vm);
+
+    return g_strdup_printf(STATUS_FILE, name);
+}
+
 void kmr_live_domain_clear(struct kmr_live_domain *live)
 {
     g_strfreev(live->files);
@@ -149,7 +157,7 @@ void kmr_live_domain_clear(struct kmr_live_domain *live)
 
 void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(STATUS_FILE, vm);
+    g_autofree char *path = kmr_live_domain_status_file(vm);
     g_autoptr(xmlDoc) doc = NULL;
     const xmlNode *domain;
     struct stat file;
@@ -200,7 +208,7 @@ const struct kmr_live_nic *kmr_live_domain_nic(
 
 char *kmr_live_domain_disk_source(const char *vm, const char *alias)
 {
-    g_autofree char *path = g_strdup_printf(STATUS_FILE, vm);
+    g_autofree char *path = kmr_live_domain_status_file(vm);
     g_autoptr(xmlDoc) doc = kmr_xml_read_file(path);
     const xmlNode *source =
         strchr(alias, '\'')

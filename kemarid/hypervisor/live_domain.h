@@ -38,6 +38,9 @@ struct kmr_live_domain {
     struct stat file;      /* private */
 };
 
+/* Returns the path of libvirt's status file for `vm`, to g_free(). */
+char *kmr_live_domain_status_file(const char *vm);
+
 /* Reads the domain again if it has changed. A failure keeps the old values. */
 void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm);
 

@@ -9,15 +9,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <libxml/parser.h>
-
+#include "common/vm_id.h"
 #include "hypervisor/xmltree.h"
 
 #define FILE_NAME "keys.psk"
 
-int kmr_streamkey_find_dir(const char *rundir, const char *domain,
-                           char *ret_dir, size_t size)
+int kmr_streamkey_find_dir(const char *rundir, const char *vm, char *ret_dir,
+                           size_t size)
 {
+    g_autofree char *domain = kmr_vm_id_name(vm);
     char path[512];
     xmlDoc *doc;
     const xmlNode *lib_dir;
@@ -31,9 +31,7 @@ int kmr_streamkey_find_dir(const char *rundir, const char *domain,
     if (access(path, R_OK) < 0) {
         return -errno;
     }
-    doc =
-        xmlReadFile(path, NULL,
-                    XML_PARSE_NONET | XML_PARSE_NOERROR | XML_PARSE_NOWARNING);
+    doc = kmr_xml_read_file(path);
     if (!doc) {
         return -EBADMSG;
     }

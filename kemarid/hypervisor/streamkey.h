@@ -23,8 +23,8 @@
  * `rundir` means /run/libvirt/qemu. Returns 0, -ENOENT if the domain is not
  * running, -EBADMSG if the status file names no directory, or another -errno.
  */
-int kmr_streamkey_find_dir(const char *rundir, const char *domain,
-                           char *ret_dir, size_t size);
+int kmr_streamkey_find_dir(const char *rundir, const char *vm, char *ret_dir,
+                           size_t size);
 
 /* Writes the key there, which may block. Returns 0 or -errno. */
 int kmr_streamkey_write(const char *directory,

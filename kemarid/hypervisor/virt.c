@@ -10,6 +10,7 @@
 #include <libxml/parser.h>
 
 #include "common/loop.h"
+#include "common/vm_id.h"
 #include "hypervisor/virt_loop.h"
 #include "hypervisor/virt_priv.h"
 
@@ -104,7 +105,7 @@ static int on_lifecycle(virConnectPtr conn, virDomainPtr dom, int event,
     (void)detail;
     if (event == VIR_DOMAIN_EVENT_STARTED ||
         event == VIR_DOMAIN_EVENT_STOPPED) {
-        kmr_loop_post(user, handle_lifecycle, g_strdup(virDomainGetName(dom)));
+        kmr_loop_post(user, handle_lifecycle, kmr_vm_id(virDomainGetName(dom)));
     }
     return 0;
 }

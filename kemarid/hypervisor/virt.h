@@ -29,8 +29,8 @@ struct kmr_virt_ops {
     /* The connection state has changed. `reason` is "" when `up`. Repeated
      * failures with the same reason are reported once. */
     void (*connected)(bool up, const char *reason, void *user);
-    /* The domain has started or stopped. Events are lost while disconnected. */
-    void (*domain)(const char *name, void *user);
+    /* A VM's domain has started or stopped. This is lost if disconnected. */
+    void (*domain)(const char *vm, void *user);
 };
 
 /* Starts connecting to `uri`, or to the default if that is "". Call this once
@@ -82,8 +82,8 @@ struct kmr_virt_reply {
 
 typedef void (*kmr_virt_cb)(const struct kmr_virt_reply *reply, void *user);
 
-/* Creates a worker for the named domain. The worker connects on demand. */
-struct kmr_virt_worker *kmr_virt_worker_new(const char *domain);
+/* Creates a worker for the domain of `vm`. The worker connects on demand. */
+struct kmr_virt_worker *kmr_virt_worker_new(const char *vm);
 
 /*
  * Queues a request. A worker executes its requests one at a time. Returns 0,

@@ -11,6 +11,7 @@
 #include <libvirt/virterror.h>
 
 #include "common/loop.h"
+#include "common/vm_id.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/virt_priv.h"
@@ -69,6 +70,13 @@ static int translate_error(struct request *request)
     return -ENOTCONN;
 }
 
+static virDomainPtr look_up(const struct kmr_virt_worker *worker)
+{
+    g_autofree char *name = kmr_vm_id_name(worker->name);
+
+    return virDomainLookupByName(worker->conn, name);
+}
+
 /*
  * Starts the domain paused. A generic failure becomes -EEXIST if a domain of
  * that name is running.
@@ -83,7 +91,7 @@ static int do_create(struct kmr_virt_worker *worker, struct request *request)
     if (!dom) {
         err = translate_error(request);
         if (err == -EIO) {
-            dom = virDomainLookupByName(worker->conn, worker->name);
+            dom = look_up(worker);
             if (dom) {
                 err = virDomainIsActive(dom) == 1 ? -EEXIST : err;
                 virDomainFree(dom);
@@ -91,7 +99,7 @@ static int do_create(struct kmr_virt_worker *worker, struct request *request)
         }
         return err;
     }
-    if (strcmp(virDomainGetName(dom), worker->name) != 0) {
+    if (!kmr_vm_id_is(worker->name, virDomainGetName(dom))) {
         snprintf(request->error, sizeof(request->error),
                  "the XML defines domain %.64s, not %.64s",
                  virDomainGetName(dom), worker->name);
@@ -182,7 +190,7 @@ static int do_domain(virDomainPtr dom, struct request *request)
         err = request->result ? 0 : -1;
         break;
     case KMR_VIRT_OP_RESUME:
-        if (retire_state(virDomainGetName(dom), request) != 0) {
+        if (retire_state(request->worker->name, request) != 0) {
             return -EIO;
         }
         err = virDomainResume(dom);
@@ -230,7 +238,7 @@ static int execute(struct kmr_virt_worker *worker, struct request *request)
     if (request->op == KMR_VIRT_OP_RESTORE) {
         return request->abandoned ? -ECANCELED : do_restore(worker, request);
     }
-    dom = virDomainLookupByName(worker->conn, worker->name);
+    dom = look_up(worker);
     if (!dom) {
         return translate_error(request);
     }
@@ -356,9 +364,9 @@ int kmr_virt_submit(struct kmr_virt_worker *worker,
     return 0;
 }
 
-struct kmr_virt_worker *kmr_virt_worker_new(const char *domain)
+struct kmr_virt_worker *kmr_virt_worker_new(const char *vm)
 {
-    struct kmr_virt_worker worker = { .name = g_strdup(domain) };
+    struct kmr_virt_worker worker = { .name = g_strdup(vm) };
 
     return g_memdup2(&worker, sizeof(worker));
 }

@@ -73,9 +73,16 @@ static int time_out(struct kmr_ctl_vm *vm, const char *action, char **ret_error)
  */
 static int start_unpromoted(const struct adoption *adoption, char **ret_error)
 {
-    g_autofree char *clone = g_strconcat(adoption->vm->name, "-clone", NULL);
     struct kmr_ctl_wait wait = { .timeout_ms = PACEMAKER_TIMEOUT_MS };
+    struct kmr_ctl_vm_resource resource;
+    g_autofree char *clone = NULL;
+    int err =
+        kmr_ctl_vm_resource_find(adoption->vm->name, &resource, ret_error);
 
+    if (err) {
+        return err;
+    }
+    clone = g_strconcat(resource.id, "-clone", NULL);
     if (kmr_ctl_program_run(KMR_ARGV("crm_resource", "--resource", clone,
                                      "--meta", "--set-parameter=target-role",
                                      "--parameter-value=Unpromoted"),
@@ -176,8 +183,9 @@ static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
     printf("Moving libvirt's definition to " KMR_SAVED_STATE_DIR "/%s\n", name);
     return transfer->transient
                ? 0
-               : kmr_ctl_local_domain_run(KMR_ARGV("undefine", "--keep-nvram",
-                                                   "--keep-tpm", transfer->vm),
+               : kmr_ctl_local_domain_run(KMR_ARGV("undefine", transfer->vm,
+                                                   "--keep-nvram",
+                                                   "--keep-tpm"),
                                           NULL, ret_error);
 }
 

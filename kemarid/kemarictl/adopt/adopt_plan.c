@@ -28,6 +28,7 @@
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/virtual_domain.h"
 
@@ -65,7 +66,7 @@ static int inspect_domain(struct kmr_ctl_transfer *transfer, const char *node,
             ret_error, -ENOENT,
             "libvirt on %s has no domain %s; run this command on its node, "
             "with the name that `virsh list` shows",
-            node, vm);
+            node, kmr_ctl_domain_name(vm));
     }
     if (domain.state != KMR_CTL_RUN_OFF &&
         domain.state != KMR_CTL_RUN_RUNNING) {
@@ -89,7 +90,7 @@ static int inspect_domain(struct kmr_ctl_transfer *transfer, const char *node,
 }
 
 static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
-                         char **ret_error)
+                         char **ret_id, char **ret_error)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
     int err;
@@ -107,7 +108,8 @@ static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_replaced,
         (err = kmr_ctl_virtual_domain_check(vm, ret_replaced, ret_error))) {
         return err;
     }
-    return kmr_ctl_vm_resource_check_id(vm->name, *ret_replaced, ret_error);
+    return kmr_ctl_vm_resource_choose_id(vm->name, *ret_replaced, ret_id,
+                                         ret_error);
 }
 
 /* ---- The new definition ---- */
@@ -297,12 +299,12 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
                        struct kmr_ctl_adopt_plan *plan, char **ret_error)
 {
     const char *vm = op->vm.name, *node = op->vm.node;
-    g_autofree char *reason = NULL, *replaced = NULL;
+    g_autofree char *reason = NULL, *replaced = NULL, *id = NULL;
     int err;
 
     puts("Checking the domain");
     if ((err = inspect_domain(transfer, node, ret_error)) ||
-        (err = check_cluster(&op->vm, &replaced, ret_error)) ||
+        (err = check_cluster(&op->vm, &replaced, &id, ret_error)) ||
         (err = kmr_ctl_transfer_save_check(transfer, ret_error)) ||
         (err =
              build_definition(op->args, transfer, plan, &reason, ret_error))) {
@@ -350,11 +352,15 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     }
     printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
            "libvirt's definition%s is removed.\n",
-           vm, vm,
+           kmr_ctl_domain_name(vm), id,
            transfer->replicated ? "replicated"
            : transfer->reserved ? "reserved"
                                 : "shared",
            transfer->autostart ? ", with its autostart," : "");
+    if (strcmp(kmr_ctl_domain_name(vm), vm) != 0) {
+        printf("Files and messages call it %s. Commands take either name.\n",
+               vm);
+    }
     if ((transfer->virtual_domain = replaced)) {
         printf("The clone replaces the VirtualDomain resource %s, and gets its "
                "constraints.\n",

@@ -28,6 +28,7 @@
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
 #include "kemarictl/adopt/transfer_live.h"
+#include "kemarictl/vm/domain.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
@@ -272,7 +273,7 @@ static int check_domain(const struct kmr_ctl_definition *definition,
         return kmr_ctl_error_set(ret_error, -EEXIST,
                                  "libvirt has another definition of %s; run: "
                                  "virsh undefine --keep-nvram --keep-tpm %s",
-                                 vm, vm);
+                                 vm, kmr_ctl_domain_word(vm));
     }
     if (domain->managed && domain->state != KMR_CTL_RUN_RUNNING) {
         return kmr_ctl_error_set(ret_error, -EBUSY,
@@ -285,7 +286,7 @@ static int check_domain(const struct kmr_ctl_definition *definition,
                : kmr_ctl_error_set(ret_error, -ESTALE,
                                    "libvirt would restore an old managed save "
                                    "of %s; run: virsh managedsave-remove %s",
-                                   vm, vm);
+                                   vm, kmr_ctl_domain_word(vm));
 }
 
 /*
@@ -522,6 +523,7 @@ static int give_back(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct release *release = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
+    const char *name = kmr_ctl_domain_name(vm->name);
     int err = release->done
                   ? kmr_ctl_virtual_domain_end(vm->name, ret_error)
                   : kmr_ctl_release_finish(op, &release->transfer, ret_error);
@@ -529,7 +531,7 @@ static int give_back(struct kmr_ctl_operation *op, char **ret_error)
     if (err) {
         return err;
     }
-    printf("%s is a plain libvirt domain on %s.\n", vm->name, vm->node);
+    printf("%s is a plain libvirt domain on %s.\n", name, vm->node);
     for (unsigned i = 0; i < vm->replica_count; i++) {
         const struct kmr_ctl_replica *other = &vm->replicas[i];
 

@@ -102,12 +102,17 @@ static int start_migration(const char *vm, bool one_pass, int pipe_fd,
     /* A child inherits no descriptor, so the shell opens the pipe again. */
     g_autofree char *path =
         g_strdup_printf("/proc/%d/fd/%d", (int)getpid(), pipe_fd);
-    int err = kmr_ctl_program_run(
-        KMR_ARGV("sh", "-c", "exec \"$@\" 3>\"$0\"", path, "virsh", "--connect",
-                 kmr_ctl_program_libvirt_uri(), "qemu-monitor-command",
-                 "--pass-fds=3", vm, "getfd", "{\"fdname\": \"kemari\"}"),
-        NULL, TIMEOUT_MS, NULL, ret_error);
+    g_autofree char *domain = NULL;
+    int err = kmr_ctl_program_virsh_domain(vm, &domain, ret_error);
 
+    err = err ? err
+              : kmr_ctl_program_run(KMR_ARGV("sh", "-c", "exec \"$@\" 3>\"$0\"",
+                                             path, "virsh", "--connect",
+                                             kmr_ctl_program_libvirt_uri(),
+                                             "qemu-monitor-command",
+                                             "--pass-fds=3", domain, "getfd",
+                                             "{\"fdname\": \"kemari\"}"),
+                                    NULL, TIMEOUT_MS, NULL, ret_error);
     for (size_t i = 0; !err && i < G_N_ELEMENTS(commands); i++) {
         err = kmr_ctl_local_domain_qmp(vm, commands[i], NULL, ret_error);
     }

@@ -32,6 +32,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/undo_space.h"
 #include "state/replicajson.h"
@@ -72,8 +73,7 @@ int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error)
     uint64_t needed_mib =
         (kmr_ctl_undo_space_size(state_bytes(live)) >> 20) + DEVICES_MIB;
     uint64_t free_mib;
-    g_autofree char *vm =
-        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(live), "name"));
+    g_autofree char *vm = kmr_domxml_read_vm(xmlDocGetRootElement(live));
     struct statvfs fs = { 0 };
 
     /* See docs/develop/qemu-bugs.md. */
@@ -112,9 +112,14 @@ static json_t *take_stamps(const json_t *list)
     return now;
 }
 
+static char *log_path(const char *vm)
+{
+    return g_strdup_printf(LIBVIRT_LOG, kmr_ctl_domain_name(vm));
+}
+
 static json_t *log_length(const char *vm)
 {
-    g_autofree char *path = g_strdup_printf(LIBVIRT_LOG, vm);
+    g_autofree char *path = log_path(vm);
     struct stat status = { 0 };
 
     stat(path, &status);
@@ -125,7 +130,7 @@ static json_t *log_length(const char *vm)
 static bool started_since(const char *vm, size_t offset)
 {
     static const char option[] = "-name guest=";
-    g_autofree char *path = g_strdup_printf(LIBVIRT_LOG, vm), *log = NULL;
+    g_autofree char *path = log_path(vm), *log = NULL;
     size_t len = 0;
 
     /* A rotated log proves nothing. */

@@ -22,6 +22,7 @@
 
 #include "common/file.h"
 #include "hypervisor/domxml_disks.h"
+#include "hypervisor/streamkey.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/image_tool.h"
@@ -41,9 +42,8 @@
 #define END_TIMEOUT_MS 60000u
 #define POLL_MS 100
 #define CHECKPOINT_PREFIX "kemari-"
-#define SOCKET_NAME "kemari-backup.sock"
-/* libvirt's AppArmor profile lets QEMU create sockets in this directory. */
-#define SOCKET_PATH "/var/lib/libvirt/qemu/domain-%s-%.20s/" SOCKET_NAME
+/* This is no longer than libvirt's monitor.sock, and so fits beside it. */
+#define SOCKET_NAME "kemari.sock"
 /* Older bitmaps serve other backup directories, or precede failed backups. */
 #define BITMAPS_KEPT 4u
 
@@ -179,7 +179,6 @@ static int read_domain(struct job *job, char **ret_error)
     const struct kmr_domxml_pair role = { .role = KMR_DOMXML_PLAIN,
                                           .replicated = true };
     g_autofree char *xml = NULL, *plain = NULL;
-    char id[16];
     int err = virsh(KMR_ARGV("dumpxml", job->vm), &xml, ret_error);
 
     if (err) {
@@ -191,9 +190,14 @@ static int read_domain(struct job *job, char **ret_error)
         return kmr_ctl_error_set(ret_error, err, "cannot use the XML of %s: %s",
                                  job->vm, strerror(-err));
     }
-    kmr_xml_prop(xmlDocGetRootElement(kmr_domxml_doc(job->dom)), "id", id,
-                 sizeof(id));
-    snprintf(job->socket, sizeof(job->socket), SOCKET_PATH, id, job->vm);
+    /* libvirt's AppArmor profile lets QEMU create sockets beside its key. */
+    if ((err = kmr_streamkey_find_dir(NULL, job->vm, job->socket,
+                                      sizeof(job->socket)))) {
+        return kmr_ctl_error_set(ret_error, err,
+                                 "cannot find libvirt's directory of %s: %s",
+                                 job->vm, strerror(-err));
+    }
+    g_strlcat(job->socket, "/" SOCKET_NAME, sizeof(job->socket));
     return kmr_ctl_root_dir_write(job->path, KMR_CTL_BACKUP_DOMAIN, plain,
                                   ret_error);
 }

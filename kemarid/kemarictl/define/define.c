@@ -180,7 +180,7 @@ static void print_next_step(const struct kmr_ctl_definition *new,
                    new->vm);
         }
         printf("To start it, run: kemarictl start %s\n", new->vm);
-    } else if (strcmp(resource->id, new->vm) != 0) {
+    } else if (resource->config[0] && strcmp(resource->id, new->vm) != 0) {
         printf("The resource %s still uses %s. Replace it by a resource named "
                "%s, without parameters.\n",
                resource->id, resource->config, new->vm);

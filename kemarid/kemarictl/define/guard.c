@@ -28,7 +28,7 @@ static struct kmr_domxml *name_only(const xmlNode *primitive)
     struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
     g_autofree char *xml = g_markup_printf_escaped(
         "<domain type='kvm'><name>%s</name><memory>1</memory></domain>",
-        resource.id);
+        resource.vm);
 
     return kmr_ctl_definition_conflict_parse(
         &(struct kmr_ctl_definition){ .xml = xml });
@@ -116,8 +116,7 @@ static int guard_start_main(const struct kmr_ctl_args *args)
     g_autofree char *what = NULL;
     struct kmr_ctl_vm_resource resource;
     xmlDoc *doc = kmr_xml_read_file("/dev/stdin");
-    g_autofree char *name =
-        kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "name"));
+    g_autofree char *name = kmr_domxml_read_vm(xmlDocGetRootElement(doc));
     const char *vm =
         kmr_ctl_guard_find_owner(vms, xmlDocGetRootElement(doc), &what);
 

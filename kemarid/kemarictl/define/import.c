@@ -8,16 +8,18 @@
 #include <glib.h>
 #include <libxml/parser.h>
 
+#include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/convert.h"
 #include "kemarictl/util/command.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 
 #define OUTPUT_DIR KMR_SYSCONFDIR "/kemari"
 
 struct import {
-    const char *name;   /* name of the domain */
+    const char *name;   /* the VM's ID */
     const char *output; /* path of the result */
     bool from_libvirt;  /* false if the source is a file */
     bool replicated_disks;
@@ -64,7 +66,7 @@ static void print_next_steps(const struct import *import)
     if (import->from_libvirt) {
         printf("  virsh shutdown %s; when it is off: virsh undefine "
                "--keep-nvram --keep-tpm %s\n",
-               name, name);
+               kmr_ctl_domain_word(name), kmr_ctl_domain_word(name));
     }
     printf("  kemarictl start %s\n"
            "  kemarictl protect %s\n",
@@ -125,10 +127,9 @@ static int import_main(const struct kmr_ctl_args *args)
     bool from_libvirt = !strchr(source, '/'), ok = false;
     xmlDoc *doc =
         from_libvirt ? read_from_libvirt(source) : read_from_file(source);
-    g_autofree char *name =
-        kmr_xml_text(kmr_xml_child(xmlDocGetRootElement(doc), "name"));
+    g_autofree char *name = kmr_domxml_read_vm(xmlDocGetRootElement(doc));
 
-    if (name && !strchr(name, '/')) {
+    if (name) {
         g_autofree char *path = g_strdup_printf(OUTPUT_DIR "/%s.xml", name);
         const struct import import = {
             .name = name,

@@ -19,6 +19,7 @@
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/nodes.h"
 
 void kmr_ctl_provision_add_size(json_t *sizes, const char *target,
@@ -173,7 +174,9 @@ static int refuse_lost(const struct kmr_ctl_provision *provision,
                 "no online host has %s; put it on one, or empty the drive "
                 "with: %s %s %s --eject",
                 path, provision->disk ? "kemarictl cd" : "virsh change-media",
-                kmr_domxml_name(dom), target);
+                provision->disk ? kmr_domxml_name(dom)
+                                : kmr_ctl_domain_word(kmr_domxml_name(dom)),
+                target);
         }
     }
     return kmr_ctl_error_set(

@@ -189,7 +189,8 @@ static void check_domain(struct task *task, const struct kmr_domxml *dom)
     if (has_flag(task, "new") && !task->is_source &&
         libvirt_lists(task, KMR_ARGV("list", "--all", "--name"), vm)) {
         add(task->errors,
-            "libvirt also has a domain %s here; undefine or rename it", vm);
+            "libvirt also has a domain %s here; undefine or rename it",
+            kmr_domxml_domain_name(dom));
     }
 }
 
@@ -290,15 +291,16 @@ static void provide_file(struct task *task, const struct image *image)
     } else if (error) {
         KMR_CTL_CHAIN_AUTO struct kmr_ctl_chain *chain = chain_of(image, -1);
         const struct kmr_ctl_chain *base = chain->backing;
+        g_autofree char *path = g_shell_quote(image->path);
+        g_autofree char *backing = base ? g_shell_quote(base->name) : NULL;
         g_autofree char *options =
-            base
-                ? g_strdup_printf(" -u -b '%s' -F %s", base->name, base->format)
-                : g_strdup("");
+            base ? g_strdup_printf(" -u -b %s -F %s", backing, base->format)
+                 : g_strdup("");
 
         add(task->errors,
             "disk %s: kemarid cannot create an image in %s: %s; run on that "
-            "node: qemu-img create -f %s%s '%s' %lld",
-            image->target, parent, error, image->format, options, image->path,
+            "node: qemu-img create -f %s%s %s %lld",
+            image->target, parent, error, image->format, options, path,
             image->bytes);
     } else if (json_array_size(task->errors) == 0) {
         add(task->actions, "%s the empty image %s (%s)",

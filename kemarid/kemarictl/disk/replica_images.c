@@ -138,7 +138,7 @@ char *kmr_ctl_replica_images_nvram(const struct kmr_domxml *dom)
     }
     if (nvram || kmr_xml_prop_is(os, "firmware", "efi") ||
         kmr_xml_prop_is(kmr_xml_child(os, "loader"), "type", "pflash")) {
-        return g_strdup_printf(NVRAM_DEFAULT, kmr_domxml_name(dom));
+        return g_strdup_printf(NVRAM_DEFAULT, kmr_domxml_domain_name(dom));
     }
     return NULL;
 }

@@ -19,6 +19,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/pacemaker.h"
+#include "kemarictl/vm/vm_resource.h"
 #include "storage/image.h"
 
 #define TEXT_MAX 128
@@ -97,8 +98,9 @@ static void check_clone(json_t *findings, const xmlNode *primitive)
 static const xmlNode *check_definition(json_t *findings,
                                        const xmlNode *primitive, const char *id)
 {
+    struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
     g_autofree char *path =
-        g_strdup_printf("/*/nvpair[@id='kemari-disks-%s']", id);
+        g_strdup_printf("/*/nvpair[@id='kemari-disks-%s']", resource.vm);
     const xmlNode *disks = kmr_xml_find(primitive, path);
 
     if (kmr_xml_find(primitive, "instance_attributes/nvpair[@name='config']")) {

@@ -42,7 +42,7 @@ static void deny(GString *rules, const char *prefix, const char *name,
 
 static void deny_domain(GString *rules, const xmlNode *root)
 {
-    g_autofree char *name = kmr_xml_text(kmr_xml_child(root, "name"));
+    g_autofree char *name = kmr_domxml_read_name(root);
     g_autofree char *uuid = kmr_xml_text(kmr_xml_child(root, "uuid"));
     g_autofree char *domain = NULL, *snapshot = NULL;
     g_auto(GStrv) files = NULL;

@@ -5,6 +5,7 @@
 #include <glib.h>
 
 #include "common/proc.h"
+#include "common/vm_id.h"
 #include "hypervisor/qmp_client.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
@@ -15,11 +16,11 @@
 
 static bool is_candidate(const char *name)
 {
+    g_autofree char *vm = kmr_vm_id(name);
     struct kmr_proc proc;
 
-    /* A caller would pass a name with a leading dash on as an option. */
-    return name[0] != '\0' && name[0] != '-' &&
-           kmr_proc_of_domain(NULL, name, KMR_QMP_CLIENT_DIR, &proc) != 0;
+    return kmr_vm_id_is_domain_name(name) &&
+           kmr_proc_of_domain(NULL, vm, KMR_QMP_CLIENT_DIR, &proc) != 0;
 }
 
 /* Adds the active or the inactive domains. Returns false after a message. */
@@ -37,8 +38,9 @@ static bool add_domains(json_t *domains, bool running)
     names = g_strsplit(out, "\n", -1);
     for (char **name = names; *name; name++) {
         if (is_candidate(*name)) {
-            json_auto_t *domain =
-                json_pack("{s:s, s:b}", "name", *name, "running", running);
+            g_autofree char *vm = kmr_vm_id(*name);
+            json_auto_t *domain = json_pack("{s:s, s:s, s:b}", "name", *name,
+                                            "vm", vm, "running", running);
 
             kmr_ctl_json_insert_by_name(domains, domain);
         }

@@ -11,6 +11,7 @@
 
 #include <glib.h>
 
+#include "common/vm_id.h"
 #include "config.h"
 #include "kemarictl/util/terminal.h"
 
@@ -386,20 +387,39 @@ static bool lacks_value(const struct kmr_ctl_command *command, const char *arg)
     return !strchr(arg, '=') && find_option(command, joined);
 }
 
+/* The commands know a VM only by its ID, which lasts until the exit. */
+static const char *convert_operand(const struct kmr_ctl_args *args,
+                                   const char *arg)
+{
+    g_auto(GStrv) words = split_synopsis(args->command);
+    const char *word = (unsigned)args->operand_count < g_strv_length(words)
+                           ? words[args->operand_count]
+                           : "";
+    g_autofree char *vm = NULL;
+
+    if ((!strstr(word, "VM") && !strstr(word, "DOMAIN")) ||
+        !kmr_vm_id_is_domain_name(arg)) {
+        return arg;
+    }
+    vm = kmr_vm_id(arg);
+    return g_intern_string(vm);
+}
+
 /*
  * Adds an operand or an option to `args`. Returns 0 or KMR_CTL_USAGE.
  *
  * `args->request` collects the arguments for kemarid: the command's name, the
  * operands, and the options that are marked `forward`.
  */
-static int add_argument(struct kmr_ctl_args *args, const char *arg)
+static int add_argument(struct kmr_ctl_args *args, const char *arg,
+                        bool is_option)
 {
     int index = args->request_count, min, max;
 
     if (args->option_count + args->operand_count == KMR_CTL_ARGS_MAX - 1) {
         return usage_error(args->command, "too many arguments");
     }
-    if (arg[0] == '-') {
+    if (is_option) {
         const struct kmr_ctl_option *option = find_option(args->command, arg);
 
         if (!option) {
@@ -412,6 +432,7 @@ static int add_argument(struct kmr_ctl_args *args, const char *arg)
         /* "--name=value" is sent as "name=value"; a flag keeps its dashes. */
         arg += option->value ? strlen("--") : 0;
     } else {
+        arg = convert_operand(args, arg);
         args->operands[args->operand_count++] = arg;
         /* kemarid expects the required operands before all options. */
         count_operands(args->command, &min, &max);
@@ -460,11 +481,22 @@ int kmr_ctl_command_dispatch(int argc, char **argv,
     g_autoptr(GPtrArray) joined = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GString) name = g_string_new(NULL);
     struct kmr_ctl_args args = { 0 };
+    bool only_operands = false;
 
     for (int i = 1; i < argc; i++) {
         char *arg = argv[i];
         bool all = strcmp(arg, "--help-all") == 0;
 
+        if (only_operands) {
+            if (add_argument(&args, arg, false)) {
+                return KMR_CTL_USAGE;
+            }
+            continue;
+        }
+        if (args.command && strcmp(arg, "--") == 0) {
+            only_operands = true;
+            continue;
+        }
         if (i + 1 < argc && lacks_value(args.command, arg)) {
             arg = g_strjoin("=", arg, argv[++i], NULL);
             g_ptr_array_add(joined, arg);
@@ -482,8 +514,9 @@ int kmr_ctl_command_dispatch(int argc, char **argv,
             puts("kemarictl " PACKAGE_VERSION);
             return KMR_CTL_SUCCESS;
         }
-        if (!args.command && arg[0] != '-' ? add_name(&args, name, arg)
-                                           : add_argument(&args, arg)) {
+        if (!args.command && arg[0] != '-'
+                ? add_name(&args, name, arg)
+                : add_argument(&args, arg, arg[0] == '-' && arg[1])) {
             return KMR_CTL_USAGE;
         }
     }

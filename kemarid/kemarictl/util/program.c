@@ -4,12 +4,15 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
 
 #include <glib.h>
 
 #include "common/child.h"
+#include "common/vm_id.h"
+#include "core/text.h"
 #include "hypervisor/virt.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/settings.h"
@@ -111,8 +114,8 @@ int kmr_ctl_program_run(const char *const *argv, const char *input,
                : run.result;
 }
 
-int kmr_ctl_program_virsh(const char *const *args, const char *input,
-                          uint32_t timeout_ms, char **ret_out, char **ret_error)
+static int run_virsh(const char *const *args, const char *input,
+                     uint32_t timeout_ms, char **ret_out, char **ret_error)
 {
     g_auto(GStrv) argv = join(KMR_ARGV("virsh", "--quiet", "--connect",
                                        kmr_ctl_program_libvirt_uri()),
@@ -120,6 +123,83 @@ int kmr_ctl_program_virsh(const char *const *args, const char *input,
 
     return kmr_ctl_program_run((const char *const *)argv, input, timeout_ms,
                                ret_out, ret_error);
+}
+
+bool kmr_ctl_program_virsh_mistakes(const char *name)
+{
+    char *end;
+
+    g_ascii_strtoll(name, &end, 10);
+    return (end != name && *end == '\0') || kmr_text_is_uuid(name);
+}
+
+static bool needs_uuid(const char *vm)
+{
+    return kmr_vm_id_is_derived(vm) || kmr_ctl_program_virsh_mistakes(vm);
+}
+
+int kmr_ctl_program_virsh_domain(const char *vm, char **ret_word,
+                                 char **ret_error)
+{
+    g_autofree char *out = NULL, *name = NULL;
+    g_auto(GStrv) lines = NULL;
+    int err;
+
+    if (!needs_uuid(vm)) {
+        *ret_word = g_strdup(vm);
+        return 0;
+    }
+    if ((err = run_virsh(KMR_ARGV("list", "--all", "--uuid", "--name"), NULL,
+                         LIST_TIMEOUT_MS, &out, ret_error))) {
+        return err;
+    }
+    lines = g_strsplit(out, "\n", -1);
+    for (char **line = lines; *line; line++) {
+        const char *space = strchr(*line, ' ');
+
+        if (space && kmr_vm_id_is(vm, space + 1)) {
+            *ret_word = g_strndup(*line, (size_t)(space - *line));
+            return 0;
+        }
+    }
+    name = kmr_vm_id_name(vm);
+    return kmr_ctl_error_set(ret_error, EXIT_FAILURE,
+                             "libvirt has no domain %s", name);
+}
+
+/* Returns the operand that would be the domain, or NULL. */
+static char **find_domain(char **args)
+{
+    char **arg = args + 1;
+
+    if (g_regex_match_simple("^(net|nwfilter|pool|secret|vol)-", args[0], 0,
+                             0)) {
+        return NULL;
+    }
+    while (*arg && **arg == '-') {
+        arg++;
+    }
+    return *arg ? arg : NULL;
+}
+
+int kmr_ctl_program_virsh(const char *const *args, const char *input,
+                          uint32_t timeout_ms, char **ret_out, char **ret_error)
+{
+    g_auto(GStrv) words = join(args, KMR_ARGV(NULL));
+    char **domain = find_domain(words);
+
+    if (domain && kmr_text_is_name(*domain)) {
+        char *word = NULL;
+        int err = kmr_ctl_program_virsh_domain(*domain, &word, ret_error);
+
+        if (err) {
+            return err;
+        }
+        g_free(*domain);
+        *domain = word;
+    }
+    return run_virsh((const char *const *)words, input, timeout_ms, ret_out,
+                     ret_error);
 }
 
 int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
@@ -133,7 +213,12 @@ int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
         return -EIO;
     }
     lines = g_strsplit(out, "\n", -1);
-    return g_strv_contains((const char *const *)lines, name);
+    for (char **line = lines; *line; line++) {
+        if (strcmp(*line, name) == 0 || kmr_vm_id_is(name, *line)) {
+            return 1;
+        }
+    }
+    return 0;
 }
 
 int kmr_ctl_program_foreground(const char *const *argv, char **ret_error)

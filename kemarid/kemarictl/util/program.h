@@ -15,6 +15,7 @@
  * g_free().
  */
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Builds a NULL-terminated list of arguments. */
@@ -27,17 +28,27 @@
 int kmr_ctl_program_run(const char *const *argv, const char *input,
                         uint32_t timeout_ms, char **ret_out, char **ret_error);
 
-/* Likewise runs `virsh --quiet` with `args`, on the URI in kemari.conf. */
+/*
+ * Likewise runs `virsh --quiet` with `args`, on the URI in kemari.conf. A
+ * domain is given by its VM's ID, as the command's first operand.
+ */
 int kmr_ctl_program_virsh(const char *const *args, const char *input,
                           uint32_t timeout_ms, char **ret_out,
                           char **ret_error);
+
+/* Returns true if virsh takes `name` for some domain's number or UUID. */
+bool kmr_ctl_program_virsh_mistakes(const char *name);
+
+/* Gets the argument by which virsh finds the local domain of `vm`. */
+int kmr_ctl_program_virsh_domain(const char *vm, char **ret_word,
+                                 char **ret_error);
 
 /* Runs `argv` without a timeout, on kemarictl's standard input and outputs. */
 int kmr_ctl_program_foreground(const char *const *argv, char **ret_error);
 
 /*
  * Runs a virsh command that prints one name per line. Returns 1 if `name` is
- * among them, 0 if it is not, or -EIO and a message.
+ * one of them or its ID, 0 if it is not, or -EIO and a message.
  */
 int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
                                 char **ret_error);

@@ -25,6 +25,7 @@
 #include <glib.h>
 
 #include "common/format.h"
+#include "common/vm_id.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
@@ -286,11 +287,11 @@ struct kmr_ctl_definition *kmr_ctl_definition_of_primitive(
     const xmlNode *primitive)
 {
     struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
-    g_autofree char *path = g_strdup_printf(TEMPLATE, resource.id);
+    g_autofree char *path = g_strdup_printf(TEMPLATE, resource.vm);
     struct kmr_ctl_definition *definition = NULL;
 
     if (!resource.config[0]) {
-        return parse_template(kmr_xml_find(primitive, path), resource.id);
+        return parse_template(kmr_xml_find(primitive, path), resource.vm);
     }
     if (kmr_ctl_definition_file_responds(resource.config)) {
         read_from_file(resource.id, &resource, &definition, NULL);
@@ -306,9 +307,11 @@ static int check_domain(const struct kmr_domxml *dom, const char *vm,
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
 
     if (strcmp(kmr_domxml_name(dom), vm) != 0) {
+        g_autofree char *name = kmr_vm_id_name(vm);
+
         return kmr_ctl_error_set(ret_error, -EINVAL,
                                  "the domain's <name> is %s, but must be %s",
-                                 kmr_domxml_name(dom), vm);
+                                 kmr_domxml_domain_name(dom), name);
     }
     for (size_t i = 0; i < G_N_ELEMENTS(secrets); i++) {
         const xmlNode *node = kmr_xml_find(root, secrets[i].path);

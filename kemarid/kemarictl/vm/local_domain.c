@@ -12,12 +12,17 @@
 #include "common/child.h"
 #include "common/clock.h"
 #include "common/proc.h"
+#include "common/vm_id.h"
+#include "core/text.h"
+#include "hypervisor/domxml.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/util/json.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/domain.h"
 
 #define QUERY_TIMEOUT_MS 60000u
 #define JOB_TIMEOUT_MS 600000u
@@ -26,11 +31,28 @@
 #define SHUTDOWN_TIMEOUT_MS 300000u
 #define POWER_BUTTON_MS 5000u
 
+/* Returns what follows the line "Domain: 'NAME'" in `stats`, or NULL. */
+static const char *find_stats(const char *stats, const char *vm)
+{
+    for (const char *end; (end = strchr(stats, '\n')); stats = end + 1) {
+        const char *quote = memchr(stats, '\'', (size_t)(end - stats));
+        g_autofree char *name =
+            quote && end - quote > 2
+                ? g_strndup(quote + 1, (size_t)(end - quote - 2))
+                : NULL;
+
+        if (name && kmr_vm_id_is(vm, name)) {
+            return end + 1;
+        }
+    }
+    return NULL;
+}
+
 /* Returns -EAGAIN, without a message, while libvirt is changing the state. */
 static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
                        char **ret_error)
 {
-    g_autofree char *heading = g_strdup_printf("'%s'\n", vm), *out = NULL;
+    g_autofree char *out = NULL;
     int state = VIR_DOMAIN_SHUTOFF, reason = 0;
     const char *entry;
 
@@ -39,10 +61,9 @@ static int query_state(const char *vm, enum kmr_ctl_run_state *ret_state,
                               QUERY_TIMEOUT_MS, &out, ret_error) != 0) {
         return -EIO;
     }
-    entry = strstr(out, heading);
-    if (entry &&
-        sscanf(entry + strlen(heading), " state.state=%d state.reason=%d",
-               &state, &reason) != 2) {
+    entry = find_stats(out, vm);
+    if (entry && sscanf(entry, " state.state=%d state.reason=%d", &state,
+                        &reason) != 2) {
         return kmr_ctl_error_set(ret_error, -EBADMSG,
                                  "virsh domstats shows no state for %s", vm);
     }
@@ -75,7 +96,8 @@ static int wait_for_state(const char *vm, enum kmr_ctl_run_state *ret_state,
     }
     return kmr_ctl_error_set(
         ret_error, -ETIMEDOUT,
-        "libvirt is still busy with %s; see `virsh domjobinfo %s`", vm, vm);
+        "libvirt is still busy with %s; see `virsh domjobinfo %s`", vm,
+        kmr_ctl_domain_word(vm));
 }
 
 int kmr_ctl_local_domain_is(const char *vm, const char *filter,
@@ -240,4 +262,53 @@ int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error)
         }
     }
     return err;
+}
+
+/* Returns a text of the VM's definition, or NULL. */
+static const char *look_up(const char *vm,
+                           const char *(*get)(const struct kmr_domxml *dom))
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    struct kmr_domxml *dom = NULL;
+    const char *text = NULL;
+
+    if (kmr_ctl_definition_get(vm, &definition, NULL) == 0 &&
+        kmr_domxml_read_text(definition->xml, strlen(definition->xml), vm, &dom,
+                             NULL) == 0) {
+        text = g_intern_string(get(dom));
+    }
+    kmr_domxml_free(dom);
+    return text;
+}
+
+const char *kmr_ctl_domain_name(const char *vm)
+{
+    g_autofree char *name = kmr_vm_id_name(vm);
+    const char *defined = kmr_vm_id_is_derived(vm) && strcmp(name, vm) == 0
+                              ? look_up(vm, kmr_domxml_domain_name)
+                              : NULL;
+
+    return defined ? defined : g_intern_string(name);
+}
+
+const char *kmr_ctl_domain_word(const char *vm)
+{
+    const char *name = kmr_ctl_domain_name(vm), *uuid;
+    g_autofree char *quoted = NULL, *word = NULL;
+
+    /* `virsh destroy 101` would end the domain that has the number 101. */
+    if (kmr_ctl_program_virsh_mistakes(name)) {
+        if (kmr_ctl_program_virsh_domain(vm, &word, NULL) == 0) {
+            return g_intern_string(word);
+        }
+        if ((uuid = look_up(vm, kmr_domxml_uuid))) {
+            return uuid;
+        }
+    }
+    if (kmr_text_is_name(name)) {
+        return name;
+    }
+    quoted = g_shell_quote(name);
+    word = g_strconcat(name[0] == '-' ? "--domain=" : "", quoted, NULL);
+    return g_intern_string(word);
 }

@@ -31,6 +31,7 @@
     "primitive[@type='VirtualDomain' or @template=" \
     "//template[@type='VirtualDomain']/@id]"
 #define CONFIG_FILE "instance_attributes/nvpair[@name='config']/@value"
+#define VM_PARAMETER "instance_attributes/nvpair[@name='vm']"
 #define GUEST_DISK                                                            \
     "devices/disk[not(@device='cdrom' or target/@dev='" KMR_DOMXML_TPM_TARGET \
     "')]"
@@ -389,9 +390,11 @@ int kmr_ctl_virtual_domain_end(const char *vm, char **ret_error)
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
     int err = kmr_ctl_cib_read(&cib, ret_error);
     g_autoptr(xmlDoc) record = read_record(cib.config, vm);
-    xmlNode *clone =
-        kmr_xml_findf(cib.config,
-                      "resources/clone[" KMR_CTL_CIB_VM "/@id='%s']", vm);
+    xmlNode *clone = kmr_xml_findf(cib.config,
+                                   "resources/clone[" KMR_CTL_CIB_VM
+                                   "[(@id[not(../" VM_PARAMETER
+                                   ")] | " VM_PARAMETER "/@value)='%s']]",
+                                   vm);
     g_autofree char *heir = id_of(clone ? clone : former(record));
 
     if (!heir || !kmr_xml_findf(cib.config, KMR_CTL_PLACEHOLDER_NODE, vm)) {

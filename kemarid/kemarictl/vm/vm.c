@@ -14,6 +14,7 @@
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/consequences.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/pair_status.h"
 
@@ -258,7 +259,7 @@ int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
     if (needs && !vm->pair->present && !vm->has_resource && !vm->definition) {
         return kmr_ctl_error_set(ret_error, -ENOENT,
                                  "no such VM: %s; see: kemarictl status --all",
-                                 name);
+                                 kmr_ctl_domain_name(name));
     }
     if ((needs & KMR_CTL_NEEDS_GUEST) && !vm->primary[0]) {
         return kmr_ctl_error_set(
@@ -391,7 +392,7 @@ int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
             kmr_ctl_wait_progress(
                 &wait,
                 "  it runs outside Kemari; on %s, run: virsh shutdown %s",
-                vm->unmanaged, vm->name);
+                vm->unmanaged, kmr_ctl_domain_word(vm->name));
         }
     }
     return kmr_ctl_error_set(

@@ -7,6 +7,7 @@
 
 #include <glib.h>
 
+#include "common/vm_id.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/xmltree.h"
@@ -16,6 +17,7 @@
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/cib_rule.h"
+#include "kemarictl/vm/client.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/definition_file.h"
 #include "kemarictl/vm/pacemaker.h"
@@ -38,6 +40,10 @@ struct kmr_ctl_vm_resource kmr_ctl_vm_resource_parse(const xmlNode *primitive)
     struct kmr_ctl_vm_resource found = { 0 };
 
     kmr_xml_prop(primitive, "id", found.id, sizeof(found.id));
+    read_parameter(primitive, "vm", found.vm, sizeof(found.vm));
+    if (!kmr_text_is_name(found.vm)) {
+        g_strlcpy(found.vm, found.id, sizeof(found.vm));
+    }
     read_parameter(primitive, "config", found.config, sizeof(found.config));
     read_parameter(primitive, "disks", found.disks, sizeof(found.disks));
     read_parameter(primitive, "origin", found.origin, sizeof(found.origin));
@@ -54,7 +60,7 @@ char *kmr_ctl_vm_resource_vm(const struct kmr_ctl_vm_resource *resource)
         resource->config[0] &&
         kmr_ctl_definition_file_responds(resource->config) &&
         kmr_ctl_definition_file_read(resource->config, NULL, &dom, NULL) == 0;
-    char *vm = g_strdup(has_file ? kmr_domxml_name(dom) : resource->id);
+    char *vm = g_strdup(has_file ? kmr_domxml_name(dom) : resource->vm);
 
     kmr_domxml_free(dom);
     return vm;
@@ -352,59 +358,86 @@ int kmr_ctl_vm_resource_complete(const char *vm, const char *id,
     return kmr_ctl_cib_commit(&cib, ret_error);
 }
 
+/* The IDs of nodes, ACL users and references need not be unique. */
+static bool is_taken(const xmlNode *config, const char *id,
+                     const char *replaced)
+{
+    return kmr_xml_findf(config,
+                         "*[not(self::nodes or self::acls)]"
+                         "//*[@id='%s' or @id='%s-clone'][@id!='%s']",
+                         id, id, replaced ? replaced : "");
+}
+
+static int choose_id(const xmlNode *config, const char *vm,
+                     const char *replaced, char **ret_id, char **ret_error)
+{
+    g_autofree char *id = g_strdup(vm), *name = NULL;
+
+    if (!kmr_text_is_name(vm)) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM name: %s", vm);
+    }
+    for (unsigned n = 1;
+         g_ascii_isdigit(id[0]) || is_taken(config, id, replaced); n++) {
+        g_free(id);
+        id = n == 1 ? g_strconcat("vm-", vm, NULL)
+                    : g_strdup_printf("vm%u-%s", n, vm);
+    }
+    name = kmr_vm_id_name(vm);
+    if (strcmp(id, name) != 0 && kmr_ctl_client_may_have_0_2()) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "Kemari 0.2 cannot run a VM with the name %s "
+                                 "in this cluster; first upgrade all nodes",
+                                 name);
+    }
+    *ret_id = g_steal_pointer(&id);
+    return 0;
+}
+
+int kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
+                                  char **ret_id, char **ret_error)
+{
+    KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
+    int err = kmr_ctl_cib_read(&cib, ret_error);
+
+    return err ? err : choose_id(cib.config, vm, replaced, ret_id, ret_error);
+}
+
 int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
                                  char **ret_error)
 {
-    /* The IDs of nodes, ACL users and references need not be unique. */
-    g_autofree char *path =
-        g_strdup_printf("/cib/configuration/*[not(self::nodes or self::acls)]"
-                        "//*[@id='%s' or @id='%s-clone'][@id!='%s']",
-                        vm, vm, replaced ? replaced : "");
-    xmlDoc *doc;
-    int err;
+    g_autofree char *id = NULL;
 
-    if (!kmr_text_is_name(vm) || g_ascii_isdigit(vm[0])) {
-        return kmr_ctl_error_set(
-            ret_error, -EINVAL,
-            "%s is not a valid ID for a Pacemaker resource; "
-            "give the VM a name that begins with a letter",
-            vm);
-    }
-    err = kmr_ctl_cib_query(path, &doc, ret_error);
-    if (err) {
-        return err;
-    }
-    if (xmlFirstElementChild(xmlDocGetRootElement(doc))) {
-        err = kmr_ctl_error_set(ret_error, -EEXIST,
-                                "Pacemaker already uses the ID %s or %s-clone; "
-                                "delete that object, or rename the VM",
-                                vm, vm);
-    }
-    xmlFreeDoc(doc);
-    return err;
+    return kmr_ctl_vm_resource_choose_id(vm, replaced, &id, ret_error);
 }
 
 int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
-    g_autofree char *clone = g_strconcat(vm, "-clone", NULL);
-    xmlNode *primitive;
+    g_autofree char *id = NULL;
+    xmlNode *primitive, *clone;
     struct kmr_ctl_vm_resource resource;
     int err;
 
     if (kmr_ctl_vm_resource_find(vm, &resource, NULL) == 0) {
         return 0;
     }
-    if ((err = kmr_ctl_vm_resource_check_id(vm, NULL, ret_error)) ||
-        (err = kmr_ctl_cib_read(&cib, ret_error))) {
+    if ((err = kmr_ctl_cib_read(&cib, ret_error)) ||
+        (err = choose_id(cib.config, vm, NULL, &id, ret_error))) {
         return err;
     }
     primitive = kmr_ctl_cib_put(
         kmr_xml_child(cib.config, "resources"),
-        "<primitive id='%s' class='ocf' provider='kemari' type='vm'/>", vm);
-    kmr_ctl_cib_set_meta(add_clone(primitive, vm, vm), "target-role",
-                         "Stopped");
-    kmr_ctl_constraints_opt_in(cib.config, clone, NULL);
+        "<primitive id='%s' class='ocf' provider='kemari' type='vm'/>", id);
+    if (strcmp(id, vm) != 0) {
+        kmr_ctl_cib_put(primitive,
+                        "<instance_attributes id='%s-instance_attributes'>"
+                        "<nvpair id='%s-instance_attributes-vm' name='vm' "
+                        "value='%s'/></instance_attributes>",
+                        id, id, vm);
+    }
+    clone = add_clone(primitive, id, vm);
+    kmr_ctl_cib_set_meta(clone, "target-role", "Stopped");
+    kmr_ctl_constraints_opt_in(cib.config, kmr_ctl_cib_prop(clone, "id"), NULL);
     return kmr_ctl_cib_commit(&cib, ret_error);
 }
 
@@ -418,9 +451,14 @@ int kmr_ctl_vm_resource_make_promotable(const char *vm, const char *id,
 
     if ((err = kmr_ctl_cib_read(&cib, ret_error)) ||
         (err =
-             kmr_ctl_constraints_check_promotable(cib.config, id, ret_error)) ||
-        (err = kmr_ctl_vm_resource_check_id(id, id, ret_error))) {
+             kmr_ctl_constraints_check_promotable(cib.config, id, ret_error))) {
         return err;
+    }
+    if (is_taken(cib.config, id, id)) {
+        return kmr_ctl_error_set(ret_error, -EEXIST,
+                                 "Pacemaker already uses the ID %s; delete "
+                                 "that object, or rename the resource",
+                                 clone);
     }
     primitive =
         kmr_xml_findf(cib.config, "resources/" KMR_CTL_CIB_VM "[@id='%s']", id);

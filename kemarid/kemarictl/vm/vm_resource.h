@@ -22,6 +22,7 @@
 
 struct kmr_ctl_vm_resource {
     char id[KMR_CTL_RESOURCE_ID_MAX];         /* the primitive */
+    char vm[KMR_CTL_RESOURCE_ID_MAX];         /* its parameter, or else `id` */
     char config[256], disks[16], origin[256]; /* its parameters, or "" */
     char restoring[256]; /* the node of an incomplete restore, or "" */
 
@@ -50,15 +51,20 @@ int kmr_ctl_vm_resource_get(const char *vm,
                             char **ret_error);
 
 /*
- * Tests whether the IDs VM and VM-clone are valid, and unused except by the
- * optional resource `replaced`.
+ * Gets the ID for a new primitive of `vm`, to g_free(). That is VM if Pacemaker
+ * allows it, and if only the optional resource `replaced` uses VM or VM-clone.
+ * Otherwise it has a prefix, and the primitive gets the parameter `vm`.
  */
+int kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
+                                  char **ret_id, char **ret_error);
+
+/* Only tests whether that would succeed. */
 int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
                                  char **ret_error);
 
 /*
  * Creates a disabled promotable clone for a defined VM (definition.h), unless
- * the VM has a resource. The IDs are VM and VM-clone.
+ * the VM has a resource.
  */
 int kmr_ctl_vm_resource_create(const char *vm, char **ret_error);
 
