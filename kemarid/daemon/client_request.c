@@ -10,8 +10,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sysexits.h>
 
 #include "common/readers.h"
+#include "common/throwaway.h"
 #include "core/network.h"
 #include "core/suspension.h"
 #include "core/text.h"
@@ -29,6 +31,7 @@
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/pending_request.h"
+#include "daemon/persist.h"
 #include "daemon/qemu_binary.h"
 #include "daemon/quorum_request.h"
 #include "daemon/reader_socket.h"
@@ -283,9 +286,37 @@ static void force_quorum(const struct request *req)
 
 static void forget(const struct request *req)
 {
-    int err = kmr_vm_forget(req->daemon, req->argv[0]);
+    int err = kmr_throwaway_is(req->argv[0])
+                  ? kmr_vm_forget(req->daemon, req->argv[0])
+                  : -EPERM;
 
     reply(req, err ? 1 : 0, err ? strerror(-err) : "");
+}
+
+static void undefine(const struct request *req)
+{
+    const char *name = req->argv[0];
+    const char *to = kmr_ipc_value(req->argc, req->argv, "copy");
+    const struct kmr_vm *vm = kmr_vm_lookup(req->daemon, name, false);
+    g_autofree char *mismatches = g_strconcat(name, ".mismatches", NULL);
+    int err = !vm || kmr_pair_is_dormant(&vm->pair) ? 0 : -EBUSY;
+
+    if (!kmr_text_is_name(name) || (*to && !kmr_text_is_name(to))) {
+        reply(req, 2, "invalid VM name");
+        return;
+    }
+    if (!err && *to) {
+        err = kmr_persist_copy(req->daemon, name, to,
+                               kmr_ipc_value(req->argc, req->argv, "resource"));
+    } else if (!err && !has_option(req, "--dry-run")) {
+        err = kmr_vm_forget(req->daemon, name);
+    }
+    if (!err && has_option(req, "--history")) {
+        g_datalist_remove_data(&req->daemon->file_texts, mismatches);
+    }
+    kmr_ipc_reply(req->client, err ? EX_TEMPFAIL : 0,
+                  vm ? "{\"known\": true}" : "{}",
+                  err ? "it is not at rest on all nodes" : "");
 }
 
 static void check_move(const struct request *req)
@@ -464,6 +495,7 @@ static const struct route {
     { "suspend", suspend, .args = 2, .vm = true },
     { "takeover", takeover, .args = 1, .vm = true },
     { "task", task, .args = 1, .reads = to_gather },
+    { "undefine", undefine, .args = 1 },
     { "upgrade", upgrade, .args = 2, .vm = true },
     { "verify", verify, .args = 4, .vm = true, .haclient = to_compare },
 };

@@ -96,8 +96,8 @@ struct kmr_daemon {
     struct kmr_group group; /* the kemarids of the cluster, with this one */
     struct kmr_vm *vms[KMR_VMS_MAX];
     unsigned vm_count;
-    /* Peers that have yet to forget this VM must not bring it back. */
-    char forgotten[KMR_VM_MAX];
+    /* Peers that have yet to forget these names must not bring them back. */
+    GQueue forgotten;
     /*
      * This has the text of each VM.state and VM.mismatches, by the file's name.
      * Only the startup reads them, because their file system may hang later.

@@ -125,7 +125,7 @@ void kmr_membership_update_udp(struct kmr_daemon *daemon)
     int err;
 
     /* The channel starts with the first VM, and stays if it is forgotten. */
-    if (!daemon->cpg || (daemon->vm_count == 0 && !daemon->forgotten[0])) {
+    if (!daemon->cpg || (daemon->vm_count == 0 && !daemon->forgotten.head)) {
         return;
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
@@ -244,8 +244,9 @@ static void notify_progress(struct kmr_vm *vm,
 static bool should_add_vm(const struct kmr_daemon *daemon,
                           const struct kmr_pair_status *pair)
 {
-    if (strcmp(pair->vm, daemon->forgotten) == 0) {
-        return false;
+    /* A new VM may take the name, and shows by its start. */
+    if (kmr_vm_is_forgotten(daemon, pair->vm)) {
+        return pair->phase != KMR_PHASE_STOPPED;
     }
     return daemon->vm_count < KMR_VMS_MAX || pair->phase != KMR_PHASE_STOPPED ||
            !kmr_record_all_dead(&pair->record);

@@ -41,6 +41,7 @@
 #include "daemon/broadcast.h"
 #include "daemon/qemu_process.h"
 #include "daemon/replica_mismatch.h"
+#include "hypervisor/domxml.h"
 #include "hypervisor/qmp_client.h"
 #include "state/statefile.h"
 #include "state/stateformat.h"
@@ -590,6 +591,89 @@ int kmr_persist_load_all(struct kmr_daemon *daemon)
     closedir(directory);
     daemon->loaded = true;
     return 0;
+}
+
+/* ---- renaming ---- */
+
+/* Returns the text of a state file for another VM, to g_free(). */
+static char *renamed_text(const char *text, const char *vm,
+                          const char *resource)
+{
+    g_auto(GStrv) lines = g_strsplit(text, "\n", -1);
+    char *copy = g_malloc0(KMR_STATEFILE_MAX);
+
+    for (char **line = lines; *line && !g_str_has_prefix(*line, "sum=");
+         line++) {
+        if (g_str_has_prefix(*line, "vm=")) {
+            kmr_stateformat_add(copy, "vm=%s\n", vm);
+        } else if (g_str_has_prefix(*line, "config=" KMR_DOMXML_CACHE_DIR)) {
+            kmr_stateformat_add(copy, "config=" KMR_DOMXML_CACHE_DIR "%s.xml\n",
+                                vm);
+        } else if (g_str_has_prefix(*line, "resource=")) {
+            kmr_stateformat_add(copy, "resource=%s\n", resource);
+        } else {
+            kmr_stateformat_add(copy, "%s\n", *line);
+        }
+    }
+    kmr_stateformat_end(copy);
+    return copy;
+}
+
+static const char *file_text(struct kmr_daemon *daemon, const char *vm,
+                             const char *suffix)
+{
+    g_autofree char *file = g_strconcat(vm, suffix, NULL);
+
+    return g_datalist_get_data(&daemon->file_texts, file);
+}
+
+/* Takes over `text`. */
+static void set_file_text(struct kmr_daemon *daemon, const char *vm,
+                          const char *suffix, char *text)
+{
+    g_autofree char *file = g_strconcat(vm, suffix, NULL);
+
+    g_datalist_set_data_full(&daemon->file_texts, file, text,
+                             text ? g_free : NULL);
+}
+
+/*
+ * A second copy would take back the votes since the first (R3). But a VM that
+ * is known only from a faster peer's status has cast none.
+ */
+static bool has_copy(const struct kmr_vm *vm, const struct kmr_consensus *old)
+{
+    const struct kmr_consensus *consensus = &vm->pair.consensus;
+
+    return strcmp(consensus->id, old->id) == 0 ||
+           (consensus->record.generation > 0 &&
+            kmr_consensus_is_voter(consensus));
+}
+
+int kmr_persist_copy(struct kmr_daemon *daemon, const char *from,
+                     const char *to, const char *resource)
+{
+    const char *text = file_text(daemon, from, ".state");
+    struct kmr_vm *vm = kmr_vm_lookup(daemon, to, false);
+    struct kmr_consensus old;
+
+    kmr_consensus_init(&old, daemon->config.node_name);
+    if (text && !kmr_stateformat_read(text, &old, from) &&
+        !(vm && has_copy(vm, &old))) {
+        if (kmr_vm_forget(daemon, to) != 0) {
+            return -EBUSY;
+        }
+        set_file_text(daemon, to, ".state", renamed_text(text, to, resource));
+        set_file_text(daemon, to, ".mismatches",
+                      g_strdup(file_text(daemon, from, ".mismatches")));
+        if (!(vm = kmr_vm_lookup(daemon, to, true))) {
+            return -EBUSY;
+        }
+    }
+    if (vm) {
+        kmr_persist_save(vm);
+    }
+    return !vm || kmr_persist_is_clean(vm) ? 0 : -EBUSY;
 }
 
 void kmr_persist_attach(struct kmr_vm *vm)

@@ -41,6 +41,14 @@ void kmr_persist_load(struct kmr_vm *vm);
 const char *kmr_persist_restore(struct kmr_vm *vm, const char *text);
 
 /*
+ * Gives the VM `to`, whose resource has the ID `resource`, the record, the
+ * votes and the mismatches of the dormant VM `from`. A repeated call changes
+ * nothing. Returns 0 once the state is on disk, and -EBUSY until then.
+ */
+int kmr_persist_copy(struct kmr_daemon *daemon, const char *from,
+                     const char *to, const char *resource);
+
+/*
  * Starts writing those of the VM's files that have changed. Does nothing before
  * the VM has been loaded or restored.
  */

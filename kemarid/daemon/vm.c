@@ -56,10 +56,22 @@ static struct kmr_vm *allocate_slot(struct kmr_daemon *daemon)
     return NULL;
 }
 
+static GList *find_forgotten(const struct kmr_daemon *daemon, const char *name)
+{
+    return g_list_find_custom(daemon->forgotten.head, name,
+                              (GCompareFunc)strcmp);
+}
+
+bool kmr_vm_is_forgotten(const struct kmr_daemon *daemon, const char *name)
+{
+    return find_forgotten(daemon, name);
+}
+
 struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
                              bool create)
 {
     struct kmr_vm *vm;
+    GList *forgotten;
 
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         if (strcmp(daemon->vms[i]->pair.vm, name) == 0) {
@@ -67,12 +79,16 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
         }
     }
     if (!create || !kmr_text_is_name(name) || strlen(name) >= KMR_VM_MAX ||
-        strcmp(name, daemon->forgotten) == 0) {
+        (kmr_throwaway_is(name) && kmr_vm_is_forgotten(daemon, name))) {
         return NULL;
     }
     vm = allocate_slot(daemon);
     if (!vm) {
         return NULL;
+    }
+    if ((forgotten = find_forgotten(daemon, name))) {
+        g_free(forgotten->data);
+        g_queue_delete_link(&daemon->forgotten, forgotten);
     }
     vm->daemon = daemon;
     vm->active_ms = kmr_now_ms();
@@ -96,9 +112,6 @@ int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
     g_autofree char *file = g_strconcat(name, ".state", NULL);
     struct kmr_vm *vm = kmr_vm_lookup(daemon, name, false);
 
-    if (!kmr_throwaway_is(name)) {
-        return -EPERM;
-    }
     if (vm && !(kmr_pair_is_dormant(&vm->pair) && daemon->hooks->evict(vm))) {
         return -EBUSY;
     }
@@ -108,7 +121,10 @@ int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
             daemon->vms[daemon->vm_count] = memset(vm, 0, sizeof(*vm));
         }
     }
-    kmr_text_set(daemon->forgotten, sizeof(daemon->forgotten), name);
+    if (!kmr_vm_is_forgotten(daemon, name)) {
+        g_queue_push_head(&daemon->forgotten, g_strdup(name));
+        g_free(g_queue_pop_nth(&daemon->forgotten, KMR_VMS_MAX));
+    }
     kmr_statefile_write(daemon->state_writer, file, NULL);
     g_datalist_remove_data(&daemon->file_texts, file);
     return 0;

@@ -102,11 +102,14 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
                              bool create);
 
 /*
- * Drops a throwaway VM and its state file. Losing its votes does not break R3,
- * because its name is never used again. Returns 0, -EPERM for any other VM, or
- * -EBUSY unless it is at rest on all nodes.
+ * Drops a VM and its state file. For R3 that is a lost file: if the name is
+ * used again, this node gets a new voter ID. Returns 0, or -EBUSY unless the VM
+ * is dormant, and its files are written.
  */
 int kmr_vm_forget(struct kmr_daemon *daemon, const char *name);
+
+/* Returns true if the VM was forgotten, and has not been added since. */
+bool kmr_vm_is_forgotten(const struct kmr_daemon *daemon, const char *name);
 
 /* Derives the VM's settings from kemari.conf and from `guest_mib`. */
 void kmr_vm_configure(struct kmr_vm *vm);

@@ -13,6 +13,7 @@
  * Numbers are big-endian. Version 2 has no feature bits. */
 #define VERSION 4
 #define BACKING_OFFSET 8
+#define BACKING_SIZE 16
 #define CLUSTER_BITS 20
 #define SIZE 24
 #define CRYPT_METHOD 32
@@ -90,6 +91,13 @@ int kmr_qcow2_read(int fd, struct kmr_qcow2 *ret_image)
         .l1_offset = load_be64(header + L1_OFFSET),
         .virtual_bytes = load_be64(header + SIZE),
     };
+    if (ret_image->has_backing &&
+        pread(fd, ret_image->backing,
+              MIN(load_be32(header + BACKING_SIZE),
+                  sizeof(ret_image->backing) - 1),
+              (off_t)load_be64(header + BACKING_OFFSET)) < 0) {
+        ret_image->backing[0] = '\0';
+    }
     return 0;
 }
 

@@ -23,6 +23,7 @@ struct kmr_qcow2 {
     uint32_t l1_entries;
     uint64_t l1_offset;
     uint64_t virtual_bytes;
+    char backing[1024]; /* the backing image as the header names it, or "" */
 };
 
 /* Reads the header. Returns 0, -EBADMSG if it is not qcow2, or -errno. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Inspects, creates and extends logical volumes. See lvm.h. */
+/* Inspects, creates, extends and removes logical volumes. See lvm.h. */
 #include "kemarictl/disk/lvm.h"
 
 #include <errno.h>
@@ -288,4 +288,34 @@ int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error)
         kmr_ctl_lvm_reserve(&volume, 0, NULL);
     }
     return lvm(KMR_ARGV("lvextend", "--size", size, path), NULL, ret_error);
+}
+
+int kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume,
+                                char **ret_error)
+{
+    g_autofree char *select =
+        g_strdup_printf("vg_name=\"%s\" && origin=\"%s\" && segtype!=thin",
+                        volume->group, volume->name);
+    json_auto_t *row = NULL;
+    int err = report("lvs", "lv_name", select, &row, ret_error);
+
+    return err || !row ? err
+                       : kmr_ctl_error_set(ret_error, -EBUSY,
+                                           "/dev/%s/%s has the snapshot %s",
+                                           volume->group, volume->name,
+                                           kmr_ctl_json_str(row, "lv_name"));
+}
+
+int kmr_ctl_lvm_remove(const char *path, char **ret_error)
+{
+    struct kmr_ctl_lvm_volume volume;
+    g_autofree char *name = NULL;
+    int err = kmr_ctl_lvm_find(path, &volume, ret_error);
+
+    if (err || (err = kmr_ctl_lvm_check_snapshots(&volume, ret_error)) ||
+        (err = kmr_ctl_lvm_reserve(&volume, 0, ret_error))) {
+        return err == -ENODEV ? 0 : err;
+    }
+    name = g_strdup_printf("%s/%s", volume.group, volume.name);
+    return lvm(KMR_ARGV("lvremove", "--yes", name), NULL, ret_error);
 }

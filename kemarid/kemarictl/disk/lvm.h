@@ -76,4 +76,11 @@ uint64_t kmr_ctl_lvm_reserved(const struct kmr_ctl_lvm_volume *volume);
 /* Extends the volume `path` to `bytes`, and ends its reservation. */
 int kmr_ctl_lvm_extend(const char *path, uint64_t bytes, char **ret_error);
 
+/* Fails if `volume` has a snapshot that its removal would remove, too. */
+int kmr_ctl_lvm_check_snapshots(const struct kmr_ctl_lvm_volume *volume,
+                                char **ret_error);
+
+/* Removes the volume `path`, if it exists, and its reservation. */
+int kmr_ctl_lvm_remove(const char *path, char **ret_error);
+
 #endif
