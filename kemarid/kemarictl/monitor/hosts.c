@@ -17,6 +17,8 @@
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
+#define MISSING_NAMES_MAX 3
+
 /* Either argument may be NULL. kemarid's view counts, because it is newer. */
 static const char *state_of(const struct kmr_info_member *member,
                             const xmlNode *node)
@@ -78,6 +80,46 @@ static json_t *list_hosts(struct kmr_info_member **members)
     return hosts;
 }
 
+static bool answers(const struct kmr_info_status *status, const char *node)
+{
+    const struct kmr_info_member *member =
+        KMR_INFO_FIND(status->members, name, node);
+
+    return kmr_info_contains(status->nodes, node) &&
+           (!member || member->responsive);
+}
+
+void kmr_ctl_hosts_sum_up(const struct kmr_info_status *status, GString *text)
+{
+    json_auto_t *hosts = list_hosts(status->members);
+    g_autoptr(GString) names = g_string_new(NULL);
+    size_t present = 0, missing = 0, i;
+    const json_t *host;
+
+    KMR_INFO_EACH(node, status->nodes) {
+        present += answers(status, node);
+    }
+    json_array_foreach(hosts, i, host) {
+        const char *name = kmr_ctl_json_str(host, "name");
+
+        if (!answers(status, name) && ++missing <= MISSING_NAMES_MAX) {
+            g_string_append_printf(names, "%s%s", names->len ? ", " : "", name);
+        }
+    }
+    /* Outside the cluster, kemarid knows nothing about the nodes. */
+    if (present == 0) {
+        return;
+    }
+    if (missing == 0) {
+        g_string_append_printf(text, "%zu node%s, ", present,
+                               present == 1 ? "" : "s");
+    } else {
+        g_string_append_printf(text, "%zu of %zu nodes (missing: %s%s), ",
+                               present, present + missing, names->str,
+                               missing > MISSING_NAMES_MAX ? ", ..." : "");
+    }
+}
+
 json_t *kmr_ctl_hosts_list(const struct kmr_info_status *status,
                            const json_t *health, const char *votes)
 {
@@ -115,6 +157,12 @@ struct kmr_info_unmet **kmr_ctl_hosts_diagnose(struct kmr_info_status *status,
                                                const json_t *health,
                                                const char *votes)
 {
+    /* To kemarid, the QEMU of a live release has ended unexpectedly. */
+    KMR_INFO_EACH(pair, status->pairs) {
+        if (kmr_ctl_pair_status_is_deleted(pair)) {
+            pair->state = "stopped";
+        }
+    }
     kmr_ctl_critical_nodes_mark(status, votes, NULL);
     return kmr_ctl_root_cause_diagnose(status, health,
                                        kmr_ctl_survey_settings());

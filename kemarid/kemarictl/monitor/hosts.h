@@ -26,4 +26,7 @@ struct kmr_info_unmet **kmr_ctl_hosts_diagnose(struct kmr_info_status *status,
 /* Warns if a shutdown of `node` costs the quorum, or leaves a critical node. */
 void kmr_ctl_hosts_warn_of_shutdown(const char *node);
 
+/* Appends words such as "2 of 3 nodes (missing: node1), ", if it has any. */
+void kmr_ctl_hosts_sum_up(const struct kmr_info_status *status, GString *text);
+
 #endif

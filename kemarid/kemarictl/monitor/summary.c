@@ -9,6 +9,7 @@
 #include <glib.h>
 
 #include "kemarictl/doctor/root_cause.h"
+#include "kemarictl/monitor/hosts.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pacemaker.h"
 
@@ -76,6 +77,29 @@ struct kmr_info_pair **kmr_ctl_summary_pairs(
     return pairs;
 }
 
+static bool has_case(const struct kmr_info_pair *pair, const char *id)
+{
+    return KMR_INFO_FIND(pair->diagnosis, id, id) != NULL;
+}
+
+/* The summary has to explain each difference from the states in the table. */
+static void count_standby(struct kmr_ctl_summary *totals,
+                          const struct kmr_info_pair *pair,
+                          enum kmr_ctl_verdict verdict)
+{
+    if (!kmr_ctl_pair_status_is_fresh(pair, "protected") ||
+        verdict == KMR_CTL_CRITICAL) {
+        return;
+    }
+    if (*pair->unsafe_fencing || has_case(pair, "standby-storage") ||
+        has_case(pair, "standby-network")) {
+        totals->unfit++;
+    } else {
+        totals->protected ++;
+        totals->host_only += has_case(pair, "network-host-only");
+    }
+}
+
 /*
  * Adds a VM to the totals. A VM that is OK without being protected, such as a
  * disabled one, is not expected to be protected.
@@ -86,8 +110,8 @@ static void count_pair(struct kmr_ctl_summary *totals,
     enum kmr_ctl_verdict verdict = kmr_ctl_root_cause_guest_verdict(pair);
     enum kmr_ctl_target target = kmr_ctl_pacemaker_target(pair);
 
-    totals->mismatched += KMR_INFO_FIND(pair->diagnosis, id, "replica-kept") ||
-                          KMR_INFO_FIND(pair->diagnosis, id, "replicas-differ");
+    totals->mismatched +=
+        has_case(pair, "replica-kept") || has_case(pair, "replicas-differ");
     totals->at_risk += kmr_info_count(pair->critical_nodes) > 0;
     totals->unmet += kmr_info_count(pair->unmet) > 0;
     totals->outdated += kmr_ctl_pair_status_is_outdated(pair);
@@ -99,8 +123,7 @@ static void count_pair(struct kmr_ctl_summary *totals,
     } else if (verdict != KMR_CTL_OK ||
                kmr_ctl_pair_status_is(pair, "protected")) {
         totals->expected++;
-        totals->protected +=
-            kmr_ctl_pair_status_is(pair, "protected") && verdict == KMR_CTL_OK;
+        count_standby(totals, pair, verdict);
     }
 }
 
@@ -126,7 +149,6 @@ static void append_count(GString *text, unsigned count, const char *what)
 struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
                                            struct kmr_info_pair **pairs)
 {
-    size_t nodes = kmr_info_count(status->nodes);
     bool quorate = status->quorate;
     g_autoptr(GString) text = g_string_new(NULL);
     unsigned not_started = count_cases(status, "guest-not-started");
@@ -145,6 +167,8 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
                     totals.expected);
     append_count(text, totals.down, "down");
     append_count(text, totals.unknown, "stopped");
+    append_count(text, totals.unfit, "whose standby could not take over");
+    append_count(text, totals.host_only, "whose connections would not survive");
     append_count(text, totals.at_risk, "that one more failure would stop");
     append_count(text, totals.unmet, "with an unmet precondition");
     append_count(text, count_cases(status, "operation-unfinished"),
@@ -154,10 +178,7 @@ struct kmr_ctl_summary kmr_ctl_summary_get(const struct kmr_info_status *status,
     append_count(text, totals.outdated, "on an old emulator");
     append_count(text, totals.nonpromotable, "non-promotable");
     g_string_append(text, "; ");
-    if (nodes > 0) {
-        g_string_append_printf(text, "%zu node%s, ", nodes,
-                               nodes == 1 ? "" : "s");
-    }
+    kmr_ctl_hosts_sum_up(status, text);
     g_string_append(text, quorate ? "quorate" : "NO QUORUM on this node");
     if (!kmr_ctl_pacemaker_section("resources")) {
         g_string_append(text, "; Pacemaker does not answer");

@@ -11,12 +11,14 @@
 
 struct kmr_ctl_summary {
     enum kmr_ctl_verdict verdict;
-    char text[256];    /* such as "2 of 2 VMs protected; 3 nodes, quorate" */
+    char text[768];    /* such as "2 of 2 VMs protected; 3 nodes, quorate" */
     unsigned expected; /* VMs that should be protected */
     unsigned protected, down, nonpromotable, mismatched, outdated;
-    unsigned at_risk; /* protected VMs that have a critical node */
-    unsigned unmet;   /* running VMs with an unmet precondition */
-    unsigned unknown; /* stopped VMs, if Pacemaker does not answer */
+    unsigned unfit;     /* VMs in sync whose standby could not take over */
+    unsigned host_only; /* protected VMs whose network ends at the host */
+    unsigned at_risk;   /* protected VMs that have a critical node */
+    unsigned unmet;     /* running VMs with an unmet precondition */
+    unsigned unknown;   /* stopped VMs, if Pacemaker does not answer */
 };
 
 /*
