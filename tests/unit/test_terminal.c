@@ -69,8 +69,7 @@ static void test_hangs_below_the_last_column(void **state)
                  "              node2 is behind");
     assert_wraps("ERROR  paging  add 'w /sys/mm - advise' to it", 30,
                  "ERROR  paging  add\n"
-                 "          'w /sys/mm - advise'\n"
-                 "               to it");
+                 "  'w /sys/mm - advise' to it");
 }
 
 static void test_command_stays_whole(void **state)

@@ -8,6 +8,9 @@
  * action that it recommends after an error, such as moving the guests away.
  */
 #include <stdio.h>
+#include <string.h>
+
+#include <glib.h>
 
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/json.h"
@@ -48,14 +51,28 @@ static void print_node(const json_t *node)
     }
 }
 
+static int compare_nodes(const void *a, const void *b)
+{
+    const json_t *const *first = a, *const *second = b;
+
+    return strverscmp(kmr_ctl_json_str(*first, "node"),
+                      kmr_ctl_json_str(*second, "node"));
+}
+
+/* kemarid lists its own node first, and the others as they have joined. */
 static int print_health(const json_t *reply, const struct kmr_ctl_args *args)
 {
-    const json_t *node;
+    g_autoptr(GPtrArray) nodes = g_ptr_array_new();
+    json_t *node;
     size_t i;
 
     (void)args;
     json_array_foreach(json_object_get(reply, "nodes"), i, node) {
-        print_node(node);
+        g_ptr_array_add(nodes, node);
+    }
+    g_ptr_array_sort(nodes, compare_nodes);
+    for (i = 0; i < nodes->len; i++) {
+        print_node(nodes->pdata[i]);
     }
     return KMR_CTL_SUCCESS;
 }

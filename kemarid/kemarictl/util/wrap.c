@@ -45,24 +45,6 @@ size_t kmr_ctl_wrap_width(const char *text, size_t bytes)
     return width;
 }
 
-static size_t find_hang(const char *line, size_t columns)
-{
-    const char *at = line + strspn(line, " ");
-    size_t hang = MIN((size_t)(at - line) + HANG, columns / 2);
-
-    while ((at = strstr(at, "  "))) {
-        size_t column;
-
-        at += strspn(at, " ");
-        column = kmr_ctl_wrap_width(line, (size_t)(at - line));
-        if (column > columns / 2) {
-            break;
-        }
-        hang = column;
-    }
-    return hang;
-}
-
 /* Returns the end of a shell's word, which may have quoted spaces. */
 static const char *skip_argument(const char *at)
 {
@@ -133,6 +115,51 @@ static void append_command(struct page *page, const char *at, const char *end)
     }
 }
 
+/* Returns the end of what stays together: a command, a quotation or a word. */
+static const char *skip_unit(const char *line, const char *word)
+{
+    return begins_command(line, word) ? skip_command(word)
+           : *word == '\''            ? skip_argument(word)
+                                      : word + strcspn(word, " ");
+}
+
+/* Returns the width of the longest path or quotation that can fit a line. */
+static size_t widest_word(const char *line, size_t columns)
+{
+    size_t widest = 0;
+
+    for (const char *word = line + strspn(line, " "); *word;) {
+        const char *end = skip_unit(line, word);
+        size_t width = width_of(word, end);
+
+        if (!begins_command(line, word) && width + HANG <= columns) {
+            widest = MAX(widest, width);
+        }
+        word = end + strspn(end, " ");
+    }
+    return widest;
+}
+
+/* The text hangs below its last column, unless a word would not fit there. */
+static size_t find_hang(const char *line, size_t columns)
+{
+    const char *at = line + strspn(line, " ");
+    size_t room = columns - widest_word(line, columns);
+    size_t plain = MIN((size_t)(at - line) + HANG, columns / 2), hang = plain;
+
+    while ((at = strstr(at, "  "))) {
+        size_t column;
+
+        at += strspn(at, " ");
+        column = width_of(line, at);
+        if (column > columns / 2) {
+            break;
+        }
+        hang = column;
+    }
+    return hang <= room ? hang : MIN(plain, room);
+}
+
 static void append_line(struct page *page, const char *line)
 {
     const char *end;
@@ -141,23 +168,15 @@ static void append_line(struct page *page, const char *line)
     page->hang = find_hang(line, page->columns);
     for (const char *gap = line; *gap; gap = end) {
         const char *word = gap + strspn(gap, " ");
-        bool is_command = begins_command(line, word);
-        size_t indent = page->hang;
 
-        end = is_command      ? skip_command(word)
-              : *word == '\'' ? skip_argument(word)
-                              : word + strcspn(word, " ");
-        /* A long path or quotation begins further left, if it then fits. */
-        if (!is_command && width_of(word, end) + HANG <= page->columns) {
-            indent = MIN(indent, page->columns - width_of(word, end));
-        }
+        end = skip_unit(line, word);
         if (page->column + width_of(gap, end) <= page->columns ||
-            page->column + width_of(gap, word) <= indent) {
+            page->column + width_of(gap, word) <= page->hang) {
             append(page, gap, word);
         } else if (*word) {
-            break_line(page, "", indent);
+            break_line(page, "", page->hang);
         }
-        if (is_command) {
+        if (begins_command(line, word)) {
             append_command(page, word, end);
         } else {
             append(page, word, end);
