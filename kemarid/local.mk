@@ -72,6 +72,7 @@ kemari_core_sources = \
 	kemarid/core/verify.h \
 	kemarid/core/vm_state.c kemarid/core/vm_state.h \
 	kemarid/core/vote_queue.c kemarid/core/vote_queue.h \
+	kemarid/core/wait_kind.h \
 	kemarid/core/wait_reason.c kemarid/core/wait_reason.h \
 	kemarid/core/wire.c kemarid/core/wire.h \
 	kemarid/core/wire_codec.h \

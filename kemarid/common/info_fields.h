@@ -174,6 +174,8 @@
     X(used_percent, INT)                                  \
     X(local, OBJECT(local))                               \
     X(owner, TEXT)                                        \
+    X(waits_for, TEXT)                                    \
+    X(wait_node, TEXT)                                    \
     OPTIONAL(diagnosis, LIST(unmet))                      \
     OPTIONAL(last_backup, INT)                            \
     OPTIONAL(unmet, LIST(unmet))                          \

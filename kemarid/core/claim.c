@@ -405,18 +405,20 @@ void kmr_claim_report_blocker(struct kmr_step *step, enum kmr_claim claim,
 {
     struct kmr_pair *pair = step->pair;
     char text[KMR_REASON_MAX];
+    struct kmr_wait wait;
 
     if (blocker == KMR_BLOCKER_UNINSPECTED &&
         pair->disks.request.op != KMR_STORE_NONE) {
         return; /* Every boot waits briefly for this, so it is not logged. */
     }
-    /* The advice can change while the blocker stays the same. */
-    kmr_wait_reason_format(pair, claim, blocker, text);
+    /* The text can change while the blocker stays the same. */
+    wait = kmr_wait_reason_format(pair, claim, blocker, text);
     if (pair->logged_blocker == blocker && kmr_text_equal(pair->reason, text)) {
         return;
     }
     pair->logged_blocker = blocker;
     kmr_step_set_reason(pair, KMR_REASON_BLOCKED, text);
+    pair->wait = wait;
     kmr_step_log(step, text);
 }
 

@@ -17,6 +17,7 @@
 #include "core/placement.h"
 #include "core/step.h"
 #include "core/text.h"
+#include "core/wait_reason.h"
 
 #define X(name, text, qmp) text,
 KMR_TEXT_OF(kmr_disk_state_text, kmr_disk_state, KMR_DISK_STATES(X))
@@ -147,14 +148,7 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     if (rebuild_is_quicker(step, last, *best)) {
         return false;
     }
-    kmr_step_set_reason(pair, KMR_REASON_OTHER, "waits for ");
-    kmr_text_add(pair->reason, sizeof(pair->reason), disks->last_node);
-    kmr_text_add(
-        pair->reason, sizeof(pair->reason),
-        ", which has most of the data; to resync to another node now, run on ");
-    kmr_text_add(pair->reason, sizeof(pair->reason), pair->node);
-    kmr_text_add(pair->reason, sizeof(pair->reason), ": kemarictl resync ");
-    kmr_text_add(pair->reason, sizeof(pair->reason), pair->vm);
+    kmr_wait_reason_last_standby(pair);
     /* Poll, because `rebuild_ms` has no timer of its own. */
     pair->retry_ms = now_ms + KMR_BACKOFF_MIN_MS / 4;
     return true;

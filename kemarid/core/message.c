@@ -78,6 +78,11 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
                  kmr_pair_reason(pair));
     kmr_side_health_explain(pair, ret_status->reason, &code);
     ret_status->reason_code = (uint8_t)code;
+    if (kmr_text_equal(ret_status->reason, pair->reason)) {
+        ret_status->wait = pair->wait;
+    } else if (kmr_text_equal(ret_status->reason, pair->failure)) {
+        ret_status->wait = pair->failure_wait;
+    }
     ret_status->side = kmr_side_health_report(pair);
     ret_status->abstains = pair->side.sample.abstains;
     kmr_text_set(ret_status->run_state, sizeof(ret_status->run_state),

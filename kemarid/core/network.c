@@ -196,8 +196,7 @@ void kmr_network_evaluate(const struct kmr_network_report *primary,
     if (primary->host_only) {
         ret_verdict->state = KMR_NETWORK_HOST_ONLY;
         append(ret_verdict, "a network of the guest ends at ", primary_node);
-        append(ret_verdict, ", so a move breaks its connections",
-               "; use a bridge to the LAN");
+        append(ret_verdict, ", so a move breaks its connections", "");
     }
     for (unsigned i = 0; i < primary->count; i++) {
         const struct kmr_nic *nic = &primary->nics[i];

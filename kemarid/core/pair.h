@@ -36,6 +36,7 @@
 #include "core/side_state.h"
 #include "core/timeouts.h"
 #include "core/unprotected.h"
+#include "core/wait_kind.h"
 
 /* The role that Pacemaker has requested last for this node. */
 #define KMR_WANTS(X)            \
@@ -97,6 +98,7 @@ struct kmr_pair {
     uint64_t since_ms; /* the time of the last transition */
     char reason[KMR_REASON_MAX];
     enum kmr_reason_code reason_code;
+    struct kmr_wait wait; /* belongs to `reason` */
     enum kmr_want want;
     struct kmr_consensus consensus;
     bool quorate, synced; /* `synced`: Every kemarid has sent its status. */
@@ -159,6 +161,7 @@ struct kmr_pair {
     unsigned failures; /* consecutive failed standbys */
     char failure[KMR_REASON_MAX]; /* why a boot or promote failed, or "" */
     enum kmr_reason_code failure_code;
+    struct kmr_wait failure_wait;
     uint64_t failure_ms;             /* when `failure` expires */
     enum kmr_blocker logged_blocker; /* avoids repeated log lines */
 

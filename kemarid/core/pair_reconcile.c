@@ -39,15 +39,10 @@ static void warn_of_duplicate(struct kmr_pair *pair)
 
     pair->duplicate_warning[0] = '\0';
     if (node) {
-        kmr_text_set(
-            pair->duplicate_warning, sizeof(pair->duplicate_warning),
-            "DANGER: the VM was started a second time; run at once on ");
+        kmr_text_set(pair->duplicate_warning, sizeof(pair->duplicate_warning),
+                     "DANGER: the VM was started a second time, on ");
         kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
                      node);
-        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
-                     ": virsh destroy ");
-        kmr_text_add(pair->duplicate_warning, sizeof(pair->duplicate_warning),
-                     pair->vm);
     }
 }
 

@@ -165,9 +165,7 @@ static void open_as_target(struct kmr_step *step)
     }
     if (!kmr_relation_allows_copy(relation)) {
         kmr_text_add(text, sizeof(text), kmr_relation_text(relation));
-        kmr_text_add(text, sizeof(text),
-                     ", and is kept; for the choices: kemarictl status ");
-        kmr_text_add(text, sizeof(text), pair->vm);
+        kmr_text_add(text, sizeof(text), ", and is kept");
         fail_start(step, text);
         return;
     }

@@ -154,11 +154,8 @@ static void explain_pause(const struct kmr_pair *pair, char *reason,
         return;
     }
     kmr_text_set(reason, KMR_REASON_MAX,
-                 sleeps ? "the guest sleeps (suspend to RAM); to wake it"
-                        : "the guest is paused; to resume it");
-    append(reason, ", run on ", pair->node);
-    append(reason, sleeps ? ": virsh dompmwakeup " : ": virsh resume ",
-           pair->vm);
+                 sleeps ? "the guest sleeps (suspend to RAM)"
+                        : "the guest is paused");
     *code = KMR_REASON_GUEST_PAUSED;
 }
 

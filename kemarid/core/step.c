@@ -81,6 +81,7 @@ void kmr_step_set_reason(struct kmr_pair *pair, enum kmr_reason_code code,
                          const char *reason)
 {
     pair->reason_code = code;
+    pair->wait = (struct kmr_wait){ 0 };
     kmr_text_set(pair->reason, sizeof(pair->reason), reason);
 }
 
@@ -88,6 +89,9 @@ void kmr_step_set_failure(struct kmr_pair *pair, enum kmr_reason_code code,
                           const char *reason)
 {
     pair->failure_code = code;
+    pair->failure_wait = kmr_text_equal(reason, pair->reason)
+                             ? pair->wait
+                             : (struct kmr_wait){ 0 };
     kmr_text_set(pair->failure, sizeof(pair->failure), reason);
 }
 

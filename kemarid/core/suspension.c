@@ -87,9 +87,7 @@ void kmr_suspension_reconcile(struct kmr_step *step)
         kmr_text_add_u64(
             text, sizeof(text),
             (kmr_suspension_left_s(pair, step->event->now_ms) + 59) / 60);
-        kmr_text_add(text, sizeof(text),
-                     " min; to resume it now: kemarictl protect ");
-        kmr_text_add(text, sizeof(text), pair->vm);
+        kmr_text_add(text, sizeof(text), " min");
         kmr_step_set_reason(pair, KMR_REASON_SUSPENDED, text);
     }
 }

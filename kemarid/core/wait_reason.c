@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Composes the reasons that tell an operator what a VM is waiting for, and
- * which command helps. A text has each name at most twice, so that long names
- * leave room for the command in KMR_REASON_MAX bytes.
+ * Composes the reasons that tell an operator what a VM is waiting for. Two waits
+ * that need different remedies must differ in their texts.
  */
 #include "core/lineage.h"
 #include "core/wait_reason.h"
@@ -14,6 +13,14 @@ static void append(char *text, const char *a, const char *b)
 {
     kmr_text_add(text, KMR_REASON_MAX, a);
     kmr_text_add(text, KMR_REASON_MAX, b);
+}
+
+static struct kmr_wait wait_for(enum kmr_wait_kind kind, const char *node)
+{
+    struct kmr_wait wait = { .kind = (uint8_t)kind };
+
+    kmr_text_set(wait.node, sizeof(wait.node), node);
+    return wait;
 }
 
 /* Returns the node of the instance that `blocker` refers to. */
@@ -38,29 +45,35 @@ static const char *instance_node(const struct kmr_pair *pair,
 }
 
 /* Explains that an instance is not confirmed dead. */
-static void explain_alive(const struct kmr_pair *pair, enum kmr_blocker blocker,
-                          char *text)
+static struct kmr_wait explain_alive(const struct kmr_pair *pair,
+                                     enum kmr_blocker blocker, char *text)
 {
     const char *node = instance_node(pair, blocker);
     const struct kmr_peer *peer = kmr_pair_peer(pair, node);
     bool standby = blocker == KMR_BLOCKER_STANDBY_ALIVE;
 
-    if (kmr_text_equal(node, pair->node) || (peer && peer->present)) {
+    if (kmr_text_equal(node, pair->node) ||
+        (peer && peer->present && peer->reachability != KMR_REACH_LOST)) {
         append(text, standby ? "the standby on " : "the QEMU on ", node);
         append(text, " has not exited yet", "");
-        return;
+        return wait_for(KMR_WAIT_NONE, "");
     }
     append(text, node, standby ? " had the standby" : " ran the VM");
-    /* The node is in corosync (`up`), but its kemarid is not `present`. */
+    if (peer && peer->present) {
+        append(text, " and does not answer", "");
+        return wait_for(KMR_WAIT_NONE, "");
+    }
     if (peer && peer->refused) {
         append(text, ", and ", kmr_blocker_text(KMR_BLOCKER_REFUSED));
-    } else if (peer && peer->up) {
-        append(text, " and has no kemarid; on ", node);
-        append(text, ": systemctl start kemarid", "");
-    } else {
-        append(text, " and is not fenced; if that node is off, run: ", "");
-        append(text, "pcs stonith confirm ", node);
+        return wait_for(KMR_WAIT_NONE, "");
     }
+    /* The node is in corosync (`up`), but its kemarid is not `present`. */
+    if (peer && peer->up) {
+        append(text, " and has no kemarid", "");
+        return wait_for(KMR_WAIT_NODE, node);
+    }
+    append(text, " and is not fenced", "");
+    return wait_for(KMR_WAIT_FENCING, node);
 }
 
 /*
@@ -84,15 +97,13 @@ static const char *lost_voter(const struct kmr_consensus *consensus)
 }
 
 /* Explains which voter is missing for a majority. */
-static void explain_no_majority(const struct kmr_pair *pair, char *text)
+static struct kmr_wait explain_no_majority(const struct kmr_pair *pair,
+                                           char *text)
 {
     const struct kmr_record *record = &pair->consensus.record;
     unsigned voters = kmr_record_voters(record), online = 0;
     const char *missing = NULL, *lost = lost_voter(&pair->consensus);
     const struct kmr_peer *peer;
-    const char *last_resort = kmr_phase_has_qemu(pair->phase)
-                                  ? "; the last resort is force-quorum"
-                                  : "";
 
     for (unsigned i = 0; i < voters; i++) {
         const char *node = record->voters[i].node;
@@ -107,23 +118,21 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
     /* An offline voter may have a newer record, so it should return first. */
     if (lost && !missing) {
         append(text, "no majority, because ", lost);
-        append(text, " has lost its state file; ",
-               kmr_phase_has_qemu(pair->phase)
-                   ? "run: kemarictl force-quorum "
-                   : "if the VM runs nowhere, run: kemarictl force-boot ");
-        append(text, pair->vm, "");
-        return;
+        append(text, " has lost its state file", "");
+        return kmr_phase_has_qemu(pair->phase)
+                   ? wait_for(KMR_WAIT_VOTES, pair->node)
+                   : wait_for(KMR_WAIT_CHOICE, "");
     }
     /* Name a node only if its vote alone would complete the majority. */
     if (!missing || online + 1 <= voters / 2) {
-        append(text, "most nodes are offline; run: pcs cluster start --all",
-               last_resort);
-        return;
+        append(text, "most nodes are offline", "");
+        return missing ? wait_for(KMR_WAIT_NODE, missing)
+                       : wait_for(KMR_WAIT_NONE, "");
     }
     peer = kmr_pair_peer(pair, missing);
     append(text, "no majority without ", missing);
     /*
-     * The advice depends on the missing node:
+     * The remedy depends on the missing node:
      * - It is in corosync (`up`), so only its kemarid is missing.
      * - It is one of two voters and fenced, but may have decided something
      *   alone before this kemarid started. Only force-boot overrides that.
@@ -131,22 +140,16 @@ static void explain_no_majority(const struct kmr_pair *pair, char *text)
      * - With more voters, fencing does not help, and it has to return.
      */
     if (peer && peer->up) {
-        append(text, "'s kemarid; on that node, run: systemctl start kemarid",
-               "");
+        append(text, "'s kemarid", "");
     } else if (voters == 2 && peer && peer->fenced_boot != 0 &&
                kmr_consensus_unprobed_peer(&pair->consensus)) {
-        append(text,
-               ", which is off but may be ahead; if the VM runs nowhere: "
-               "kemarictl force-boot ",
-               pair->vm);
-        append(text, " --accept-data-loss", "");
+        append(text, ", which is off but may be ahead", "");
+        return wait_for(KMR_WAIT_CHOICE, "");
     } else if (voters == 2) {
-        append(text, "; if that node is off, run: pcs stonith confirm ",
-               missing);
-    } else {
-        append(text, ": pcs cluster start ", missing);
-        append(text, last_resort, "");
+        append(text, ", which is not fenced", "");
+        return wait_for(KMR_WAIT_FENCING, missing);
     }
+    return wait_for(KMR_WAIT_NODE, missing);
 }
 
 /* Names a node whose kemarid has not sent its status yet. */
@@ -154,7 +157,7 @@ static void explain_unreported(const struct kmr_pair *pair, char *text)
 {
     /* `online` counts the kemarids in the cluster, including this one. */
     if (pair->consensus.online == 0) {
-        append(text, "this node is not in the cluster: pcs cluster start", "");
+        append(text, "this node is not in the cluster", "");
         return;
     }
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
@@ -176,14 +179,13 @@ static bool is_up(const struct kmr_pair *pair, const char *node)
 }
 
 /* Names the nodes that have a current replica. */
-static void explain_stale(const struct kmr_pair *pair, char *text)
+static struct kmr_wait explain_stale(const struct kmr_pair *pair, char *text)
 {
     const struct kmr_record *record = &pair->consensus.record;
     bool online = is_up(pair, record->owner.node);
 
     if (!record->owner.dead) { /* The guest may be running. */
-        explain_alive(pair, KMR_BLOCKER_OWNER_ALIVE, text);
-        return;
+        return explain_alive(pair, KMR_BLOCKER_OWNER_ALIVE, text);
     }
     append(text, "the current replica is on ", record->owner.node);
     if (record->standby.node[0] != '\0') {
@@ -191,22 +193,21 @@ static void explain_stale(const struct kmr_pair *pair, char *text)
         online |= is_up(pair, record->standby.node);
     }
     if (online) {
-        append(text, "; if it does not start, see the status there", "");
-    } else {
-        append(text,
-               "; if that data is permanently lost, run: kemarictl force-boot ",
-               pair->vm);
+        return wait_for(KMR_WAIT_NONE, "");
     }
+    append(text, " (offline)", "");
+    return wait_for(KMR_WAIT_DATA, "");
 }
 
-void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
-                            enum kmr_blocker blocker, char *ret_text)
+struct kmr_wait kmr_wait_reason_format(const struct kmr_pair *pair,
+                                       enum kmr_claim claim,
+                                       enum kmr_blocker blocker, char *ret_text)
 {
     const char *unmanaged = kmr_pair_unmanaged_node(pair);
 
     kmr_text_set(ret_text, KMR_REASON_MAX, "waits to ");
     append(ret_text, kmr_claim_text(claim), ": ");
-    /* Any advice about that node's kemarid or vote would mislead. */
+    /* Any word about that node's kemarid or vote would mislead. */
     if (kmr_pair_has_refused_peer(pair) && blocker == KMR_BLOCKER_NO_MAJORITY) {
         blocker = KMR_BLOCKER_REFUSED;
     }
@@ -215,38 +216,29 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
     case KMR_BLOCKER_EARLIER_ALIVE:
     case KMR_BLOCKER_STANDBY_ALIVE:
     case KMR_BLOCKER_TOO_MANY_OWNERS:
-        explain_alive(pair, blocker, ret_text);
-        break;
+        return explain_alive(pair, blocker, ret_text);
     case KMR_BLOCKER_NO_MAJORITY:
-        explain_no_majority(pair, ret_text);
-        break;
+        return explain_no_majority(pair, ret_text);
     case KMR_BLOCKER_NOT_SYNCED:
         explain_unreported(pair, ret_text);
         break;
     case KMR_BLOCKER_UNMANAGED:
         append(ret_text, kmr_blocker_text(blocker), " on ");
-        append(ret_text, unmanaged ? unmanaged : "another node",
-               "; on that node, run: virsh shutdown ");
-        append(ret_text, pair->vm, "");
+        append(ret_text, unmanaged ? unmanaged : "another node", "");
         break;
     case KMR_BLOCKER_FOREIGN:
         append(ret_text, kmr_lineage_foreign_node(pair),
-               " has an unrelated ownership record, as from another cluster; "
-               "on a node with the right data: ");
-        append(ret_text, "kemarictl force-boot ", pair->vm);
-        break;
+               " has an unrelated ownership record, as from another cluster");
+        return wait_for(KMR_WAIT_CHOICE, "");
     case KMR_BLOCKER_STALE:
-        explain_stale(pair, ret_text);
-        break;
+        return explain_stale(pair, ret_text);
     case KMR_BLOCKER_NOT_ORIGIN:
         append(ret_text, "the first boot must be on the origin node, ",
                pair->disks.origin);
         break;
     case KMR_BLOCKER_NOT_SHARED:
-        append(ret_text, kmr_blocker_text(blocker),
-               ": set disks=replicated; if the disks are shared now, run: ");
-        append(ret_text, "kemarictl force-boot ", pair->vm);
-        break;
+        append(ret_text, kmr_blocker_text(blocker), "");
+        return wait_for(KMR_WAIT_DISK_MODE, "");
     case KMR_BLOCKER_UNUSABLE:
         append(ret_text, pair->disks.problem, "");
         break;
@@ -256,10 +248,8 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
     case KMR_BLOCKER_OTHER_VM:
     case KMR_BLOCKER_CONFLICT:
     case KMR_BLOCKER_NODE_OFFLINE:
-        append(ret_text, kmr_blocker_text(blocker),
-               "; on the node with the right data: ");
-        append(ret_text, "kemarictl force-boot ", pair->vm);
-        break;
+        append(ret_text, kmr_blocker_text(blocker), "");
+        return wait_for(KMR_WAIT_CHOICE, "");
     case KMR_BLOCKER_NONE:
     case KMR_BLOCKER_REFUSED:
     case KMR_BLOCKER_UNINSPECTED:
@@ -268,6 +258,24 @@ void kmr_wait_reason_format(const struct kmr_pair *pair, enum kmr_claim claim,
         append(ret_text, kmr_blocker_text(blocker), "");
         break;
     }
+    return wait_for(KMR_WAIT_NONE, "");
+}
+
+void kmr_wait_reason_last_standby(struct kmr_pair *pair)
+{
+    const char *node = pair->disks.last_node;
+    const struct kmr_peer *last = kmr_pair_peer(pair, node);
+
+    /* Whether the VM waits for a dead node is decided when that has left. */
+    if (last && last->present && last->reachability == KMR_REACH_LOST) {
+        kmr_step_set_reason(pair, KMR_REASON_OTHER, node);
+        append(pair->reason, " does not answer, but is still in the cluster",
+               "");
+        return;
+    }
+    kmr_step_set_reason(pair, KMR_REASON_OTHER, "waits for ");
+    append(pair->reason, node, ", which has most of the data");
+    pair->wait = wait_for(KMR_WAIT_LAST_STANDBY, pair->node);
 }
 
 static const char *why_unavailable(const struct kmr_peer *peer)
@@ -383,15 +391,11 @@ void kmr_wait_reason_no_standby(struct kmr_step *step)
      */
     if (present &&
         !(offline && kmr_text_equal(offline->node, pair->disks.last_node))) {
-        append(text, "the resource is started on no other node; see pcs status",
-               "");
+        append(text, "the resource is started on no other node", "");
     } else if (offline->refused) {
         append(text, kmr_blocker_text(KMR_BLOCKER_REFUSED), "");
-    } else if (offline->up) {
-        append(text, offline->node,
-               " has no kemarid; on that node, run: systemctl start kemarid");
     } else {
-        append(text, "a node is offline; run: pcs cluster start ",
-               offline->node);
+        append(text, offline->node,
+               offline->up ? " has no kemarid" : " is offline");
     }
 }

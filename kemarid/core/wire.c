@@ -344,6 +344,8 @@ static void walk_pair(struct walk *walk, struct kmr_pair_status *pair)
     if (walk->version >= KMR_WIRE_PROBES) {
         walk_u32(walk, &pair->stream.shadows_mib);
         walk_bool(walk, &pair->stream.shadows_exceeded);
+        walk_u8(walk, &pair->wait.kind);
+        walk_name(walk, pair->wait.node, sizeof(pair->wait.node), true);
         walk_bool(walk, &pair->cost.measured);
         walk_u64(walk, &pair->cost.bytes_per_s);
         walk_u32(walk, &pair->cost.link_mbit);

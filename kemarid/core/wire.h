@@ -150,6 +150,7 @@ struct kmr_pair_status {
     char instance[KMR_UUID_MAX];
     char reason[KMR_REASON_MAX];
     uint8_t reason_code; /* enum kmr_reason_code */
+    struct kmr_wait wait;
     struct kmr_record record;
     char voter[KMR_UUID_MAX]; /* the id of its state file, or "" */
     bool unmanaged;           /* An unmanaged domain has the VM's name. */

@@ -104,6 +104,14 @@ static bool has_diverged(const struct kmr_pair *pair, const struct entry *entry)
            !kmr_relation_allows_copy(relation);
 }
 
+/* Returns true if the replica's node has stopped answering since its report. */
+static bool is_silent(const struct kmr_pair *pair, const struct entry *entry)
+{
+    const struct kmr_peer *peer = kmr_pair_peer(pair, entry->node);
+
+    return peer && peer->reachability == KMR_REACH_LOST;
+}
+
 /*
  * Completes the sentence "the replica on NODE ...". The text is normally the
  * replica's relation to the owner's. But KMR_RELATION_EARLIER includes the same
@@ -121,6 +129,9 @@ static const char *state_text(const struct kmr_pair *pair,
     const struct kmr_replica *replica = entry->replica;
     enum kmr_relation relation = relation_of(pair, replica);
 
+    if (replica->meta.open && is_silent(pair, entry)) {
+        return "was in use when its node stopped answering";
+    }
     if (replica->meta.open && !replica->meta.tainted &&
         replica->meta.source != 0 &&
         !kmr_record_is_current(record, entry->node)) {
@@ -171,7 +182,9 @@ static char *describe(const struct kmr_pair *pair, const struct entry *entry)
                                advice ? (int)(advice - problem) : -1, problem);
     }
     if (replica->meta.open) {
-        g_string_append(text, "; it is being written now");
+        g_string_append(text, is_silent(pair, entry)
+                                  ? ""
+                                  : "; it is being written now");
     } else if (replica->written_s != 0) {
         g_string_append_printf(text, "; last written %s", when);
     }
@@ -544,7 +557,7 @@ static void preview_discard(struct kmr_vm *vm, void *client)
 
     if (may_discard(pair, client)) {
         reply(client, NOT_ACCEPTED,
-              "The replica on %s would be overwritten from %s.", pair->node,
+              "The disks of %s would be copied from %s to this node.", pair->vm,
               pair->consensus.record.owner.node);
     }
 }

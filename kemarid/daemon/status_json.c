@@ -366,6 +366,8 @@ static void show_blocked_boot(GPtrArray *pool, const struct kmr_vm *vm,
                 kmr_info_keep(pool, g_strconcat(member->name, " ",
                                                 report->reason, NULL));
             info->reason_code = kmr_reason_code_text(KMR_REASON_BLOCKED);
+            info->waits_for = kmr_wait_kind_text(report->wait.kind);
+            info->wait_node = report->wait.node;
         }
     }
 }
@@ -396,6 +398,8 @@ static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
         .since = format_since(pool, view),
         .reason = cause->reason,
         .reason_code = kmr_reason_code_text(cause->reason_code),
+        .waits_for = kmr_wait_kind_text(cause->wait.kind),
+        .wait_node = cause->wait.node,
         .progress =
             view->state == KMR_VM_STATE_PROTECTED ? 100 : sender->progress,
         .left_s = sender->left_s,

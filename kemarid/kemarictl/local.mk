@@ -119,6 +119,7 @@ kemarictl_SOURCES = \
 	%D%/doctor/needs_guest.c %D%/doctor/needs_guest.h \
 	%D%/doctor/needs_hosts.c %D%/doctor/needs_hosts.h \
 	%D%/doctor/needs_standby.c %D%/doctor/needs_standby.h \
+	%D%/doctor/needs_wait.c %D%/doctor/needs_wait.h \
 	%D%/doctor/precondition.c %D%/doctor/precondition.h \
 	%D%/doctor/precondition_table.c %D%/doctor/precondition_table.h \
 	%D%/doctor/root_cause.c %D%/doctor/root_cause.h \

@@ -82,6 +82,8 @@ def test_released_vm_is_not_shown_as_failed(pacemaker):
     Path("/run/stub-status.json").write_text(
         '{"quorate": true, "pairs": [{"name": "vm0", "state": "failed"}]}')
     assert "failed" not in kemarictl("status")
+    assert "vm0  stopped" in kemarictl("status", "--all")
+    assert "vm0: stopped" in kemarictl("status", "vm0")
     assert "vm0" not in kemarictl("metrics") + kemarictl("upgrade", "--all")
 
 

@@ -353,7 +353,28 @@ DOWN = dict(state="stopped", primary=None, standby=None)
 HOSTILE = 'a "b" \\ {vm} <i> %s'
 
 
+def waits(kind, node=""):
+    return dict(reason="waits to X", reason_code="blocked", waits_for=kind,
+                wait_node=node)
+
+
 @cases("surveys, changes, row, verdict, text",
+       fencing=({}, dict(waits("fencing", "node3"), state="holding"),
+                "node-not-fenced", "critical", "pcs stonith confirm node3"),
+       voter=({}, DOWN | waits("node", "node3"), "node-awaited", "critical",
+              "waits to X; switch node3 on, or run there"),
+       lost_votes=({}, dict(waits("votes", "node1"), state="holding",
+                            missing_voters=NODES[1:]), "votes-lost",
+                   "critical", "X; run on node1: kemarictl force-quorum vm0"),
+       choice=({}, DOWN | waits("choice"), "boot-undecided", "critical",
+               "with the right data: kemarictl force-boot vm0"),
+       data=({}, DOWN | waits("data"), "data-offline", "critical",
+             "permanently lost, run: kemarictl force-boot vm0"),
+       disk_mode=({}, DOWN | waits("disk-mode"), "disk-mode-changed",
+                  "critical", "X; set disks=replicated"),
+       last_standby=({}, dict(waits("last-standby", "node1"), standby=None,
+                              state="degraded"), "standby-awaited", "warning",
+                     "run on node1: kemarictl resync vm0"),
        duplicate=({}, dict(unmanaged_on="node3"), "guest-duplicated",
                   "critical", "on node3: virsh destroy vm0"),
        lost_owner=({}, dict(DOWN, state="unprotected", stale=True, owner="n"),
@@ -393,6 +414,73 @@ def test_all_interfaces_have_the_root_cause(cluster, surveys, changes, row,
         assert f"[{row}] {first['text']}" in kemarictl(
             *command, status=1 + (verdict == "critical"))
     assert f'{{id="{row}",verdict="{verdict}"' in kemarictl("metrics")
+
+
+def change_status(change):
+    path = Path("/run/stub-status.json")
+    status = json.loads(path.read_text())
+    change(status)
+    path.write_text(json.dumps(status))
+
+
+def lose(*numbers, corosync=False):
+    """Pacemaker has not noticed that yet."""
+    def change(status):
+        for number in numbers:
+            status["members"][number - 1].update(corosync=corosync,
+                                                 responsive=False)
+            if not corosync:
+                status["nodes"].remove(f"node{number}")
+        status["quorate"] = len(status["nodes"]) > 1
+
+    change_status(change)
+
+
+def test_wait_has_one_reason_and_one_remedy(cluster):
+    cluster()
+    set_status(**DOWN | waits("choice"))
+    assert kemarictl("overview").count("waits to X") == 1
+    set_status(**DOWN | waits("choice"), unmanaged_on="node2")
+    text = kemarictl("overview")
+    assert "waits to X" in text and "force-boot" not in text
+    set_status(**waits("node", "node2"), state="holding")
+    lose(2, 3)
+    text = kemarictl("overview")
+    assert "[guest-held] waits to X\n" in text and "node-awaited" not in text
+
+
+@cases("corosync", silent=True, left=False)
+def test_lost_host_is_named_and_needs_no_kemarid(cluster, corosync):
+    cluster()
+    assert "; 3 nodes, quorate" in kemarictl("status")
+    lose(3, corosync=corosync)
+    for text in kemarictl("overview"), kemarictl("status", status=1):
+        assert "; 2 of 3 nodes (missing: node3), quorate" in text
+        assert "kemarid-missing" not in text
+
+
+def test_host_without_kemarid_is_named(cluster):
+    cluster()
+    lose(3, corosync=True)
+    change_status(lambda status: status["nodes"].remove("node3"))
+    assert "kemarid-missing" in unmet()
+
+
+@cases("changes, summary",
+       nat=(dict(network=dict(state="host-only", reason="ends")),
+            "1 of 1 VMs protected, 1 whose connections would not survive;"),
+       paused=(dict(reason_code="guest-paused"), "1 of 1 VMs protected;"),
+       no_uplink=(dict(network=dict(state="standby-down", reason="br0")),
+                  "0 of 1 VMs protected, 1 whose standby could not take over;"))
+def test_summary_agrees_with_the_table(cluster, changes, summary):
+    cluster()
+    run("crm_resource", "--resource=vm0-clone", "--meta",
+        "--set-parameter=promotable", "--parameter-value=true")
+    set_status(**changes)
+    text = kemarictl("status", status=1)
+    assert summary in text and "vm0  protected" in text
+    overview = json.loads(kemarictl("overview", "--output-as=json"))
+    assert overview["counts"]["protected"] == int(summary[0])
 
 
 def test_manual_has_each_row():

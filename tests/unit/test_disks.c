@@ -133,6 +133,7 @@ static void test_third_node_later(void **state)
     assert_false(
         kmr_record_is_current(&scenario_pair(0)->consensus.record, "node2"));
     assert_non_null(strstr(scenario_pair(0)->reason, "waits for node2"));
+    assert_int_equal(scenario_pair(0)->wait.kind, KMR_WAIT_LAST_STANDBY);
     scenario_run(5000);
     assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
 }
@@ -170,8 +171,7 @@ static void test_no_force_while_it_may_run(void **state)
     scenario_kill_daemon(0);
     scenario_kill_daemon(1);
     scenario_run(100);
-    assert_non_null(
-        strstr(scenario_pair(2)->reason, "systemctl start kemarid"));
+    assert_int_equal(scenario_pair(2)->wait.kind, KMR_WAIT_NODE);
 }
 
 /* 10 GiB take 100 s, but not within a limit of 10 MiB/s. */
@@ -190,6 +190,22 @@ static void test_waits_only_if_resync_is_slower(void **state)
     sim.node[0].load.rate_mib_s = 0;
     scenario_run(5000);
     assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
+/* Corosync keeps a dead node for seconds. The wait may end with that. */
+static void test_no_wait_is_announced_for_a_silent_member(void **state)
+{
+    struct kmr_pair *pair = scenario_pair(1);
+
+    (void)state;
+    owner_is(KMR_REACH_LOST, 500);
+    /* The simulated node1 would answer again. */
+    for (unsigned ms = 0; ms < KMR_BACKOFF_MIN_MS; ms += VOTE_MS) {
+        owner_is(KMR_REACH_LOST, 500);
+    }
+    assert_string_equal(pair->reason,
+                        "node1 does not answer, but is still in the cluster");
+    assert_int_equal(pair->wait.kind, KMR_WAIT_NONE);
 }
 
 static void test_no_wait_after_io_error(void **state)
@@ -268,6 +284,8 @@ int main(void)
         cmocka_unit_test_setup(test_last_peer_after_a_crash, paired),
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
         cmocka_unit_test_setup(test_waits_only_if_resync_is_slower, paired),
+        cmocka_unit_test_setup(test_no_wait_is_announced_for_a_silent_member,
+                               paired),
         cmocka_unit_test_setup(test_no_wait_after_io_error, paired),
         cmocka_unit_test_setup(test_no_handover_to_a_full_standby, paired),
         cmocka_unit_test_setup(test_guest_tries_each_full_node_once, paired),

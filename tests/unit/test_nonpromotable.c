@@ -96,8 +96,7 @@ static void test_node_dies(void **state)
     scenario_run(10000);
     scenario_expect(
         "node2 STOPPED -> IDLE (started by Pacemaker)\n"
-        "node2 waits to boot: node1 ran the VM and is not fenced; if that "
-        "node is off, run: pcs stonith confirm node1\n");
+        "node2 waits to boot: node1 ran the VM and is not fenced\n");
     assert_int_equal(kmr_ocf_start(scenario_pair(1), reason), KMR_OCF_PENDING);
     scenario_confirm_fencing(0);
     scenario_run(1000);

@@ -125,8 +125,7 @@ static void test_primary_node_dies(void **state)
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the cluster chose this QEMU as the new "
         "primary)\n"
-        "node2 waits to take over: node1 ran the VM and is not fenced; if that "
-        "node is off, run: pcs stonith confirm node1\n");
+        "node2 waits to take over: node1 ran the VM and is not fenced\n");
     scenario_confirm_fencing(0);
     scenario_run(100);
     scenario_expect(
@@ -178,8 +177,10 @@ static void test_two_voters(void **state)
     scenario_run(5000);
     scenario_expect(
         "node1 PROTECTED -> HOLDING (connection reset)\n"
-        "node1 waits to run degraded: no majority without node2; if that "
-        "node is off, run: pcs stonith confirm node2\n");
+        "node1 waits to run degraded: no majority without node2, which is not "
+        "fenced\n");
+    assert_int_equal(scenario_pair(0)->wait.kind, KMR_WAIT_FENCING);
+    assert_string_equal(scenario_pair(0)->wait.node, "node2");
     scenario_confirm_fencing(1);
     scenario_run(100);
     scenario_expect(
@@ -357,8 +358,7 @@ static void test_kemarid_restarts(void **state)
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
         "node2 PRIMARY_LOST -> CLAIMED (the cluster chose this QEMU as the new "
         "primary)\n"
-        "node2 waits to take over: node1 ran the VM and is not fenced; if that "
-        "node is off, run: pcs stonith confirm node1\n");
+        "node2 waits to take over: node1 ran the VM and is not fenced\n");
     scenario_start_daemon(0);
     scenario_run(3000);
     scenario_expect(
@@ -393,15 +393,13 @@ static void test_no_majority(void **state)
     scenario_run(5000);
     scenario_expect(
         "node2 SYNCHRONIZED -> PRIMARY_LOST (connection reset)\n"
-        "node2 waits to take over: no majority without node1's kemarid; on "
-        "that node, run: systemctl start kemarid\n");
+        "node2 waits to take over: no majority without node1's kemarid\n");
     scenario_start_daemon(2);
     scenario_run(3000);
     scenario_expect(
         "node2 PRIMARY_LOST -> CLAIMED (the cluster chose this QEMU as the new "
         "primary)\n"
-        "node2 waits to take over: node1 ran the VM and has no kemarid; on "
-        "node1: systemctl start kemarid\n");
+        "node2 waits to take over: node1 ran the VM and has no kemarid\n");
     scenario_start_daemon(0);
     scenario_run(500);
     scenario_expect(

@@ -27,10 +27,8 @@ static void test_started_twice(void **state)
     strcpy(event.peer.node, sim.node[2].name);
     event.peer.boot = sim.node[2].boot;
     scenario_step(0, &event);
-    assert_string_equal(
-        kmr_pair_reason(scenario_pair(0)),
-        "DANGER: the VM was started a second time; run at once on node3: "
-        "virsh destroy vm0");
+    assert_string_equal(kmr_pair_reason(scenario_pair(0)),
+                        "DANGER: the VM was started a second time, on node3");
     event.peer.unmanaged = false;
     scenario_step(0, &event);
     assert_string_equal(kmr_pair_reason(scenario_pair(0)), "");
@@ -277,15 +275,14 @@ static void test_wait_is_explained(void **state)
                                     kmr_pair_reason_code(pair),
                                     kmr_pair_reason(pair), text, sizeof(text));
     assert_string_equal(
-        text, "vm0 waits to take over: node1 ran the VM and is not fenced; if "
-              "that node is off, run: pcs stonith confirm node1");
+        text, "vm0 waits to take over: node1 ran the VM and is not fenced");
     scenario_confirm_fencing(0);
     scenario_run(5000);
     assert_string_equal(
         kmr_pair_reason(pair),
-        "no node for a standby: the resource is started on no other node; "
-        "see pcs status");
-    /* Even the longest node name leaves room for the command. */
+        "no node for a standby: the resource is started on no other node");
+    assert_int_equal(pair->wait.kind, KMR_WAIT_NONE);
+    /* Even the longest node name is complete. */
     scenario_init(3);
     scenario_protect();
     scenario_power_off(0);
@@ -295,8 +292,8 @@ static void test_wait_is_explained(void **state)
     strcpy(pair->consensus.record.earlier[0].node, name);
     scenario_run(5000);
     scenario_event(1, KMR_EVENT_TICK);
-    snprintf(text, sizeof(text), "pcs stonith confirm %s", name);
-    assert_non_null(strstr(kmr_pair_reason(pair), text));
+    assert_int_equal(pair->wait.kind, KMR_WAIT_FENCING);
+    assert_string_equal(pair->wait.node, name);
 }
 
 static void test_takeover_request_outlasts_adoption(void **state)

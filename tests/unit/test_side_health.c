@@ -255,7 +255,7 @@ static void test_sleeping_guest_is_reported(void **state)
     protect(SHARED);
     scenario_guest(0, KMR_RUN_SUSPENDED, "");
     assert_int_equal(status_of(0)->reason_code, KMR_REASON_GUEST_PAUSED);
-    assert_non_null(strstr(status_of(0)->reason, "virsh dompmwakeup vm0"));
+    assert_non_null(strstr(status_of(0)->reason, "the guest sleeps"));
     scenario_guest(0, KMR_RUN_RUNNING, "");
     assert_string_equal(status_of(0)->reason, "");
 }

@@ -100,7 +100,8 @@ static void test_majority_lost_with_file(void **state)
     scenario_run(5000);
     scenario_expect(
         "node1 waits to boot: no majority, because node2 has lost its state "
-        "file; if the VM runs nowhere, run: kemarictl force-boot vm0\n");
+        "file\n");
+    assert_int_equal(scenario_pair(0)->wait.kind, KMR_WAIT_CHOICE);
     scenario_event(0, KMR_EVENT_FORCE_BOOT);
     scenario_run(10000);
     assert_true(kmr_pair_owns(scenario_pair(0)));
@@ -384,7 +385,7 @@ static void test_force_quorum_after_lost_file(void **state)
         scenario_power_on(2);
         scenario_event(2, KMR_EVENT_START);
         scenario_run(20000);
-        assert_non_null(strstr(scenario_log(), "kemarictl force-quorum vm0"));
+        assert_int_equal(scenario_pair(survivor)->wait.kind, KMR_WAIT_VOTES);
         expect_refusal(2, survivor ? "on node2" : "on node1");
         assert_true(sim_disaster_force_quorum(&sim, survivor));
         expect_phase(survivor, KMR_PHASE_PROTECTED);

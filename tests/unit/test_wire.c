@@ -186,17 +186,21 @@ static void test_health_in_version_19(void **state)
     pairs[0].side = (struct kmr_side_report){ KMR_SIDE_DISK, true, 5, 6 };
     pairs[0].reason_code = KMR_REASON_STORAGE;
     pairs[1].abstains = true;
+    pairs[1].wait = (struct kmr_wait){ KMR_WAIT_FENCING, "node3" };
     assert_true(
         kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
     assert_int_equal(got.pairs[0].side.fault, KMR_SIDE_DISK);
     assert_int_equal(got.pairs[0].side.request, 5);
     assert_int_equal(got.pairs[0].side.answered, 6);
+    assert_int_equal(got.pairs[1].wait.kind, KMR_WAIT_FENCING);
+    assert_string_equal(got.pairs[1].wait.node, "node3");
     msg.version = 19;
     assert_true(
         kmr_wire_decode(buf, kmr_wire_encode(&msg, buf, sizeof(buf)), &got));
     assert_false(got.pairs[0].side.probes);
     assert_int_equal(got.pairs[0].side.fault, KMR_SIDE_STORAGE);
     assert_int_equal(got.pairs[1].side.fault, KMR_SIDE_NO_VOTE);
+    assert_int_equal(got.pairs[1].wait.kind, KMR_WAIT_NONE);
 }
 
 static void test_round_trip(void **state)

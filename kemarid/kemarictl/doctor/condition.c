@@ -203,6 +203,7 @@ bool kmr_ctl_condition_evaluate_row(struct kmr_ctl_facts *facts,
         struct kmr_info_unmet *unmet = describe(pool, row, found);
 
         KMR_INFO_APPEND(pool, facts->unmet, unmet);
+        KMR_INFO_APPEND(pool, facts->rows, row);
     }
     return json_array_size(cases) == 0;
 }

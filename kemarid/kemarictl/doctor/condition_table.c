@@ -13,10 +13,11 @@
 #include "kemarictl/doctor/needs_guest.h"
 #include "kemarictl/doctor/needs_hosts.h"
 #include "kemarictl/doctor/needs_standby.h"
+#include "kemarictl/doctor/needs_wait.h"
 
-#define ANY_WAIT                                                             \
-    (KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD | KMR_CTL_PLIGHT_UNREPORTED | \
-     KMR_CTL_PLIGHT_NO_STANDBY)
+#define KEMARID_WAITS \
+    (KMR_CTL_PLIGHT_DOWN | KMR_CTL_PLIGHT_HELD | KMR_CTL_PLIGHT_NO_STANDBY)
+#define ANY_WAIT (KEMARID_WAITS | KMR_CTL_PLIGHT_UNREPORTED)
 
 #define NO_ANSWER "The guest does not answer its clients."
 #define NO_DECISION "No guest can boot here, or be taken over."
@@ -136,7 +137,7 @@ static const struct kmr_ctl_precondition incidents[] = {
         .explains = KMR_CTL_PLIGHT_HELD | KMR_CTL_PLIGHT_UNREPORTED,
         .check = kmr_ctl_needs_hosts_responsive,
         .impact = "This node can neither vote nor take a guest over.",
-        .cause = "kemarid on {node} does not report",
+        .cause = "{node} has failed, or its kemarid hangs",
         .action = "if that node is still up, run there: {command}",
         .command = "systemctl restart kemarid",
         .at = "{node}",
@@ -296,6 +297,75 @@ static const struct kmr_ctl_precondition incidents[] = {
         .check_vm = kmr_ctl_needs_standby_host,
         .cause = "no host can take a standby; {name}: {value}",
         .action = "{wanted}",
+    },
+    /* kemarid needs a node that is away. */
+    {
+        .id = "node-awaited",
+        .topic = "nodes",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .explains = KEMARID_WAITS,
+        .check_vm = kmr_ctl_needs_wait_node,
+        .cause = "{value}",
+        .action = "switch {at} on, or run there: {command}",
+        .command = "pcs cluster start; systemctl restart kemarid",
+    },
+    /* Most voters have lost their state files. */
+    {
+        .id = "votes-lost",
+        .topic = "quorum",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .explains = KEMARID_WAITS,
+        .check_vm = kmr_ctl_needs_wait_votes,
+        .cause = "{value}",
+        .action = "run on {at}: {command}",
+        .command = "kemarictl force-quorum {vm}",
+    },
+    /* You have to [choose the data](recovery.md#forcing-a-boot). */
+    {
+        .id = "boot-undecided",
+        .topic = "guests",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .explains = KEMARID_WAITS,
+        .check_vm = kmr_ctl_needs_wait_choice,
+        .cause = "{value}",
+        .action = "if the VM runs nowhere, run on the node with the right "
+                  "data: {command}",
+        .command = "kemarictl force-boot {vm}",
+    },
+    /* Each current replica is offline. */
+    {
+        .id = "data-offline",
+        .topic = "storage",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .explains = KMR_CTL_PLIGHT_DOWN,
+        .check_vm = kmr_ctl_needs_wait_data,
+        .cause = "{value}",
+        .action = "bring such a node back; if that data is permanently lost, "
+                  "run: {command}",
+        .command = "kemarictl force-boot {vm}",
+    },
+    /* The resource has lost `disks=replicated`. */
+    {
+        .id = "disk-mode-changed",
+        .topic = "storage",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .explains = KMR_CTL_PLIGHT_DOWN,
+        .check_vm = kmr_ctl_needs_wait_disk_mode,
+        .cause = "{value}",
+        .action = "set disks=replicated; if the disks are shared now, run: "
+                  "{command}",
+        .command = "kemarictl force-boot {vm}",
+    },
+    /* The last standby's node would need the shortest resync. */
+    {
+        .id = "standby-awaited",
+        .topic = "guests",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .explains = KMR_CTL_PLIGHT_NO_STANDBY,
+        .check_vm = kmr_ctl_needs_wait_last_standby,
+        .cause = "{value}",
+        .action = "to resync to another node now, run on {at}: {command}",
+        .command = "kemarictl resync {vm}",
     },
 
     /* ---- The plights of a guest ---- */

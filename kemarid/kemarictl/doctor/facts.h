@@ -16,6 +16,8 @@
 
 #include "common/info.h"
 
+struct kmr_ctl_precondition;
+
 struct kmr_ctl_facts {
     const xmlNode *config; /* the CIB's <configuration>, or NULL */
     const struct kmr_info_status *status; /* empty without kemarid */
@@ -27,6 +29,7 @@ struct kmr_ctl_facts {
     const char *vm;                /* the one that is being checked, or NULL */
     json_t *cases;                 /* what the current check has reported */
     struct kmr_info_unmet **unmet; /* from earlier rows, in the status's pool */
+    const struct kmr_ctl_precondition **rows; /* those of `unmet` */
 };
 
 /* The members fill in the texts of a row. Each may be NULL. */

@@ -168,6 +168,12 @@ void kmr_ctl_needs_fencing_lost_nodes(struct kmr_ctl_facts *facts)
 
     KMR_INFO_EACH(pair, facts->pairs) {
         waits |= waits_for_fencing(facts, pair);
+        /* Pacemaker need not know that, for example if it is stopped. */
+        if (kmr_ctl_needs_guest_waits_for(pair, KMR_WAIT_FENCING) &&
+            (kmr_ctl_needs_guest_is_down(facts, pair) ||
+             pair->primary.present || pair->standby.present)) {
+            KMR_CTL_UNMET(facts, .node = pair->wait_node);
+        }
     }
     for (char **node = nodes; waits && facts->status->quorate && *node;
          node++) {

@@ -39,6 +39,25 @@ static void relay(struct kmr_ctl_facts *facts, const char *reason,
     KMR_CTL_UNMET(facts, .value = parts[0], .wanted = parts[1]);
 }
 
+/* Returns true if an earlier row for this VM has kemarid's reason. */
+static bool has_shown_reason(const struct kmr_ctl_facts *facts,
+                             const struct kmr_info_pair *pair)
+{
+    KMR_INFO_EACH(unmet, facts->unmet) {
+        if (g_str_equal(unmet->vm, pair->name) && *unmet->cause &&
+            g_str_has_prefix(pair->reason, unmet->cause)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool kmr_ctl_needs_guest_waits_for(const struct kmr_info_pair *pair,
+                                   enum kmr_wait_kind kind)
+{
+    return g_str_equal(pair->waits_for, kmr_wait_kind_text(kind));
+}
+
 static char *join(const char **nodes)
 {
     return nodes ? g_strjoinv(" or ", (char **)nodes) : g_strdup("");
@@ -133,9 +152,11 @@ void kmr_ctl_needs_guest_up(struct kmr_ctl_facts *facts,
 {
     if (kmr_ctl_needs_guest_is_down(facts, pair) && !is_new(pair) &&
         !kmr_ctl_needs_guest_is_in_transfer(pair)) {
+        bool waits = is_booting(pair) || has_code(pair, "blocked");
+
         relay(facts,
-              is_booting(pair) || has_code(pair, "blocked") ? pair->reason : "",
-              "Pacemaker has not booted it");
+              waits && !has_shown_reason(facts, pair) ? pair->reason : "",
+              waits ? "its boot waits" : "Pacemaker has not booted it");
     }
 }
 
@@ -155,7 +176,9 @@ void kmr_ctl_needs_guest_not_held(struct kmr_ctl_facts *facts,
                                   const struct kmr_info_pair *pair)
 {
     if (kmr_ctl_pair_status_is(pair, "holding") && is_wanted(pair)) {
-        relay(facts, is_stalled(pair) ? "" : pair->reason,
+        relay(facts,
+              is_stalled(pair) || has_shown_reason(facts, pair) ? ""
+                                                                : pair->reason,
               "the roles are changing");
     }
 }
@@ -168,6 +191,7 @@ void kmr_ctl_needs_guest_majority(struct kmr_ctl_facts *facts,
     g_autofree char *missing = join(pair->missing_voters);
 
     if (kmr_ctl_pair_status_is(pair, "holding") && voters > 2 &&
+        !kmr_ctl_needs_guest_waits_for(pair, KMR_WAIT_VOTES) &&
         2 * kmr_info_count(pair->missing_voters) >= voters) {
         KMR_CTL_UNMET(facts, .name = missing,
                       .at = pair->primary.present ? pair->primary.node
@@ -273,10 +297,11 @@ void kmr_ctl_needs_guest_not_suspended(struct kmr_ctl_facts *facts,
 }
 
 /* Another row has the reason of a guest that does not run. */
-static const char *standby_reason(const struct kmr_info_pair *pair)
+static const char *standby_reason(const struct kmr_ctl_facts *facts,
+                                  const struct kmr_info_pair *pair)
 {
     return is_stalled(pair) || has_code(pair, "guest-paused") ||
-                   *pair->unmanaged_on
+                   *pair->unmanaged_on || has_shown_reason(facts, pair)
                ? ""
                : pair->reason;
 }
@@ -286,7 +311,7 @@ void kmr_ctl_needs_guest_standby(struct kmr_ctl_facts *facts,
 {
     if (kmr_ctl_needs_guest_seeks_standby(pair) &&
         !kmr_ctl_pair_status_is(pair, "syncing")) {
-        relay(facts, standby_reason(pair), "it has no standby");
+        relay(facts, standby_reason(facts, pair), "it has no standby");
     }
 }
 
@@ -309,7 +334,8 @@ void kmr_ctl_needs_guest_in_sync(struct kmr_ctl_facts *facts,
 {
     if (kmr_ctl_needs_guest_seeks_standby(pair) &&
         kmr_ctl_pair_status_is(pair, "syncing")) {
-        relay(facts, standby_reason(pair), "the standby is not in sync yet");
+        relay(facts, standby_reason(facts, pair),
+              "the standby is not in sync yet");
     }
 }
 
@@ -444,14 +470,8 @@ void kmr_ctl_needs_guest_new_emulator(struct kmr_ctl_facts *facts,
 static bool is_explained(const struct kmr_ctl_facts *facts,
                          const struct kmr_info_pair *pair)
 {
-    KMR_INFO_EACH(unmet, facts->unmet) {
-        if (g_str_equal(unmet->vm, pair->name) && *unmet->cause &&
-            g_str_has_prefix(pair->reason, unmet->cause)) {
-            return true;
-        }
-    }
-    return *pair->unmanaged_on || pair->suspended_s != 0 ||
-           has_code(pair, "guest-paused") ||
+    return has_shown_reason(facts, pair) || *pair->unmanaged_on ||
+           pair->suspended_s != 0 || has_code(pair, "guest-paused") ||
            kmr_ctl_needs_guest_is_down(facts, pair);
 }
 

@@ -4,6 +4,7 @@
 
 /* The checks of one VM's state. Their rows are in condition_table.c. */
 
+#include "core/wait_kind.h"
 #include "kemarictl/doctor/facts.h"
 
 /* Returns true if the guest should run in the cluster, but does not. */
@@ -12,6 +13,10 @@ bool kmr_ctl_needs_guest_is_down(const struct kmr_ctl_facts *facts,
 
 /* Returns true if the guest runs, and kemarid is trying to protect it. */
 bool kmr_ctl_needs_guest_seeks_standby(const struct kmr_info_pair *pair);
+
+/* Returns true if the pair's reason is a wait of this kind. */
+bool kmr_ctl_needs_guest_waits_for(const struct kmr_info_pair *pair,
+                                   enum kmr_wait_kind kind);
 
 /* Returns true if an unfinished adoption or release has the VM. */
 bool kmr_ctl_needs_guest_is_in_transfer(const struct kmr_info_pair *pair);

@@ -36,8 +36,12 @@ void kmr_ctl_needs_hosts_kemarid(struct kmr_ctl_facts *facts)
                                           i));
          i++) {
         g_autofree char *node = kmr_xml_text(name);
+        const struct kmr_info_member *member =
+            kmr_ctl_facts_member(facts, node);
 
-        if (!kmr_info_contains(facts->status->nodes, node)) {
+        /* Pacemaker learns later than kemarid that a node has left. */
+        if (!kmr_info_contains(facts->status->nodes, node) &&
+            (!member || member->corosync)) {
             KMR_CTL_UNMET(facts, .node = node);
         }
     }

@@ -38,7 +38,7 @@ enum kmr_ctl_precondition_flag {
     KMR_CTL_PRECONDITION_SUM = 1 << 3,
     /* {value} is kemarid's reason. Its advice, if any, replaces the action. */
     KMR_CTL_PRECONDITION_RELAYS = 1 << 4,
-    /* If the row explains a plight, kemarid's advice would mislead. */
+    /* If the row explains a plight, advice on kemarid's wait would mislead. */
     KMR_CTL_PRECONDITION_REPLACES_ADVICE = 1 << 5,
 };
 

@@ -154,6 +154,9 @@ static void print_progress(struct kmr_ctl_wait *wait,
     } else if (strcmp(state, "syncing") == 0 && percent > 0) {
         kmr_ctl_progress_percent("  syncing", (uint64_t)percent,
                                  (uint64_t)vm->pair->left_s);
+    } else if (*vm->pair->waits_for) {
+        kmr_ctl_wait_progress(wait, "  %s: %s; see: kemarictl status %s", state,
+                              reason, vm->name);
     } else if (vm->is_protected) {
         kmr_ctl_wait_progress(wait, "  in sync; %s",
                               *fault ? fault : "probing the guest's network");

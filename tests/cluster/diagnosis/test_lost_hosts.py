@@ -5,6 +5,7 @@ import pytest
 
 from kmrtest.component import cases
 from kmrtest.lab import faults, ledger
+from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
@@ -24,6 +25,28 @@ def test_guest_is_held_without_quorum(site, role):
               if each["id"] == "votes-missing")
     assert (held["state"], votes["command_node"]) == ("holding", survivor)
     assert "force-quorum" in votes["command"]
+    faults.repair()
+
+
+def test_first_seconds_after_a_power_cut(site):
+    """Corosync keeps the dead host for a while, and Pacemaker even longer."""
+    screen, texts = site.screen(site.standby), []
+
+    def is_over():
+        texts.append(screen.run(f"kemarictl status {site.guest.name}").stdout)
+        return "no-next-standby" in texts[-1] and \
+            f"({site.standby} -> {site.third})" in texts[-1]
+
+    faults.vanish(site.primary)
+    wait_for("a new standby", is_over, 120, 0.05)
+    print(*dict.fromkeys(texts), sep="\n")
+    for text in texts:
+        assert "kemarid-missing" not in text
+        if f"({site.standby}" in text:
+            assert f"on {site.primary} is in use" not in text
+        assert "standby-awaited" not in text or "its node stopped" not in text
+    assert f"(missing: {site.primary})" in \
+        screen.run("kemarictl overview").stdout.splitlines()[0]
     faults.repair()
 
 

@@ -95,7 +95,7 @@ def test_force_quorum_keeps_diverged_replica(vm, pinned, role):
     faults.blackout(peer, vm.third)
     vm.client.child.send_signal(signal.SIGCONT)
 
-    wait_status(survivor, "the last resort is force-quorum")
+    wait_status(survivor, "kemarictl force-quorum vm0")
     preview = assert_kemarictl(survivor, "force-quorum vm0", 2,
                                f"went on alone on {peer}")
     assert f"unless {vm.third} is off" in preview
@@ -144,7 +144,7 @@ def test_force_quorum_after_lost_state_file(vm, role):
     faults.vanish(peer)
     pair.wait_for_output(survivor, "kemarictl status", "NO QUORUM")
     faults.power_on(peer)
-    wait_status(survivor, "has lost its state file; run: kemarictl force-q")
+    wait_status(survivor, f"state file; run on {survivor}: kemarictl force-q")
     pair.wait_for_output(peer, f"kemarictl {FORCE}",
                          f"run the command on {survivor}")
     assert_kemarictl(survivor, FORCE, 0, f"vm0 runs on {survivor}")
