@@ -19,7 +19,6 @@
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
-#include "kemarictl/check/finding.h"
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/define/convert.h"
 #include "kemarictl/define/definition_conflict.h"
@@ -173,18 +172,7 @@ static char *convert(xmlDoc *live, xmlDoc *next, bool replicated,
         kmr_ctl_convert_clear(&conversion);
         conversion = kmr_ctl_convert(next, replicated, allow_guest_changes);
     }
-    fputs(conversion.report->str, stdout);
-    if (conversion.hardware->len > 0 && !allow_guest_changes) {
-        kmr_ctl_operation_asks_for(args, "--allow-guest-changes");
-    }
-    if (strstr(conversion.report->str, KMR_FINDING_HOST_ONLY) &&
-        !kmr_ctl_command_flag(args, "--allow-host-network")) {
-        puts("ERROR    a network ends at this host; to accept that, add "
-             "--allow-host-network");
-        kmr_ctl_operation_asks_for(args, "--allow-host-network");
-        g_clear_pointer(&conversion.xml, g_free);
-    }
-    xml = g_steal_pointer(&conversion.xml);
+    xml = kmr_ctl_convert_report(&conversion, allow_guest_changes, args);
     kmr_ctl_convert_clear(&conversion);
     return xml;
 }

@@ -9,6 +9,7 @@
  */
 #include "kemarictl/define/convert.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "hypervisor/xmltree.h"
@@ -16,6 +17,7 @@
 #include "kemarictl/check/edit.h"
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
+#include "kemarictl/vm/operation.h"
 
 #define ROUNDS_MAX 8 /* guards against edits that never converge */
 
@@ -192,6 +194,24 @@ struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
     }
     draft_clear(&draft);
     return result;
+}
+
+char *kmr_ctl_convert_report(struct kmr_ctl_conversion *conversion,
+                             bool allow_guest_changes,
+                             const struct kmr_ctl_args *args)
+{
+    fputs(conversion->report->str, stdout);
+    if (conversion->hardware->len > 0 && !allow_guest_changes) {
+        kmr_ctl_operation_asks_for(args, "--allow-guest-changes");
+    }
+    if (strstr(conversion->report->str, KMR_FINDING_HOST_ONLY) &&
+        !kmr_ctl_command_flag(args, "--allow-host-network")) {
+        puts("ERROR    a network ends at this host; to accept that, add "
+             "--allow-host-network");
+        kmr_ctl_operation_asks_for(args, "--allow-host-network");
+        return NULL;
+    }
+    return g_steal_pointer(&conversion->xml);
 }
 
 void kmr_ctl_convert_clear(struct kmr_ctl_conversion *conversion)

@@ -12,6 +12,8 @@
 #include <glib.h>
 #include <libxml/tree.h>
 
+#include "kemarictl/util/command.h"
+
 struct kmr_ctl_conversion {
     char *xml;         /* the result, or NULL if the domain is refused */
     GString *report;   /* a line for each change, error and warning */
@@ -24,6 +26,14 @@ struct kmr_ctl_conversion {
  */
 struct kmr_ctl_conversion kmr_ctl_convert(xmlDoc *doc, bool replicated_disks,
                                           bool allow_guest_changes);
+
+/*
+ * Prints the report. Returns the XML to g_free(), or NULL if the domain is
+ * refused, or has a host-only network that `args` does not allow.
+ */
+char *kmr_ctl_convert_report(struct kmr_ctl_conversion *conversion,
+                             bool allow_guest_changes,
+                             const struct kmr_ctl_args *args);
 
 /* Frees the members of `conversion`. */
 void kmr_ctl_convert_clear(struct kmr_ctl_conversion *conversion);

@@ -78,6 +78,14 @@ static void resolve_volume(xmlNode *source)
     xmlFreeDoc(pool);
 }
 
+void kmr_ctl_guard_resolve_volumes(xmlNode *root)
+{
+    for (xmlNode *n = kmr_xml_find(root, "//source[@volume]"); n;
+         n = kmr_xml_find(n, "following::source[@volume][1]")) {
+        resolve_volume(n);
+    }
+}
+
 /* Only the VM can declare that another domain may share its disk. */
 static char *find_conflict(const xmlNode *root, const struct kmr_domxml *vm)
 {
@@ -93,10 +101,7 @@ static char *find_conflict(const xmlNode *root, const struct kmr_domxml *vm)
 const char *kmr_ctl_guard_find_owner(const GPtrArray *vms, xmlNode *root,
                                      char **ret_what)
 {
-    for (xmlNode *n = kmr_xml_find(root, "//source[@volume]"); n;
-         n = kmr_xml_find(n, "following::source[@volume][1]")) {
-        resolve_volume(n);
-    }
+    kmr_ctl_guard_resolve_volumes(root);
     for (unsigned i = 0; i < vms->len; i++) {
         g_autofree char *what = find_conflict(root, vms->pdata[i]);
 

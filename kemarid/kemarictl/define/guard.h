@@ -30,4 +30,7 @@ GPtrArray *kmr_ctl_guard_list_vms(bool *ret_shared);
 const char *kmr_ctl_guard_find_owner(const GPtrArray *vms, xmlNode *root,
                                      char **ret_what);
 
+/* Gives each <source> in `root` that names a pool's volume its "file". */
+void kmr_ctl_guard_resolve_volumes(xmlNode *root);
+
 #endif

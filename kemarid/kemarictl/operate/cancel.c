@@ -45,7 +45,14 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
             "%s\n",
             vm->name);
     }
-    if (vm->has_resource && !vm->resource.enabled) {
+    if (vm->unfinished.kind == KMR_CTL_UNFINISHED_REMOVE) {
+        puts("What it has deleted stays deleted.");
+    } else if (vm->unfinished.kind == KMR_CTL_UNFINISHED_CREATE &&
+               vm->definition) {
+        printf("To remove it with its images, run: kemarictl undefine %s "
+               "--remove-all-storage\n",
+               vm->name);
+    } else if (vm->has_resource && !vm->resource.enabled) {
         printf("It is stopped; to boot it, run: kemarictl start %s\n",
                vm->name);
     }

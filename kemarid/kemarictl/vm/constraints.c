@@ -240,6 +240,24 @@ void kmr_ctl_constraints_move(xmlNode *config, const char *from, const char *to)
     }
 }
 
+void kmr_ctl_constraints_rename(xmlNode *config, const char *from,
+                                const char *to)
+{
+    xmlNode *found;
+
+    for (size_t i = 0; i < G_N_ELEMENTS(references); i++) {
+        while ((found = kmr_xml_findf(config, ".//%s[@%s='%s']",
+                                      references[i].element,
+                                      references[i].attribute, from))) {
+            rename_leftover(found, to);
+            kmr_xml_set(found, references[i].attribute, to);
+        }
+    }
+    while ((found = kmr_xml_findf(config, ".//*[@id-ref='%s']", from))) {
+        kmr_xml_set(found, "id-ref", to);
+    }
+}
+
 /* ---- Constraints between VMs ---- */
 
 #define ONLY_VMS "[resource_set][not(*/resource_ref[not(@id=" VMS ")])]"

@@ -30,6 +30,10 @@ int kmr_ctl_constraints_check_promotable(const xmlNode *config, const char *id,
 void kmr_ctl_constraints_move(xmlNode *config, const char *from,
                               const char *to);
 
+/* Makes all that refers to the ID `from` refer to `to`, with the same roles. */
+void kmr_ctl_constraints_rename(xmlNode *config, const char *from,
+                                const char *to);
+
 /*
  * Makes each ordering or colocation between promotable VMs apply to their
  * guests, if it names no role. Every node has an instance of such a clone, so

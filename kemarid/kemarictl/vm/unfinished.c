@@ -104,7 +104,7 @@ static void add_record(GHashTable *all, const char *vm, const xmlNode *template)
     SET(entry->node, "%s", lines[2]);
     SET(entry->undo, "%s", lines[3]);
     SET(entry->finish, "%s", lines[4]);
-    if (!entry->undo[0]) {
+    if (!entry->undo[0] && entry->kind != KMR_CTL_UNFINISHED_RENAME) {
         SET(entry->undo, "kemarictl cancel %s", vm);
     }
     entry->running = kmr_ctl_lock_is_held(vm, entry->command);

@@ -26,7 +26,11 @@ enum kmr_ctl_unfinished_kind {
     KMR_CTL_UNFINISHED_DEMOTE = 1 << 3,  /* marker: the site's role */
     KMR_CTL_UNFINISHED_DEVICE = 1 << 4,  /* no marker */
     KMR_CTL_UNFINISHED_PROTECT = 1 << 5, /* marker: the pin below */
-    KMR_CTL_UNFINISHED_ANY = (1 << 6) - 1,
+    KMR_CTL_UNFINISHED_CREATE = 1 << 6,  /* no marker */
+    KMR_CTL_UNFINISHED_REMOVE = 1 << 7,  /* no marker */
+    KMR_CTL_UNFINISHED_ANY = (1 << 8) - 1,
+    /* The VM is under two names, so it can be neither canceled nor used. */
+    KMR_CTL_UNFINISHED_RENAME = 1 << 8,
     /* Its record cannot be read, so no command finishes or tolerates it. */
     KMR_CTL_UNFINISHED_UNKNOWN = 1 << 30,
 };

@@ -292,6 +292,19 @@ int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error)
                : err;
 }
 
+int kmr_ctl_vm_require_stopped(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    if (vm->primary[0] || vm->resource.enabled || vm->resource.active) {
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s is %s; first run: kemarictl stop %s",
+                                 vm->name,
+                                 vm->primary[0] ? "running" : "not stopped",
+                                 vm->name);
+    }
+    return kmr_ctl_vm_require(vm, vm->has_resource ? KMR_CTL_NEEDS_RESOURCE : 0,
+                              ret_error);
+}
+
 /* ---- Steps ---- */
 
 int kmr_ctl_vm_choose_replica(const struct kmr_ctl_vm *vm, char **ret_error)

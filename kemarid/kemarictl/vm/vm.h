@@ -82,6 +82,9 @@ const char *kmr_ctl_vm_data_node(const struct kmr_ctl_vm *vm);
 /* Fails unless the loaded VM meets `needs`, a set of enum kmr_ctl_need. */
 int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error);
 
+/* Fails unless the loaded VM is stopped, and Pacemaker would not start it. */
+int kmr_ctl_vm_require_stopped(struct kmr_ctl_vm *vm, char **ret_error);
+
 /*
  * Decides for all commands whether this node's disks of a loaded VM may run:
  * the guest runs here, or it is stopped and could boot from them. Otherwise the

@@ -410,6 +410,26 @@ int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
     return kmr_ctl_vm_resource_choose_id(vm, replaced, &id, ret_error);
 }
 
+void kmr_ctl_vm_resource_set_vm(xmlNode *primitive, const char *vm)
+{
+    g_autofree char *id = kmr_xml_text(kmr_xml_find(primitive, "@id"));
+    xmlNode *set =
+        kmr_xml_findf(primitive, "*[@id='%s-instance_attributes']", id);
+
+    kmr_xml_drop_all(primitive, "instance_attributes/nvpair[@name='vm']");
+    if (strcmp(id, vm) == 0) {
+        return;
+    }
+    if (!set) {
+        set = kmr_ctl_cib_put(
+            primitive, "<instance_attributes id='%s-instance_attributes'/>",
+            id);
+    }
+    kmr_ctl_cib_put(
+        set, "<nvpair id='%s-instance_attributes-vm' name='vm' value='%s'/>",
+        id, vm);
+}
+
 int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
 {
     KMR_CTL_CIB_AUTO struct kmr_ctl_cib cib = { 0 };
@@ -428,13 +448,7 @@ int kmr_ctl_vm_resource_create(const char *vm, char **ret_error)
     primitive = kmr_ctl_cib_put(
         kmr_xml_child(cib.config, "resources"),
         "<primitive id='%s' class='ocf' provider='kemari' type='vm'/>", id);
-    if (strcmp(id, vm) != 0) {
-        kmr_ctl_cib_put(primitive,
-                        "<instance_attributes id='%s-instance_attributes'>"
-                        "<nvpair id='%s-instance_attributes-vm' name='vm' "
-                        "value='%s'/></instance_attributes>",
-                        id, id, vm);
-    }
+    kmr_ctl_vm_resource_set_vm(primitive, vm);
     clone = add_clone(primitive, id, vm);
     kmr_ctl_cib_set_meta(clone, "target-role", "Stopped");
     kmr_ctl_constraints_opt_in(cib.config, kmr_ctl_cib_prop(clone, "id"), NULL);

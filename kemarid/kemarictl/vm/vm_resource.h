@@ -62,6 +62,9 @@ int kmr_ctl_vm_resource_choose_id(const char *vm, const char *replaced,
 int kmr_ctl_vm_resource_check_id(const char *vm, const char *replaced,
                                  char **ret_error);
 
+/* Makes a <primitive> in a copy of the CIB stand for `vm`. */
+void kmr_ctl_vm_resource_set_vm(xmlNode *primitive, const char *vm);
+
 /*
  * Creates a disabled promotable clone for a defined VM (definition.h), unless
  * the VM has a resource.
