@@ -265,7 +265,9 @@ drain()
         ocf_log warn "${reason:-}"
         return "$OCF_SUCCESS"
     fi
-    ocf_exit_reason "%s" "${reason:-}"
     finish_drain </dev/null >/dev/null 2>&1 &
+    # After a timeout, Pacemaker would also kill finish_drain.
+    [ $((DEADLINE_S - $(date +%s))) -lt 8 ] || find_root_cause
+    ocf_exit_reason "%s" "${reason:-}"
     return "$OCF_ERR_GENERIC"
 }

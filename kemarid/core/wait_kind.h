@@ -28,11 +28,11 @@
     /* The node has the guest, and prefers its last standby's node. */   \
     X(LAST_STANDBY, "last-standby")
 
-    enum kmr_wait_kind {
+enum kmr_wait_kind {
 #define X(name, text) KMR_WAIT_##name,
-        KMR_WAITS(X)
+    KMR_WAITS(X)
 #undef X
-    };
+};
 
 #define X(name, text) text,
 static inline KMR_TEXT_OF(kmr_wait_kind_text, kmr_wait_kind, KMR_WAITS(X))

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Composes the reasons that tell an operator what a VM is waiting for. Two waits
- * that need different remedies must differ in their texts.
+ * Composes the reasons that tell an operator what a VM is waiting for. Waits of
+ * different kinds must differ in their texts, because claim.c compares those.
  */
 #include "core/lineage.h"
 #include "core/wait_reason.h"

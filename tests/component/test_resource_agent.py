@@ -106,18 +106,23 @@ def without_kemarictl(agent, monkeypatch):
         run("mount", "--bind", "/dev/null", "/usr/bin/kemarictl")
 
 
-def test_failed_promote_has_the_root_cause(agent, kemarid_stub, fake_command):
-    def promote(**pair):
+@pytest.mark.parametrize("action", ["start", "promote"])
+def test_failed_action_has_the_root_cause(agent, kemarid_stub, fake_command,
+                                          action):
+    def fail(**pair):
         Path("/run/stub-status.json").write_text(json.dumps(dict(
             quorate=True, pairs=[dict(name="vm0", state="failed", **pair)])))
-        return agent("promote", ERR_GENERIC, CRM_meta_timeout=90000)
+        return agent(action, ERR_GENERIC, CRM_meta_timeout=90000, **PROMOTABLE)
 
     fake_command("crm_mon", "echo '<a><resources><resource id=\"vm0\"/>"
                  "</resources></a>'")
-    fake_command("kemarictl", '[ "$2" != promote ] || { echo own; exit 1; }\n'
+    fake_command("kemarictl",
+                 f'[ "$2" != {action} ] || {{ echo own; exit 1; }}\n'
                  f'exec {program("kemarictl")} "$@"')
-    assert promote() == "own"
-    assert promote(unmanaged_on="node2").endswith("node2: virsh shutdown vm0")
+    assert fail() == "own"
+    assert fail(unmanaged_on="node2").endswith("node2: virsh shutdown vm0")
+    assert fail(reason="waits", reason_code="blocked", waits_for="choice"
+                ).endswith("right data: kemarictl force-boot vm0")
 
 
 def test_second_promoted_instance_is_refused(agent):
