@@ -1,14 +1,19 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What the Cockpit page needs of systemd, logind and the journal."""
+"""The Cockpit page, the readers and the notifications under systemd."""
 
+import email
 import json
+import re
 
 import pytest
 
+from kmrtest.engine import network
 from kmrtest.hosts import cockpit, manual, ssh, state
 from kmrtest.hosts.machines import HOSTS
-from kmrtest.hosts.suite import Suite
+from kmrtest.hosts.suite import QEMU_PID, Suite
+from kmrtest.lab import base
 from kmrtest.lab.cockpit import ADMIN, VIEWER
+from kmrtest.receivers import MailServer, WebServer, serve
 
 HOST = "node1"
 # The job begins its work only when the test allows it.
@@ -22,6 +27,28 @@ exec /usr/bin/kemarictl "$@"
 STRICT_LOGOUT = """set -e
 echo KillUserProcesses=yes >>/etc/systemd/logind.conf
 systemctl restart systemd-logind"""
+NOTIFY = """set -e
+cd /usr/share/doc/kemari/cluster-configs
+install notify-email notify-webhook /usr/local/bin
+echo http://{web}/ | install -m 600 /dev/stdin /etc/kemari/webhook-url
+cat >>/etc/kemari/kemari.conf <<'END'
+[cluster]
+notify_command = {command}
+END
+systemctl reload kemarid"""
+# Each message goes to both examples.
+COMMAND = ('m=$(cat); printf %s "$m" | /usr/local/bin/notify-email '
+           'ops@example.org {mail} && printf %s "$m" | '
+           '/usr/local/bin/notify-webhook /etc/kemari/webhook-url')
+READINGS = ("status", "status vm0", "status --full", "status --backups",
+            "overview", "events", "events --availability", "health", "streams",
+            "metrics", "doctor", "doctor --here", "domains")
+
+
+def words(host, command):
+    """Returns what does not change from one second to the next."""
+    return set(re.findall(r"[A-Za-z_]{4,}|status=\d+", ssh.run(
+        host, f"{command} 2>&1; echo status=$?")))
 
 
 class TestCockpit(Suite):
@@ -97,3 +124,53 @@ class TestCockpit(Suite):
         page.click("[aria-label='Resume node2']")
         page.click("#confirm")
         page.wait(".job", "Resume node2: done")
+
+    @pytest.fixture
+    def receivers(self, hosts):
+        """Yields what the servers get from the examples on each host."""
+        address = base.address("storage", 1)
+        with (network.namespace(base.pid_of("switch")),
+              serve(MailServer, 250, address) as (mail, mails),
+              serve(WebServer, 204, address) as (web, posts)):
+            ssh.on_each(HOSTS, ssh.run, NOTIFY.format(
+                web=web, command=COMMAND.format(mail=mail)))
+            yield mails, posts
+        ssh.on_each(HOSTS, ssh.run, "sed -i /^notify_command/d "
+                    "/etc/kemari/kemari.conf && systemctl reload kemarid")
+
+    def test_children_work_in_the_sandbox(self, own_vm, receivers):
+        """notify_command and the readers' commands are kemarid's children."""
+        mails, posts = receivers
+
+        def posted(kind):
+            return [each for each in (json.loads(body) for _, body in posts)
+                    if each["type"] == kind]
+
+        manual.adopt()
+        for host in HOSTS:
+            assert "NoNewPrivs:\t1" in ssh.run(
+                host, "cat /proc/$(systemctl show -P MainPID kemarid)/status")
+            ssh.run(host, "kemarictl notify")
+        assert sorted(each["node"] for each in posted("test")) == list(HOSTS)
+        primary, standby = state.wait_protected()
+        ssh.run(primary, f"kill -KILL {QEMU_PID}")
+        state.wait_for("the messages", lambda: posted("protection-restored"))
+        takeover, = posted("takeover")
+        assert f"taken over by {standby}" in takeover["text"]
+        assert [email.message_from_bytes(each)["Subject"]
+                for each in mails[1::2] if takeover["id"].encode() in each
+                ] == ["Kemari warning: takeover: vm0"]
+
+        host, _ = state.wait_protected()
+        ssh.run(host, "crm_resource --wait; useradd outsider && "
+                "useradd -G kemari-readers reader")
+        for command in READINGS:
+            before, seen, after = (
+                words(host, f"{user} kemarictl {command}")
+                for user in ("", "runuser -u reader --", ""))
+            assert before & after <= seen <= before | after, command
+            assert "vm0" not in ssh.query(
+                host, f"runuser -u outsider -- kemarictl {command}")
+        assert "status=0" not in words(
+            host, "runuser -u reader -- kemarictl handover vm0")
+        assert state.primary(host) == host
