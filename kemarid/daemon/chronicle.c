@@ -7,9 +7,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "core/guest_end.h"
+#include "core/heartbeat.h"
 #include "core/text.h"
 #include "daemon/history.h"
+#include "state/history_line.h"
 
 /* A VM that runs undisturbed must not vanish with the oldest files. */
 #define STATE_INTERVAL_MS (UINT64_C(7) * 24 * 3600 * 1000)
@@ -20,15 +23,77 @@ struct command {
     struct kmr_daemon *daemon;
     int pid;
     struct kmr_watch exit;
-    char *vm, *name, *text;
+    struct kmr_transition start;
 };
 
 struct kmr_chronicle {
     bool quorate;
     bool up[KMR_GROUP_MAX], lost[KMR_GROUP_MAX]; /* as in group.members */
+    uint64_t last_heartbeat_ms[KMR_GROUP_MAX];   /* 0 while they arrive */
     struct kmr_timer timer;
     GQueue commands;
 };
+
+/* ---- The time that a detection takes ---- */
+
+void kmr_chronicle_reachability(struct kmr_daemon *daemon,
+                                const struct kmr_member *member,
+                                enum kmr_reachability reachability)
+{
+    daemon->chronicle->last_heartbeat_ms[member - daemon->group.members] =
+        reachability == KMR_REACH_LOST
+            ? kmr_now_ms() - daemon->config.vm.timeouts.heartbeat_ms
+            : 0;
+}
+
+/* Longer ago, only the member's kemarid can have ended. */
+static uint32_t heartbeat_silence_ms(const struct kmr_daemon *daemon,
+                                     const struct kmr_member *member)
+{
+    uint64_t last_ms =
+        member ? daemon->chronicle
+                     ->last_heartbeat_ms[member - daemon->group.members]
+               : 0;
+    uint64_t ms = last_ms ? kmr_now_ms() - last_ms : 0;
+
+    return ms <= KMR_HEARTBEAT_FORGET_MS +
+                       daemon->config.vm.timeouts.heartbeat_ms
+               ? (uint32_t)ms
+               : 0;
+}
+
+/* An engine that gives up tells only in its reason how long it has waited. */
+static uint32_t engine_silence_ms(const char *reason)
+{
+    const char *words = g_strrstr(reason, " for ");
+    char *unit = NULL;
+    guint64 ms =
+        words ? g_ascii_strtoull(words + strlen(" for "), &unit, 10) : 0;
+
+    return unit && strcmp(unit, " ms") == 0 ? (uint32_t)MIN(ms, UINT32_MAX) : 0;
+}
+
+/* Returns how long the other side was silent before this one gave up on it. */
+static uint32_t partner_silence_ms(const struct kmr_vm *vm,
+                                   const struct kmr_effect *effect)
+{
+    const struct kmr_pair *pair = &vm->pair;
+    const struct kmr_member *partner =
+        kmr_group_by_name(&vm->daemon->group, vm->partner);
+    /* The stream has not timed out, so it was not silent for longer. */
+    uint32_t node_ms = MIN(heartbeat_silence_ms(vm->daemon, partner),
+                           pair->timeouts.stream_ms);
+    uint32_t engine_ms = engine_silence_ms(effect->reason);
+
+    if (effect->from == KMR_PHASE_ADOPTING ||
+        !(effect->to == KMR_PHASE_PRIMARY_LOST ||
+          effect->to == KMR_PHASE_HOLDING ||
+          (effect->from == KMR_PHASE_SYNCHRONIZED &&
+           effect->to == KMR_PHASE_CLAIMED))) {
+        return 0;
+    }
+    return engine_ms ? engine_ms : MAX(node_ms, pair->side.sample.peer_busy_ms);
+}
 
 /* ---- VMs ---- */
 
@@ -77,6 +142,20 @@ void kmr_chronicle_transition(struct kmr_vm *vm,
     kmr_text_set(entry.reason, sizeof(entry.reason), effect->reason);
     kmr_text_set(entry.object, sizeof(entry.object),
                  object_of(vm, effect, adopted));
+    entry.silent_ms = partner_silence_ms(vm, effect);
+    kmr_history_add_entry(vm->daemon, &entry);
+}
+
+void kmr_chronicle_progress(struct kmr_vm *vm, const char *state,
+                            const char *text)
+{
+    const struct kmr_side *side = &vm->pair.side;
+    struct kmr_transition entry = { 0 };
+
+    if (side->fault >= KMR_SIDE_DISK) {
+        entry.silent_ms = MAX(side->sample.silent_ms, side->sample.disk_ms);
+    }
+    kmr_history_fill(&entry, vm->pair.vm, "progress", state, "", text);
     kmr_history_add_entry(vm->daemon, &entry);
 }
 
@@ -129,6 +208,22 @@ static void record_states(void *data)
 
 /* ---- Hosts ---- */
 
+/* Without quorum, it may be this node that is cut off. */
+static void record_departure(struct kmr_daemon *daemon,
+                             const struct kmr_member *member)
+{
+    struct kmr_transition entry = { .silent_ms =
+                                        heartbeat_silence_ms(daemon, member) };
+    bool quorate = daemon->group.quorate;
+
+    kmr_history_fill(&entry, "", "host", quorate ? "lost" : "unreachable",
+                     member->name, "left the cluster");
+    kmr_history_add_entry(daemon, &entry);
+    if (quorate) {
+        kmr_history_execute_will(daemon, member);
+    }
+}
+
 void kmr_chronicle_membership(struct kmr_daemon *daemon)
 {
     struct kmr_chronicle *state = daemon->chronicle;
@@ -151,9 +246,7 @@ void kmr_chronicle_membership(struct kmr_daemon *daemon)
             group->up_count > 0 &&
             strcmp(member->name, daemon->config.node_name) != 0) {
             state->lost[i] = true;
-            kmr_history_add(daemon, "", "host",
-                            group->quorate ? "lost" : "unreachable",
-                            member->name, "left the cluster");
+            record_departure(daemon, member);
         }
         state->up[i] = member->up;
     }
@@ -175,30 +268,54 @@ void kmr_chronicle_member_seen(struct kmr_daemon *daemon,
 
 /* ---- Commands ---- */
 
+static void describe_failure(const struct command *command, const char *cause,
+                             struct kmr_transition *ret_entry)
+{
+    const struct kmr_transition *start = &command->start;
+    g_autofree char *text = g_strconcat(cause, "; ", start->reason, NULL);
+
+    *ret_entry = *start;
+    kmr_history_fill(ret_entry, start->vm, "command", "failed", start->object,
+                     text);
+}
+
+/* The time of the loss is not known yet, so the failure follows the start. */
+static void update_will(struct kmr_daemon *daemon)
+{
+    GString *will = g_string_new(NULL);
+    struct kmr_transition entry;
+
+    for (const GList *link = daemon->chronicle->commands.head; link;
+         link = link->next) {
+        describe_failure(link->data, "its host was lost", &entry);
+        entry.time_us++;
+        kmr_history_line_append(will, &entry);
+    }
+    kmr_history_set_will(daemon, g_string_free(will, false));
+}
+
 static void end_command(struct command *command)
 {
     g_queue_remove(&command->daemon->chronicle->commands, command);
     kmr_watch_stop(&command->exit);
     close(command->exit.fd);
-    g_free(command->vm);
-    g_free(command->name);
-    g_free(command->text);
     g_free(command);
 }
 
 static void on_command_exit(void *data)
 {
     struct command *command = data;
-    g_autofree char *text =
-        g_strconcat("it was interrupted; ", command->text, NULL);
+    struct kmr_daemon *daemon = command->daemon;
+    struct kmr_transition entry;
 
-    kmr_history_add(command->daemon, command->vm, "command", "failed",
-                    command->name, text);
+    describe_failure(command, "it was interrupted", &entry);
+    kmr_history_add_entry(daemon, &entry);
     end_command(command);
+    update_will(daemon);
 }
 
 static void watch_command(struct kmr_daemon *daemon, int pid,
-                          const char *const *argv, const char *text)
+                          const struct kmr_transition *entry)
 {
     GQueue *commands = &daemon->chronicle->commands;
     struct command *command;
@@ -211,17 +328,14 @@ static void watch_command(struct kmr_daemon *daemon, int pid,
             break;
         }
     }
-    if (strcmp(argv[1], "done") == 0 || strcmp(argv[1], "failed") == 0 ||
+    if (strcmp(entry->to, "done") == 0 || strcmp(entry->to, "failed") == 0 ||
         commands->length >= COMMANDS_MAX ||
         (fd = (int)syscall(SYS_pidfd_open, pid, 0u)) < 0) {
         return;
     }
     command = g_new(struct command, 1);
-    *command = (struct command){ .daemon = daemon,
-                                 .pid = pid,
-                                 .vm = g_strndup(argv[2], KMR_VM_MAX),
-                                 .name = g_strndup(argv[3], KMR_NODE_MAX),
-                                 .text = g_strndup(text, KMR_REASON_MAX) };
+    *command =
+        (struct command){ .daemon = daemon, .pid = pid, .start = *entry };
     kmr_watch_once(&command->exit, fd, on_command_exit, command);
     g_queue_push_tail(commands, command);
 }
@@ -233,6 +347,7 @@ void kmr_chronicle_request(struct kmr_daemon *daemon,
     g_autofree char *process = g_strdup_printf("/proc/%d", kmr_ipc_pid(client));
     g_autofree char *text = NULL;
     struct stat status = { .st_uid = (uid_t)-1 };
+    struct kmr_transition entry = { 0 };
 
     /* The client names its user, and only root's word is taken for that. */
     if (kmr_ipc_is_root(client)) {
@@ -241,11 +356,13 @@ void kmr_chronicle_request(struct kmr_daemon *daemon,
         stat(process, &status);
         text = g_strdup_printf("(uid %d) %s", (int)status.st_uid, argv[4]);
     }
-    if (strcmp(argv[0], "command") == 0) {
-        watch_command(daemon, kmr_ipc_pid(client), argv, text);
-    }
+    kmr_history_fill(&entry, argv[2], argv[0], argv[1], argv[3], text);
     if (strcmp(argv[1], "done") != 0) {
-        kmr_history_add(daemon, argv[2], argv[0], argv[1], argv[3], text);
+        kmr_history_add_entry(daemon, &entry);
+    }
+    if (strcmp(argv[0], "command") == 0) {
+        watch_command(daemon, kmr_ipc_pid(client), &entry);
+        update_will(daemon);
     }
     kmr_ipc_reply(client, 0, "", "");
 }
@@ -261,6 +378,7 @@ void kmr_chronicle_stop(struct kmr_daemon *daemon)
 
     kmr_history_add(daemon, "", "host", "stopped", "", "stopped its kemarid");
     kmr_timer_stop(&state->timer);
+    /* The will stays, because the host may be shutting down. */
     while (state->commands.length > 0) {
         end_command(g_queue_peek_head(&state->commands));
     }

@@ -24,6 +24,15 @@ void kmr_chronicle_transition(struct kmr_vm *vm,
 /* Records a fault that has stopped or released the guest since `before`. */
 void kmr_chronicle_run_state(struct kmr_vm *vm, enum kmr_run_state before);
 
+/* Records that the local side has stalled, or makes progress again. */
+void kmr_chronicle_progress(struct kmr_vm *vm, const char *state,
+                            const char *text);
+
+/* Notes when a member's heartbeats have ended, which dates its failure. */
+void kmr_chronicle_reachability(struct kmr_daemon *daemon,
+                                const struct kmr_member *member,
+                                enum kmr_reachability reachability);
+
 /* Records the changes in corosync's membership and quorum. */
 void kmr_chronicle_membership(struct kmr_daemon *daemon);
 
@@ -34,7 +43,7 @@ void kmr_chronicle_member_seen(struct kmr_daemon *daemon,
 /*
  * Handles the request `record FROM TO VM OBJECT REASON`. A command that has
  * started has to end with "failed" or with "done", which is not recorded.
- * Otherwise the exit of its process counts as a failure.
+ * Otherwise the exit of its process, or the loss of its host, is a failure.
  */
 void kmr_chronicle_request(struct kmr_daemon *daemon,
                            struct kmr_ipc_client *client,

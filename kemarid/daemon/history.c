@@ -19,7 +19,9 @@
 /* The votes of a takeover need the same disk, so a save awaits its end. */
 #define QUIET_MS 500u
 #define DELAY_MAX_MS 2000u
-#define STAMP_MS 10000u
+/* The last stamp dates a power cut. A vote-only node spares its SD card. */
+#define STAMP_MS 1000u
+#define STAMP_SLOW_MS 10000u
 #define COMPARE_MS 60000u
 #define STOP_WAIT_MS 2000u
 #define SETTLE_MS 3000u
@@ -61,8 +63,9 @@ struct kmr_history {
     char *survey;                      /* of this node's files */
     uint64_t survey_ms;                /* when it is sent next */
     char *peer_surveys[KMR_GROUP_MAX]; /* not yet compared */
-    GQueue owed;                       /* lines of the survey */
-    char *sending;                     /* the line of `file` */
+    char *will, *peer_wills[KMR_GROUP_MAX];
+    GQueue owed;   /* lines of the survey */
+    char *sending; /* the line of `file` */
     GString *file;
     size_t sent;
 };
@@ -179,8 +182,9 @@ static void set_text(char *field, size_t size, const char *text)
     field[end - field] = '\0';
 }
 
-static void fill(struct kmr_transition *entry, const char *vm, const char *from,
-                 const char *to, const char *object, const char *reason)
+void kmr_history_fill(struct kmr_transition *entry, const char *vm,
+                      const char *from, const char *to, const char *object,
+                      const char *reason)
 {
     set_text(entry->vm, sizeof(entry->vm), vm);
     set_text(entry->from, sizeof(entry->from), from);
@@ -195,8 +199,58 @@ void kmr_history_add(struct kmr_daemon *daemon, const char *vm,
 {
     struct kmr_transition entry = { 0 };
 
-    fill(&entry, vm, from, to, object, reason);
+    kmr_history_fill(&entry, vm, from, to, object, reason);
     kmr_history_add_entry(daemon, &entry);
+}
+
+/* Adds the events of a message or of a will. */
+static void remember_lines(struct kmr_daemon *daemon, const char *text,
+                           size_t len)
+{
+    const char *end = text + len;
+    char buffer[KMR_HISTORY_LINE_MAX];
+    struct kmr_history_event event;
+    struct kmr_history_line line;
+    struct kmr_transition entry;
+
+    while (kmr_history_line_next(&text, end, &line) &&
+           kmr_history_line_check(&line) == KMR_HISTORY_LINE_VALID) {
+        kmr_history_line_split(&line, buffer, &event);
+        entry = (struct kmr_transition){ .time_us = event.time_us,
+                                         .mono_us = event.mono_us,
+                                         .silent_ms = event.silent_ms,
+                                         .reason_code = event.reason_code };
+        set_text(entry.node, sizeof(entry.node), event.node);
+        kmr_history_fill(&entry, event.vm, event.from, event.to, event.object,
+                         event.reason);
+        remember(daemon, &entry);
+    }
+}
+
+static void send_will(struct kmr_daemon *daemon)
+{
+    const char *will = daemon->history->will;
+
+    kmr_history_send(daemon, "will", will, strlen(will));
+}
+
+void kmr_history_set_will(struct kmr_daemon *daemon, char *lines)
+{
+    g_free(daemon->history->will);
+    daemon->history->will = lines;
+    send_will(daemon);
+    work_within(daemon, QUIET_MS);
+}
+
+void kmr_history_execute_will(struct kmr_daemon *daemon,
+                              const struct kmr_member *member)
+{
+    g_autofree char *will = g_steal_pointer(
+        &daemon->history->peer_wills[member - daemon->group.members]);
+
+    if (will) {
+        remember_lines(daemon, will, strlen(will));
+    }
 }
 
 GArray *kmr_history_copy_recent(const struct kmr_daemon *daemon, bool all)
@@ -253,6 +307,8 @@ static void send_chunk(void *data)
 static void clear_run(struct work *work)
 {
     work->done = false;
+    g_clear_pointer(&work->stamp.will, g_free);
+    g_clear_pointer(&work->previous.will, g_free);
     g_clear_pointer(&work->entries, g_array_unref);
     g_clear_pointer(&work->lines, free_string);
     g_clear_pointer(&work->wanted, g_free);
@@ -319,6 +375,7 @@ static void launch(struct kmr_daemon *daemon, struct work *work, bool last)
         .boot = work->wanted && !has_news ? 0 : daemon->boot,
         .time_us = kmr_wall_us(),
         .stopped = last,
+        .will = g_strdup(history->will),
     };
     kmr_job_start(history->job);
 }
@@ -329,7 +386,10 @@ static void start_work(void *data)
     struct kmr_history *history = daemon->history;
     struct work *work = kmr_job_data(history->job);
 
-    kmr_timer_start(&history->work_timer, STAMP_MS, start_work, daemon);
+    kmr_timer_start(&history->work_timer,
+                    daemon->config.vote_only || history->err ? STAMP_SLOW_MS
+                                                             : STAMP_MS,
+                    start_work, daemon);
     /* A result waits for on_work_done(), unless the job has got no thread. */
     if (work && !work->done) {
         launch(daemon, work, false);
@@ -342,8 +402,7 @@ static void report_boot(struct kmr_daemon *daemon,
 {
     uint64_t started_us = daemon->history->started_us;
     struct kmr_transition entry = {
-        .time_us =
-            MIN(previous->time_us + STAMP_MS * UINT64_C(1000), started_us - 1),
+        .time_us = MIN(previous->time_us, started_us - 1),
         .from = "host",
         .to = "failed",
         .reason = "lost power or crashed",
@@ -355,6 +414,7 @@ static void report_boot(struct kmr_daemon *daemon,
     if (!previous->stopped) {
         publish(daemon, &entry);
     }
+    remember_lines(daemon, previous->will, strlen(previous->will));
     entry = (struct kmr_transition){ .time_us = started_us,
                                      .from = "host",
                                      .to = "booted",
@@ -454,27 +514,6 @@ static void on_work_done(void *owner, void *unused)
 
 /* ---- Messages ---- */
 
-static void on_event(struct kmr_daemon *daemon, const char *body,
-                     const char *end)
-{
-    char buffer[KMR_HISTORY_LINE_MAX];
-    struct kmr_history_event event;
-    struct kmr_history_line line;
-    struct kmr_transition entry;
-
-    if (kmr_history_line_next(&body, end, &line) &&
-        kmr_history_line_check(&line) == KMR_HISTORY_LINE_VALID) {
-        kmr_history_line_split(&line, buffer, &event);
-        entry = (struct kmr_transition){ .time_us = event.time_us,
-                                         .mono_us = event.mono_us,
-                                         .reason_code = event.reason_code };
-        set_text(entry.node, sizeof(entry.node), event.node);
-        fill(&entry, event.vm, event.from, event.to, event.object,
-             event.reason);
-        remember(daemon, &entry);
-    }
-}
-
 static void on_old_event(struct kmr_daemon *daemon, const struct kmr_msg *msg)
 {
     struct kmr_transition entry = { .time_us = msg->time_us,
@@ -482,7 +521,7 @@ static void on_old_event(struct kmr_daemon *daemon, const struct kmr_msg *msg)
                                     .reason_code = msg->reason_code };
 
     set_text(entry.node, sizeof(entry.node), msg->node);
-    fill(&entry, msg->vm, msg->from, msg->to, "", msg->reason);
+    kmr_history_fill(&entry, msg->vm, msg->from, msg->to, "", msg->reason);
     remember(daemon, &entry);
 }
 
@@ -517,6 +556,7 @@ void kmr_history_on_message(struct kmr_daemon *daemon,
 {
     struct kmr_history *history = daemon->history;
     char **survey = &history->peer_surveys[node - daemon->group.members];
+    char **will = &history->peer_wills[node - daemon->group.members];
     g_autofree char *word = NULL;
     const char *body, *end;
 
@@ -532,7 +572,10 @@ void kmr_history_on_message(struct kmr_daemon *daemon,
     word = g_strndup(msg->blob, (size_t)(body++ - msg->blob));
     end = msg->blob + msg->blob_len;
     if (strcmp(word, "event") == 0) {
-        on_event(daemon, body, end);
+        remember_lines(daemon, body, (size_t)(end - body));
+    } else if (strcmp(word, "will") == 0) {
+        g_free(*will);
+        *will = g_strndup(body, (size_t)(end - body));
     } else if (g_str_has_prefix(word, "file ")) {
         on_file(daemon, word + strlen("file "), body, end);
     } else if (strcmp(word, "survey") == 0) {
@@ -544,6 +587,7 @@ void kmr_history_on_message(struct kmr_daemon *daemon,
 
 void kmr_history_on_members(struct kmr_daemon *daemon)
 {
+    send_will(daemon);
     daemon->history->survey_ms = 0;
     daemon->history->settled_ms = kmr_now_ms() + SETTLE_MS;
     work_within(daemon, QUIET_MS);
@@ -571,6 +615,7 @@ void kmr_history_start(struct kmr_daemon *daemon,
     history->changed = changed;
     history->started_us = kmr_wall_us();
     history->received = g_string_new(NULL);
+    history->will = g_strdup("");
     history->settled_ms = kmr_now_ms() + SETTLE_MS;
     /* The previous kemarid may have crashed, or had no history. */
     history->unsaved = kmr_eventlog_count(daemon->events);
@@ -590,10 +635,12 @@ void kmr_history_stop(struct kmr_daemon *daemon)
     kmr_job_free(history->job);
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
         g_free(history->peer_surveys[i]);
+        g_free(history->peer_wills[i]);
     }
     g_queue_clear_full(&history->owed, g_free);
     g_clear_pointer(&history->file, free_string);
     free_string(history->received);
+    g_free(history->will);
     g_free(history->sending);
     g_free(history->survey);
     g_clear_pointer(&daemon->history, g_free);

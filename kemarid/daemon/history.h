@@ -36,9 +36,25 @@ void kmr_history_add(struct kmr_daemon *daemon, const char *vm,
                      const char *from, const char *to, const char *object,
                      const char *reason);
 
-/* Does the same with a reason code. It sets the node and the times. */
+/* Fills the texts of an entry in. One that is too long is cut. */
+void kmr_history_fill(struct kmr_transition *entry, const char *vm,
+                      const char *from, const char *to, const char *object,
+                      const char *reason);
+
+/* Adds an entry that has further members. It sets the node and the times. */
 void kmr_history_add_entry(struct kmr_daemon *daemon,
                            struct kmr_transition *entry);
+
+/*
+ * A node's will has the lines that enter the history if its host fails. The
+ * other nodes add them when they lose it, and the node itself after its boot.
+ * They count once, because the lines are the same. This takes `lines`.
+ */
+void kmr_history_set_will(struct kmr_daemon *daemon, char *lines);
+
+/* Adds the will of a member whose host has left the cluster. */
+void kmr_history_execute_will(struct kmr_daemon *daemon,
+                              const struct kmr_member *member);
 
 /* Sends `word` and `len` bytes of `body` to all nodes, including this one. */
 void kmr_history_send(struct kmr_daemon *daemon, const char *word,

@@ -16,8 +16,7 @@
 #define HUNG_MS 2000u
 #define TIME_MAX_US (UINT64_C(1) << 54)
 
-G_STATIC_ASSERT(KMR_HISTORY_PAGE_MAX *KMR_HISTORY_LINE_MAX + 4096 <
-                KMR_IPC_MAX);
+G_STATIC_ASSERT(KMR_HISTORY_PAGE_BYTES_MAX + 8192 < KMR_IPC_MAX);
 
 enum source { DISK, MEMORY, SOURCES };
 
@@ -154,6 +153,7 @@ void kmr_history_query_request(struct kmr_daemon *daemon,
         .details = strchr(argv[1], 'd') != NULL,
         .nodes = strchr(argv[1], 'n') != NULL,
         .old_subjects = strchr(argv[1], 'o') != NULL,
+        .states = strchr(argv[1], 's') != NULL,
         .limit = (unsigned)limit,
     };
     kmr_text_set(request.query.vm, sizeof(request.query.vm), argv[0]);

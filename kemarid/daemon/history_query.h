@@ -5,8 +5,9 @@
 /*
  * Answers the request `history VM CLASSES SINCE_US BEFORE_US LIMIT` with a page
  * (state/history_store.h), which a thread reads. CLASSES has letters for the
- * (l)asting events, the (d)etails, those of (n)odes, and only (o)ld subjects.
- * If the disk hangs, the page comes from the event log, and has a warning.
+ * (l)asting events, the (d)etails, those of (n)odes, only (o)ld subjects, and
+ * the (s)tates at SINCE_US. If the disk hangs, the page comes from the event
+ * log, and has a warning.
  */
 
 #include "common/ipc.h"

@@ -354,6 +354,9 @@ void kmr_membership_on_reachability(uint32_t nodeid,
                "check that no firewall blocks UDP port %u",
                node->name, daemon->config.heartbeat_port);
     }
+    if (node) {
+        kmr_chronicle_reachability(daemon, node, reachability);
+    }
     kmr_group_set_reachability(&daemon->group, nodeid, reachability, &changes);
     apply_changes(daemon, &changes);
 }

@@ -10,7 +10,7 @@
 #include <qb/qblog.h>
 
 #include "common/loop.h"
-#include "daemon/broadcast.h"
+#include "daemon/chronicle.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/storage_watch.h"
 #include "hypervisor/qmp.h"
@@ -59,9 +59,9 @@ static void announce(struct kmr_vm *vm)
                                : " makes progress again",
                        NULL);
     qb_log(stalled ? LOG_ERR : LOG_NOTICE, "pair %s: %s", vm->pair.vm, text);
-    kmr_broadcast_event(vm->daemon, vm->pair.vm, "progress",
-                        stalled ? kmr_side_fault_text(side->fault) : "ok",
-                        text);
+    kmr_chronicle_progress(vm,
+                           stalled ? kmr_side_fault_text(side->fault) : "ok",
+                           text);
 }
 
 static void report(struct kmr_vm *vm)

@@ -49,12 +49,13 @@ static void write_line(struct kmr_eventlog *log,
 {
     char line[LINE_MAX_BYTES];
     json_t *json =
-        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:i, s:i}",
+        json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:I, s:i, s:i}",
                   "time_us", (json_int_t)transition->time_us, "mono_us",
                   (json_int_t)transition->mono_us, "node", transition->node,
                   "vm", transition->vm, "from", transition->from, "to",
                   transition->to, "reason", transition->reason, "object",
-                  transition->object, "reason_code",
+                  transition->object, "silent_ms",
+                  (json_int_t)transition->silent_ms, "reason_code",
                   (int)transition->reason_code, KMR_FORMAT_KEY, FORMAT_VERSION);
     size_t len =
         json ? json_dumpb(json, line, sizeof(line) - 1, JSON_COMPACT) : 0;
@@ -105,6 +106,8 @@ static void read_line(struct kmr_eventlog *log, const char *line)
 
     t.time_us = (uint64_t)json_integer_value(json_object_get(json, "time_us"));
     t.mono_us = (uint64_t)json_integer_value(json_object_get(json, "mono_us"));
+    t.silent_ms =
+        (uint32_t)json_integer_value(json_object_get(json, "silent_ms"));
     t.reason_code =
         (uint8_t)json_integer_value(json_object_get(json, "reason_code"));
     if (kmr_format_check_json(log->path, json, FORMAT_VERSION, &refusal) != 0) {

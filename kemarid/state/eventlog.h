@@ -28,6 +28,7 @@ struct kmr_transition {
     char from[32], to[32];
     char reason[KMR_REASON_MAX];
     char object[KMR_NODE_MAX]; /* see history_line.h */
+    uint32_t silent_ms;        /* likewise */
     uint8_t reason_code;       /* enum kmr_reason_code */
 };
 

@@ -15,7 +15,7 @@
 #define TIME_AT (VERSION_AT + 2)
 #define VM_AT (TIME_AT + DIGITS + 1)
 #define TIME_MAX_US UINT64_C(9999999999999999)
-#define FIELDS 11
+#define FIELDS 11 /* without the optional one */
 
 #define IS_ANY(word, ...) \
     g_strv_contains((const char *const[]){ __VA_ARGS__, NULL }, word)
@@ -58,6 +58,9 @@ void kmr_history_line_append(GString *text, const struct kmr_transition *entry)
     g_string_append_printf(text, "\t%u", (unsigned)entry->reason_code);
     append_field(text, entry->reason);
     append_field(text, entry->object);
+    if (entry->silent_ms != 0) {
+        g_string_append_printf(text, "\t%" PRIu32, entry->silent_ms);
+    }
     g_snprintf(id, sizeof(id), "%016" PRIx64,
                hash(text->str + start, text->len - start));
     g_string_overwrite(text, start, id);
@@ -86,20 +89,24 @@ bool kmr_history_line_next(const char **cursor, const char *end,
     return true;
 }
 
-bool kmr_history_line_is_about(const struct kmr_history_line *line,
-                               const char *vm)
+void kmr_history_line_get_vm(const struct kmr_history_line *line, char *ret_vm)
 {
-    size_t len = strlen(vm);
+    size_t len = 0;
 
-    return line->len > VM_AT + len && line->text[VM_AT + len] == '\t' &&
-           memcmp(line->text + VM_AT, vm, len) == 0;
+    for (; VM_AT + len < line->len && len + 1 < KMR_VM_MAX &&
+           line->text[VM_AT + len] != '\t';
+         len++) {
+        ret_vm[len] = line->text[VM_AT + len];
+    }
+    ret_vm[len] = '\0';
 }
 
 static bool read_number(const char *text, int base, uint64_t *ret_number)
 {
     *ret_number = 0;
     for (int i = 0; i < DIGITS; i++) {
-        int digit = g_ascii_xdigit_value(text[i]);
+        char c = text[i];
+        int digit = c >= 'a' ? c - 'a' + 10 : c <= '9' ? c - '0' : -1;
 
         if (digit < 0 || digit >= base) {
             return false;
@@ -122,11 +129,13 @@ enum kmr_history_line_kind kmr_history_line_check(struct kmr_history_line *line)
         return KMR_HISTORY_LINE_NEWER;
     }
     for (size_t i = 0; i < line->len; i++) {
-        tabs += line->text[i] == '\t';
-        controls += (unsigned char)line->text[i] < ' ';
+        if ((unsigned char)line->text[i] < ' ') {
+            tabs += line->text[i] == '\t';
+            controls++;
+        }
     }
-    return tabs == FIELDS - 1 && controls == tabs && line->len > VM_AT &&
-                   line->len < KMR_HISTORY_LINE_MAX &&
+    return (tabs == FIELDS - 1 || tabs == FIELDS) && controls == tabs &&
+                   line->len > VM_AT && line->len < KMR_HISTORY_LINE_MAX &&
                    read_number(line->text + TIME_AT, 10, &line->time_us)
                ? KMR_HISTORY_LINE_VALID
                : KMR_HISTORY_LINE_DAMAGED;
@@ -170,7 +179,8 @@ void kmr_history_line_split(const struct kmr_history_line *line, char *buffer,
     ret_event->to = strsep(&rest, "\t");
     ret_event->reason_code = (uint8_t)strtoul(strsep(&rest, "\t"), NULL, 10);
     ret_event->reason = strsep(&rest, "\t");
-    ret_event->object = rest;
+    ret_event->object = strsep(&rest, "\t");
+    ret_event->silent_ms = rest ? (uint32_t)strtoul(rest, NULL, 10) : 0;
 }
 
 bool kmr_history_line_is_detail(const char *from, const char *to)
@@ -191,6 +201,12 @@ bool kmr_history_line_is_detail(const char *from, const char *to)
     return g_str_has_prefix(from, "STANDBY_") ||
            IS_ANY(from, "STOPPED", "IDLE", "KILLING", "SPARE") ||
            IS_ANY(to, "INVITING", "SYNCING", "IN_SYNC");
+}
+
+bool kmr_history_line_gives_state(const char *from, const char *to)
+{
+    return strcmp(from, "state") == 0 ||
+           (g_ascii_isupper(from[0]) && IS_ANY(to, "PROTECTED", "DEGRADED"));
 }
 
 bool kmr_history_line_is_new_subject(const char *from)

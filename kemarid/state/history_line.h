@@ -8,6 +8,7 @@
  * separate the fields:
  *
  *   id version time_us vm node mono_us from to reason_code reason object
+ *   [silent_ms]
  *
  * The ID is the hash of the rest of the line. So it reveals damage, and is the
  * same on each node. A later version must keep the first two fields.
@@ -26,6 +27,10 @@
  *
  * The object of a change of phase is the other node of the pair. At the end of
  * a boot it may be "adopted", and at a guest's end it is a word of KMR_ENDS.
+ *
+ * A failure takes time to detect. `silent_ms` tells how long before the event
+ * the node had the last sign of whatever has failed. "host failed" is instead
+ * dated at the last sign that the host has left on its own disk.
  */
 
 #include <stdbool.h>
@@ -55,8 +60,17 @@ struct kmr_history_line {
 struct kmr_history_event {
     uint64_t id, time_us, mono_us;
     const char *vm, *node, *from, *to, *reason, *object;
+    uint32_t silent_ms;
     uint8_t reason_code; /* enum kmr_reason_code */
 };
+
+/* Returns when that began which the event reports. */
+static inline uint64_t kmr_history_line_onset_us(
+    const struct kmr_history_event *event)
+{
+    return event->time_us -
+           MIN(event->time_us, event->silent_ms * UINT64_C(1000));
+}
 
 /* Appends a line. Control characters and invalid bytes are replaced. */
 void kmr_history_line_append(GString *text, const struct kmr_transition *entry);
@@ -65,9 +79,8 @@ void kmr_history_line_append(GString *text, const struct kmr_transition *entry);
 bool kmr_history_line_next(const char **cursor, const char *end,
                            struct kmr_history_line *ret_line);
 
-/* Tells whether a line, which may be unchecked, is about `vm`. */
-bool kmr_history_line_is_about(const struct kmr_history_line *line,
-                               const char *vm);
+/* Gets the VM of a line that may be unchecked, into KMR_VM_MAX bytes. */
+void kmr_history_line_get_vm(const struct kmr_history_line *line, char *ret_vm);
 
 enum kmr_history_line_kind kmr_history_line_check(
     struct kmr_history_line *line);
@@ -95,6 +108,9 @@ void kmr_history_line_split(const struct kmr_history_line *line, char *buffer,
  * with the same version of the lines must agree on this.
  */
 bool kmr_history_line_is_detail(const char *from, const char *to);
+
+/* Tells whether a lasting event gives a VM's state without any earlier one. */
+bool kmr_history_line_gives_state(const char *from, const char *to);
 
 /* Tells whether `from` is one of the subjects above, which 0.2 lacks. */
 bool kmr_history_line_is_new_subject(const char *from);

@@ -18,6 +18,7 @@
 
 #define DATE_LEN 10
 #define NAME_BYTES 32
+#define LINE_MIN 16 /* Each intact line is longer than its ID. */
 #define DETAILS ".details"
 #define FULL "full" /* replaces a digest, because two full files may differ */
 #define READ_MAX (2 * (size_t)KMR_HISTORY_FILE_MAX)
@@ -37,7 +38,8 @@ struct digest {
 /* The intact lines of a file. */
 struct content {
     GString *text;
-    GHashTable *ids;
+    GHashTable *ids; /* The keys are in `id_space`. */
+    uint64_t *id_space;
     uint64_t sum; /* of the IDs */
     bool needs_rewrite;
 };
@@ -156,42 +158,57 @@ GString *kmr_history_store_read(const struct kmr_history_store *store,
     return read_file(store->directory, name);
 }
 
-static void keep_line(struct content *content,
-                      const struct kmr_history_line *line)
+/* Returns false if the content has the line already. */
+static bool add_id(struct content *content, const struct kmr_history_line *line)
 {
-    if (g_hash_table_add(content->ids, g_memdup2(&line->id, 8))) {
-        g_string_append_len(content->text, line->text, (gssize)line->len);
-        g_string_append_c(content->text, '\n');
-        content->sum += line->id;
+    uint64_t *id = &content->id_space[g_hash_table_size(content->ids)];
+
+    if (g_hash_table_contains(content->ids, &line->id)) {
+        return false;
     }
+    *id = line->id;
+    content->sum += line->id;
+    return g_hash_table_add(content->ids, id);
 }
 
+/*
+ * Reads a file that may get `added` lines. A day can be long, so its text is
+ * not copied, and no line gets a block of its own that the heap would keep.
+ */
 static void load(struct kmr_history_store *store, const char *name,
-                 struct content *ret_content)
+                 size_t added, struct content *ret_content)
 {
-    g_autoptr(GString) text = read_file(store->directory, name);
-    const char *cursor = text->str;
+    GString *text = read_file(store->directory, name);
+    size_t len = 0, file_len = text->len;
+    /* This makes room for a newline that the last line lacks. */
+    const char *cursor = g_string_append_c(text, '\0')->str;
     struct kmr_history_line line;
 
     *ret_content = (struct content){
-        .text = g_string_sized_new(text->len),
-        .ids = g_hash_table_new_full(g_int64_hash, g_int64_equal, g_free, NULL),
+        .text = text,
+        .ids = g_hash_table_new(g_int64_hash, g_int64_equal),
+        .id_space = g_new(uint64_t, file_len / LINE_MIN + added + 1),
+        .needs_rewrite = file_len == 0,
     };
-    while (kmr_history_line_next(&cursor, text->str + text->len, &line)) {
+    while (kmr_history_line_next(&cursor, text->str + file_len, &line)) {
         if (kmr_history_line_check(&line) == KMR_HISTORY_LINE_DAMAGED) {
             store->damaged++;
-        } else {
-            keep_line(ret_content, &line);
+        } else if (add_id(ret_content, &line)) {
+            ret_content->needs_rewrite |= line.text[line.len] != '\n';
+            memmove(text->str + len, line.text, line.len);
+            len += line.len;
+            text->str[len++] = '\n';
         }
     }
-    ret_content->needs_rewrite =
-        text->len == 0 || !g_string_equal(text, ret_content->text);
+    ret_content->needs_rewrite |= len != file_len;
+    g_string_set_size(text, len);
 }
 
 static void clear_content(struct content *content)
 {
     g_string_free(content->text, true);
     g_hash_table_unref(content->ids);
+    g_free(content->id_space);
 }
 
 /* Writes the content, of which the file had the first `old_len` bytes. */
@@ -244,11 +261,17 @@ static int add_to_file(struct kmr_history_store *store, const char *name,
     size_t old_len;
     int err;
 
-    load(store, name, &content);
+    load(store, name, lines->len, &content);
     old_len = content.text->len;
     for (unsigned i = 0;
          i < lines->len && content.text->len < KMR_HISTORY_FILE_MAX; i++) {
-        keep_line(&content, &g_array_index(lines, struct kmr_history_line, i));
+        const struct kmr_history_line *line =
+            &g_array_index(lines, struct kmr_history_line, i);
+
+        if (add_id(&content, line)) {
+            g_string_append_len(content.text, line->text, (gssize)line->len);
+            g_string_append_c(content.text, '\n');
+        }
     }
     err = save(store, name, &content, old_len);
     clear_content(&content);
@@ -312,7 +335,7 @@ static bool examine(struct kmr_history_store *store, const char *name,
         ret_digest->sum = old->sum;
         return true;
     }
-    load(store, name, &content);
+    load(store, name, 0, &content);
     /* A file that cannot even be opened may be readable again later. */
     if (ret_digest->status.st_size > 0 && access(path, R_OK) == 0) {
         save(store, name, &content, content.text->len);
@@ -385,51 +408,102 @@ void kmr_history_store_compare(const char *own, const char *peer, GQueue *owed)
 
 /* ---- Queries ---- */
 
-static bool has_new_subject(const struct kmr_history_line *line)
-{
-    char buffer[KMR_HISTORY_LINE_MAX];
-    struct kmr_history_event event;
+struct search {
+    const struct kmr_history_query *query;
+    GArray *found;       /* of struct kmr_history_line */
+    GStringChunk *texts; /* of the lines from files */
+    const char *file;    /* that is being read, or NULL */
+    GHashTable *states;  /* by VM, the newest file that gives its state */
+    bool needs_file;     /* It has an earlier event of a VM. */
+};
 
-    kmr_history_line_split(line, buffer, &event);
-    return kmr_history_line_is_new_subject(event.from);
+/* A VM needs its events from the day that gives its state, and the hosts'. */
+static bool leads_to_state(struct search *search,
+                           const struct kmr_history_event *event)
+{
+    if (!event->vm[0]) {
+        return strcmp(event->from, "host") == 0 ||
+               strcmp(event->from, "quorate") == 0;
+    }
+    if (search->file && kmr_history_line_gives_state(event->from, event->to)) {
+        g_hash_table_insert(search->states, g_strdup(event->vm),
+                            (void *)(uintptr_t)search->file);
+    }
+    search->needs_file = true;
+    return true;
 }
 
-/* Only `unsaved` has lines of both classes. */
-static void find_lines(const GString *text, bool mixed,
-                       const struct kmr_history_query *query, GArray *found)
+static bool is_wanted(struct search *search, struct kmr_history_line *line)
 {
+    const struct kmr_history_query *query = search->query;
+    char vm[KMR_VM_MAX], buffer[KMR_HISTORY_LINE_MAX];
+    struct kmr_history_event event;
+    const char *state_file;
+
+    /* Most lines of a long search fail here, before their costly check. */
+    kmr_history_line_get_vm(line, vm);
+    state_file = g_hash_table_lookup(search->states, vm);
+    if ((state_file && state_file != search->file) ||
+        (query->vm[0] &&
+         (vm[0] ? strcmp(vm, query->vm) != 0 : !query->nodes)) ||
+        kmr_history_line_check(line) != KMR_HISTORY_LINE_VALID) {
+        return false;
+    }
+    kmr_history_line_split(line, buffer, &event);
+    /* Only the unsaved lines are of both classes. */
+    if ((query->old_subjects && kmr_history_line_is_new_subject(event.from)) ||
+        (!search->file && !(kmr_history_line_is_detail(event.from, event.to)
+                                ? query->details
+                                : query->lasting))) {
+        return false;
+    }
+    return (event.time_us >= query->since_us ||
+            (query->states && leads_to_state(search, &event))) &&
+           event.time_us < query->before_us;
+}
+
+/* Keeps only what can get onto the page, and one line that tells of more. */
+static void find_lines(struct search *search, const GString *text)
+{
+    g_autoptr(GArray) lines =
+        g_array_new(false, false, sizeof(struct kmr_history_line));
     const char *cursor = text->str;
     struct kmr_history_line line;
 
     while (kmr_history_line_next(&cursor, text->str + text->len, &line)) {
-        if ((!query->vm[0] || kmr_history_line_is_about(&line, query->vm) ||
-             (query->nodes && kmr_history_line_is_about(&line, ""))) &&
-            kmr_history_line_check(&line) == KMR_HISTORY_LINE_VALID &&
-            line.time_us >= query->since_us &&
-            line.time_us < query->before_us &&
-            !(query->old_subjects && has_new_subject(&line)) &&
-            (!mixed || (is_detail(&line) ? query->details : query->lasting))) {
-            g_array_append_val(found, line);
+        if (is_wanted(search, &line)) {
+            g_array_append_val(lines, line);
         }
+    }
+    if (lines->len > search->query->limit + 1) {
+        g_array_sort(lines, kmr_history_line_compare);
+        g_array_remove_range(lines, 0, lines->len - search->query->limit - 1);
+    }
+    for (unsigned i = 0; i < lines->len; i++) {
+        line = g_array_index(lines, struct kmr_history_line, i);
+        line.text = g_string_chunk_insert_len(search->texts, line.text,
+                                              (gssize)line.len);
+        g_array_append_val(search->found, line);
     }
 }
 
 /* Reads whole days, from the newest on, until they have more than a page. */
-static void search_files(const char *directory,
-                         const struct kmr_history_query *query,
-                         GStringChunk *texts, GArray *found)
+static void search_files(struct search *search, const char *directory)
 {
+    const struct kmr_history_query *query = search->query;
     g_auto(GStrv) names = list_files(directory);
     char first[NAME_BYTES], last[NAME_BYTES];
-    unsigned enough = found->len + query->limit;
+    unsigned needed = search->found->len, enough = needed + query->limit;
 
     name_of(query->since_us, false, first);
-    name_of(query->before_us, true, last);
-    for (char **name = names; *name && strcmp(*name, first) >= 0; name++) {
+    /* Each page has to come to the same states. */
+    name_of(MAX(query->before_us, query->since_us), true, last);
+    for (char **name = names; *name; name++) {
+        bool is_earlier = strcmp(*name, first) < 0;
         g_autoptr(GString) text = NULL;
-        unsigned i = found->len;
 
-        if (i > enough && strncmp(*name, name[-1], DATE_LEN) != 0) {
+        if ((is_earlier && !query->states) ||
+            (needed > enough && strncmp(*name, name[-1], DATE_LEN) != 0)) {
             break;
         }
         if (strcmp(*name, last) > 0 ||
@@ -437,16 +511,13 @@ static void search_files(const char *directory,
             continue;
         }
         text = read_file(directory, *name);
-        find_lines(text, false, query, found);
-        /* A search for a rare VM must not keep the whole year in memory. */
-        for (; i < found->len; i++) {
-            struct kmr_history_line *line =
-                &g_array_index(found, struct kmr_history_line, i);
-
-            line->text =
-                g_string_chunk_insert_len(texts, line->text, (gssize)line->len);
-        }
+        search->file = *name;
+        search->needs_file = !is_earlier;
+        find_lines(search, text);
+        needed = search->needs_file ? search->found->len : needed;
     }
+    /* No VM's state depends on the hosts of still earlier days. */
+    g_array_set_size(search->found, needed);
 }
 
 char *kmr_history_store_query(const char *directory, const GString *unsaved,
@@ -455,17 +526,27 @@ char *kmr_history_store_query(const char *directory, const GString *unsaved,
     g_autoptr(GArray) found =
         g_array_new(false, false, sizeof(struct kmr_history_line));
     g_autoptr(GStringChunk) texts = g_string_chunk_new(1u << 15);
+    g_autoptr(GHashTable) states =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    struct search search = {
+        .query = query, .found = found, .texts = texts, .states = states
+    };
     GString *page = g_string_new(NULL);
     const struct kmr_history_line *lines;
+    size_t bytes = 0;
     unsigned first;
 
-    find_lines(unsaved, true, query, found);
+    find_lines(&search, unsaved);
     if (directory) {
-        search_files(directory, query, texts, found);
+        search_files(&search, directory);
     }
     g_array_sort(found, kmr_history_line_compare);
     lines = (const void *)found->data;
-    first = found->len - MIN(found->len, query->limit);
+    for (first = found->len;
+         first > 0 && found->len - first < query->limit &&
+         (bytes += lines[first - 1].len + 1) <= KMR_HISTORY_PAGE_BYTES_MAX;) {
+        first--;
+    }
     /* The next page begins at a time, so events of the same one go together. */
     for (unsigned i = first; first > 0 && i < found->len; i++) {
         if (lines[i].time_us != lines[first - 1].time_us) {
@@ -486,7 +567,10 @@ char *kmr_history_store_query(const char *directory, const GString *unsaved,
 
 /* ---- The sign of life ---- */
 
-/* The stamp is a line, too. It is overwritten, which needs no free space. */
+/*
+ * The stamp is a line, too, and the will follows it. The file is overwritten,
+ * which needs no free space.
+ */
 void kmr_history_store_stamp(const struct kmr_history_store *store,
                              const struct kmr_history_stamp *stamp,
                              struct kmr_history_stamp *ret_previous)
@@ -496,6 +580,7 @@ void kmr_history_store_stamp(const struct kmr_history_store *store,
     const char *cursor = text->str;
     struct kmr_history_event event;
     struct kmr_history_line line;
+    size_t old_len = text->len;
     int fd;
 
     *ret_previous = (struct kmr_history_stamp){ 0 };
@@ -504,17 +589,20 @@ void kmr_history_store_stamp(const struct kmr_history_store *store,
         kmr_history_line_split(&line, text->str, &event);
         *ret_previous =
             (struct kmr_history_stamp){ event.mono_us, event.time_us,
-                                        event.reason_code != 0 };
+                                        event.reason_code != 0,
+                                        g_strdup(cursor) };
     }
     kmr_history_line_append(g_string_truncate(text, 0),
                             &(struct kmr_transition){ .time_us = stamp->time_us,
                                                       .mono_us = stamp->boot,
                                                       .reason_code =
                                                           stamp->stopped });
+    g_string_append(text, stamp->will ? stamp->will : "");
     make_directory(store);
     fd = open(path, O_WRONLY | O_CREAT | O_NONBLOCK | O_CLOEXEC, 0600);
     if (fd >= 0) {
-        if (write(fd, text->str, text->len) > 0) {
+        if (write(fd, text->str, text->len) > 0 &&
+            (text->len >= old_len || ftruncate(fd, (off_t)text->len) == 0)) {
             fdatasync(fd);
         }
         close(fd);

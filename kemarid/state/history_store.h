@@ -23,7 +23,8 @@
 #define KMR_HISTORY_DETAIL_DAYS_MAX 30u
 #define KMR_HISTORY_DETAIL_BYTES_MAX (16u << 20)
 #define KMR_HISTORY_FILE_MAX (4u << 20) /* A full file takes no more lines. */
-#define KMR_HISTORY_PAGE_MAX 700u       /* lines, which fit into a reply */
+#define KMR_HISTORY_PAGE_MAX 1500u      /* lines */
+#define KMR_HISTORY_PAGE_BYTES_MAX (240u << 10)
 
 struct kmr_history_store;
 
@@ -60,7 +61,9 @@ struct kmr_history_query {
     bool nodes;   /* Besides the VM's events, it wants those without a VM. */
     bool lasting, details;
     bool old_subjects; /* It wants only the events that 0.2 has. */
-    unsigned limit;    /* 1 to KMR_HISTORY_PAGE_MAX */
+    /* It also wants the earlier events that give each VM's state. */
+    bool states;
+    unsigned limit; /* 1 to KMR_HISTORY_PAGE_MAX */
 };
 
 /*
@@ -75,9 +78,10 @@ char *kmr_history_store_query(const char *directory, const GString *unsaved,
 struct kmr_history_stamp {
     uint64_t boot, time_us;
     bool stopped; /* It has exited in an orderly way. */
+    char *will;   /* lines (daemon/history.h), or NULL */
 };
 
-/* Replaces the stamp, and gets the previous one, or zeroes. */
+/* Replaces the stamp, and gets the previous one, whose will needs g_free(). */
 void kmr_history_store_stamp(const struct kmr_history_store *store,
                              const struct kmr_history_stamp *stamp,
                              struct kmr_history_stamp *ret_previous);

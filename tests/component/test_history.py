@@ -2,9 +2,11 @@
 """Tests the history and the notifications, with corosync but without VMs."""
 
 import contextlib
+import datetime
 import json
 import os
 import random
+import re
 import signal
 import subprocess
 import time
@@ -22,6 +24,8 @@ pytestmark = pytest.mark.parallel
 
 HOSTILE = "$(touch /run/x) `id` '\" <b>&\\ \x1b[2J\nBcc: x\tü"
 CLEANED = "$(touch /run/x) `id` '\" <b>&\\  [2J Bcc: x ü"
+# This library keeps a process from exiting.
+LINGER = "int pause(); __attribute__((destructor)) void end() { pause(); }"
 
 
 @pytest.fixture
@@ -104,6 +108,23 @@ def test_blackout(cluster):
     for name, option in (("events", "--verbose"), ("incidents", "--incidents"),
                          ("availability", "--availability")):
         schema.parse(name, json.dumps(third.json("events", option)))
+
+
+def test_power_loss_is_dated_by_the_last_sign_of_life(node):
+    stamp = node.history / "alive"
+    node.boot()
+    for _ in range(2):
+        alive_s, old = time.time(), stamp.exists() and stamp.read_bytes()
+        wait_for("a new stamp", lambda: stamp.exists()
+                 and stamp.read_bytes() != old, TIMEOUT)
+    node.cut_power()
+    off_s = time.time()
+    node.boot()
+    line = wait_for("the event", lambda: re.search(
+        r"(\S+) node1 node1: host -> failed",
+        node.run("kemarictl", "events", "--verbose")), TIMEOUT)
+    assert alive_s - 1 < datetime.datetime.fromisoformat(
+        line[1]).timestamp() < off_s
 
 
 def test_partition(cluster):
@@ -202,6 +223,34 @@ def test_availability(node):
     assert "no such VM" in node.run("kemarictl", "events", "vm1", status=1)
     for value in "", "d", "-1d", "9" * 30 + "d", "1y", "2027-13-01", HOSTILE:
         node.run("kemarictl", "events", f"--since={value}", status=2)
+
+
+def test_availability_begins_in_any_earlier_state(node):
+    """Only the events that lead to a state are read, here on several pages."""
+    def down(day, vm):
+        return days_ago(day), vm, "node1", "DEGRADED", "IDLE", "died", "none"
+
+    def runs(day, vm, node="node1"):
+        return days_ago(day), vm, node, "BOOTING", "DEGRADED", "it boots"
+
+    write_failovers(node, (390, 350), "protected")
+    daemons.write_history(node.history, [
+        runs(300, "down"), down(200, "down"),
+        runs(300, "stopped"), down(250, "stopped"),
+        (days_ago(100), "stopped", "node1", "command", "started", "x", "stop"),
+        runs(380, "hostless", "node4"),
+        (days_ago(370), "", "node4", "host", "failed", "lost power"),
+        runs(300, "unprotected"), down(299, "unprotected"),
+        runs(298, "unprotected"),
+        *((days_ago(day) + count, "down", "node1", "command", "failed", "x",
+           "start") for day in range(20, 180) for count in range(10))])
+    node.boot()
+    states = {vm["name"]: {key: round(value) for key, value in vm.items()
+                           if key.endswith("_s") and value}
+              for vm in node.json("events", "--availability")["vms"]}
+    assert states == {
+        name: {f"{name.replace('hostless', 'down')}_s": 30 * 86400}
+        for name in ("protected", "unprotected", "down", "stopped", "hostless")}
 
 
 @cases("fault", full=("full",), hung=("hung",))
@@ -353,6 +402,42 @@ def test_backup_that_fails_or_dies(node, workdir):
     refused, killed = messages(mailbox, "backup-failed")
     assert "daemon ran on node1: kemarictl backup vm0 /run" in refused["text"]
     assert killed["text"] == "failed: it was interrupted; systemd ran it"
+
+
+@cases("blackout", one_host=(False,), all_hosts=(True,))
+def test_backup_whose_host_dies(cluster, workdir, blackout):
+    first, second, _ = cluster
+    mailbox, linger = workdir / "mailbox", workdir / "linger.so"
+    daemons.run("cc", "-shared", "-o", linger, "-xc", "-", input=LINGER)
+    for node in cluster:
+        notify_to(node, f"cat >>{mailbox}")
+    cluster.boot()
+    first.spawn("sh", "-c", f"echo $0 | LD_PRELOAD={linger} kemarictl request",
+                json.dumps(["record", "command", "scheduled", "vm0", "backup",
+                            "systemd ran it"]))
+    first.record("vm1", "command", "scheduled", "it has ended", "backup")
+    wait_for("both backups", lambda: messages(mailbox, "backup-failed")
+             and b"sent as" in stored(second), TIMEOUT)
+    if blackout:
+        wait_for("the running backup to be on the disk", lambda: b"vm0"
+                 in (first.history / "alive").read_bytes(), TIMEOUT)
+    for node in cluster if blackout else [first]:
+        node.cut_power()
+    if blackout:
+        cluster.boot()
+    wait_for("the message", lambda: len(messages(mailbox, "backup-failed")) > 1,
+             TIMEOUT)
+    if not blackout:
+        cluster.boot(first)
+
+    wait_for("the host's own report", lambda: "node1: lost power"
+             in second.run("kemarictl", "events"), TIMEOUT)
+    assert_stays("one message for each backup", lambda: [
+        (each["vm"], each["text"]) for each in
+        messages(mailbox, "backup-failed")] == [
+            ("vm1", "failed: it was interrupted; it has ended"),
+            ("vm0", "failed: its host was lost; systemd ran it")], 6)
+    assert len(second.incidents("command")) == 2
 
 
 # ---- Memory ----

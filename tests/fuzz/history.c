@@ -62,7 +62,7 @@ static void derive(const GArray *events)
     for (unsigned i = 0; i < periods->len; i++) {
         const struct kmr_period *period = periods->pdata[i];
 
-        check(!period->next || period->next->time_us >= period->first->time_us,
+        check(period->end_us >= period->start_us,
               "a period ends before it begins");
     }
     event_count += events->len;

@@ -24,7 +24,7 @@ static GStringChunk *texts;
 
 /*
  * Converts lines of "SECOND NODE FROM -> TO[/OBJECT] (REASON)" to a history
- * that starts at 12:00. REASON may begin with "[CODE]".
+ * that starts at 12:00. REASON may begin with "[CODE]", or with `silent_ms`.
  */
 static GArray *parse_trace(const char *trace)
 {
@@ -49,6 +49,7 @@ static GArray *parse_trace(const char *trace)
         event.to = g_string_chunk_insert(texts, to);
         event.object = g_string_chunk_insert(texts, object ? object : "");
         event.reason = g_string_chunk_insert(texts, reason);
+        event.silent_ms = (uint32_t)strtoul(reason, NULL, 10);
         sscanf(reason, "[%31[^]]", code);
         while (*code && strcmp(kmr_reason_code_text(event.reason_code), code)) {
             event.reason_code++;
@@ -100,8 +101,7 @@ static void expect_periods(const char *trace, const char *expected)
 
         g_string_append_printf(got, "%s%s %g", i ? ", " : "",
                                names[period->state],
-                               (double)(period->first->time_us - NOON_US) /
-                                   1e6);
+                               (double)(period->start_us - NOON_US) / 1e6);
     }
     assert_string_equal(got->str, expected);
 }
@@ -247,6 +247,9 @@ static void test_standby_lost(void **state)
            BOOTED "2026-02-03 12:00:20 vm0: its standby on node2 was lost "
                   "(QEMU (pid 8) died), not protected yet (standby on node3: "
                   "no memory)\n");
+    expect(BOOT "20 node1 PROTECTED -> HOLDING (standby lost: reset)\n",
+           BOOTED "2026-02-03 12:00:20 vm0: its standby on node2 was lost "
+                  "(reset), not protected yet\n");
     /* An isolated primary takes the partition for the loss of its standby. */
     expect(BOOT "20 node1 PROTECTED -> HOLDING (connection reset)\n"
                 "20 node2 SYNCHRONIZED -> PRIMARY_LOST (silent)\n"
@@ -410,6 +413,57 @@ static void test_periods(void **state)
                    "unprotected 1, unprotected 5");
 }
 
+static void test_detection_counts(void **state)
+{
+#define TIMEOUT                                               \
+    "20 node2 SYNCHRONIZED -> PRIMARY_LOST/node1 (1000 ms)\n" \
+    "20 node2 PRIMARY_LOST -> CLAIMED/node1 (x)\n" TAKES_OVER
+#define STALL                                            \
+    BOOT "18 node1 progress -> disk-stalled (6000 ms)\n" \
+         "20 node2 SYNCHRONIZED -> CLAIMED/node1 (x)\n" TAKES_OVER
+#define HOLD                                               \
+    BOOT "20 node1 PROTECTED -> HOLDING/node2 (1000 ms)\n" \
+         "20.2 node1 HOLDING -> DEGRADED (runs on)\n"
+    (void)state;
+    expect(BOOT TIMEOUT,
+           BOOTED "2026-02-03 12:00:19 vm0: node1 was lost (1000 ms); taken "
+                  "over by node2 after 1.2 s, protected again by node3 after "
+                  "8.0 s\n");
+    expect_periods(BOOT TIMEOUT, RAN "held 19, unprotected 20.2, protected 27");
+    expect("20 node2 SYNCHRONIZED -> CLAIMED/node1 (60 ms)\n"
+           "20.01 node2 TAKING_OVER -> DEGRADED (x)\n",
+           "2026-02-03 12:00:19 vm0: node1 was lost; taken over by node2 after "
+           "70 ms, not protected yet\n");
+    expect(STALL, BOOTED "2026-02-03 12:00:12 vm0: 6000 ms\n"
+                         "2026-02-03 12:00:12 vm0: node1 was lost; taken over "
+                         "by node2 after 8.2 s, protected again by node3 after "
+                         "15 s\n");
+    expect(HOLD,
+           BOOTED "2026-02-03 12:00:19 vm0: its standby on node2 was lost "
+                  "(1000 ms), not protected yet; held for 1.2 s\n");
+    expect_periods("1 node1 BOOTING -> DEGRADED (x)\n"
+                   "5 node2 host -> lost/node1 (3000 ms)\n",
+                   "unprotected 1, down 2");
+    /* No period begins before the previous one. */
+    expect_periods(BOOT "11 node1 PROTECTED -> HOLDING (5000 ms)\n",
+                   RAN "held 10");
+}
+
+static void test_power_loss_is_dated_by_the_last_sign(void **state)
+{
+#define FAILED(second) second " node1 host -> failed (x)\n"
+#define REBOOTED "70 node1 host -> booted (x)\n"
+    (void)state;
+    expect_periods(BOOT FAILED("18") TIMEOUT REBOOTED,
+                   RAN "held 19, unprotected 20.2, protected 27");
+    expect_periods(FAILED("1") "2 node1 BOOTING -> DEGRADED (x)\n" REBOOTED,
+                   "unprotected 2, down 2");
+    /* Its second failure does not shorten the outage. */
+    expect_periods("1 node1 BOOTING -> DEGRADED (x)\n" FAILED("2") REBOOTED
+                   "80 node2 host -> lost/node1 (3000 ms)\n",
+                   "unprotected 1, down 2");
+}
+
 static void test_messages(void **state)
 {
 #define FAILOVER ENABLED BOOT CRASH TAKES_OVER
@@ -455,6 +509,8 @@ int main(void)
         cmocka_unit_test(test_hosts_quorum_and_adoption),
         cmocka_unit_test(test_outages),
         cmocka_unit_test(test_periods),
+        cmocka_unit_test(test_detection_counts),
+        cmocka_unit_test(test_power_loss_is_dated_by_the_last_sign),
         cmocka_unit_test(test_messages),
     };
 

@@ -12,16 +12,23 @@
 
 #define IS(a, b) (g_strcmp0(a, b) == 0)
 
+/* All VMs share this. */
+struct walk {
+    GPtrArray *periods, *guests;
+    uint64_t onset_us; /* of the current event */
+};
+
 struct guest {
     const char *vm;
-    GPtrArray *periods; /* of all VMs */
-    struct kmr_period *period;
+    const struct walk *walk;
+    struct kmr_period *period, *previous;
     const char *owner, *standby;
     const char *candidate; /* the last node that was synchronized */
     bool owner_died;
-    bool planned;  /* A person has asked for the guest's end. */
-    bool presumed; /* Only the owner's absence says that it is down. */
-    bool stalled;  /* It is held until the owner reports progress. */
+    bool planned;   /* A person has asked for the guest's end. */
+    bool presumed;  /* Only the owner's absence says that it is down. */
+    bool stalled;   /* It is held until the owner reports progress. */
+    bool estimated; /* Only a failed host's disk dates the period. */
 };
 
 static bool is_in(const struct guest *guest, enum kmr_period_state state)
@@ -40,6 +47,15 @@ static bool runs(const struct guest *guest)
            is_in(guest, KMR_PERIOD_UNPROTECTED);
 }
 
+static void set_start(struct guest *guest, uint64_t time_us)
+{
+    if (guest->previous) {
+        time_us = MAX(time_us, guest->previous->start_us);
+        guest->previous->end_us = time_us;
+    }
+    guest->period->start_us = time_us;
+}
+
 /* A hold that ends with the loss of the guest was downtime from its start. */
 static void enter(struct guest *guest, enum kmr_period_state state,
                   const struct kmr_history_event *event)
@@ -48,15 +64,31 @@ static void enter(struct guest *guest, enum kmr_period_state state,
         (state == KMR_PERIOD_HELD || state == KMR_PERIOD_DOWN)) {
         guest->period->state = state;
     } else if (!is_in(guest, state)) {
-        if (guest->period) {
-            guest->period->next = event;
+        guest->previous = guest->period;
+        if (guest->previous) {
+            guest->previous->next = event;
         }
         guest->period = g_new0(struct kmr_period, 1);
-        *guest->period = (struct kmr_period){
-            .vm = guest->vm, .state = state, .first = event, .cause = event
-        };
-        g_ptr_array_add(guest->periods, guest->period);
+        *guest->period = (struct kmr_period){ .vm = guest->vm,
+                                              .state = state,
+                                              .end_us = UINT64_MAX,
+                                              .first = event,
+                                              .cause = event };
+        set_start(guest, guest->walk->onset_us);
+        guest->estimated = IS(event->to, "failed");
+        g_ptr_array_add(guest->walk->periods, guest->period);
     }
+}
+
+/* A survivor may have had a later sign of life than the host has saved. */
+static void refine_start(struct guest *guest,
+                         const struct kmr_history_event *event)
+{
+    if (guest->estimated && event->silent_ms != 0) {
+        set_start(guest, MAX(guest->period->start_us, guest->walk->onset_us));
+    }
+    guest->estimated &= event->silent_ms == 0 && !IS(event->to, "booted") &&
+                        !IS(event->to, "BOOTING");
 }
 
 static void set_owner(struct guest *guest, const char *node)
@@ -184,6 +216,7 @@ static void on_stall(struct guest *guest, const struct kmr_history_event *event)
 static void on_vm_event(struct guest *guest,
                         const struct kmr_history_event *event)
 {
+    refine_start(guest, event);
     if (IS(event->from, "state") || IS(event->from, "ADOPTING")) {
         /* The node was only out of touch, and its guest has run all along. */
         if (guest->presumed && IS(guest->owner, event->node) &&
@@ -205,10 +238,9 @@ static void on_vm_event(struct guest *guest,
     }
 }
 
-static void on_node_event(void *data, void *user)
+static void on_node_event(struct guest *guest,
+                          const struct kmr_history_event *event)
 {
-    struct guest *guest = data;
-    const struct kmr_history_event *event = user;
     const char *host = event->object[0] ? event->object : event->node;
     bool is_owner = IS(guest->owner, host);
     bool observed = IS(event->to, "lost");
@@ -217,6 +249,7 @@ static void on_node_event(void *data, void *user)
         !(is_owner || IS(guest->standby, host))) {
         return;
     }
+    refine_start(guest, event);
     if (IS(event->from, "quorate")) {
         if (observed && is_in(guest, KMR_PERIOD_HELD)) {
             guest->period->cause = event;
@@ -239,48 +272,81 @@ static void on_node_event(void *data, void *user)
     }
 }
 
-/* A host whose disk had hung dates its failure by an old sign of life. */
-static bool is_misdated(const GArray *events, unsigned index)
+static void tell_guests(const struct walk *walk,
+                        const struct kmr_history_event *event)
 {
-    const struct kmr_history_event *all = (const void *)events->data;
-
-    if (!IS(all[index].from, "host") || !IS(all[index].to, "failed")) {
-        return false;
+    for (unsigned i = 0; i < walk->guests->len; i++) {
+        on_node_event(walk->guests->pdata[i], event);
     }
-    for (unsigned i = index + 1; i < events->len; i++) {
-        if (IS(all[i].node, all[index].node)) {
-            return !IS(all[i].to, "booted");
+}
+
+/*
+ * A host dates its failure by the last sign of life on its disk. It may have
+ * told the others more afterwards. Returns its last event before its boot, or
+ * NULL if it seems to run on.
+ */
+static const struct kmr_history_event *find_last_sign(
+    const struct kmr_history_event *failure,
+    const struct kmr_history_event *end)
+{
+    const struct kmr_history_event *last = failure;
+
+    for (const struct kmr_history_event *event = failure + 1; event < end;
+         event++) {
+        if (IS(event->node, failure->node)) {
+            if (IS(event->to, "booted")) {
+                return last;
+            }
+            last = event;
         }
     }
-    return false;
+    return last == failure ? last : NULL;
+}
+
+static struct guest *get_guest(const struct walk *walk, GHashTable *names,
+                               const char *vm)
+{
+    struct guest *guest = g_hash_table_lookup(names, vm);
+
+    if (!guest) {
+        guest = g_new0(struct guest, 1);
+        guest->walk = walk;
+        guest->vm = vm;
+        g_ptr_array_add(walk->guests, guest);
+        g_hash_table_insert(names, (void *)(uintptr_t)vm, guest);
+    }
+    return guest;
 }
 
 GPtrArray *kmr_ctl_availability_periods(const GArray *events)
 {
-    GPtrArray *periods = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GPtrArray) guests = g_ptr_array_new_with_free_func(g_free);
     g_autoptr(GHashTable) names = g_hash_table_new(g_str_hash, g_str_equal);
+    /* Each failure of a host counts after its last sign, which is the key. */
+    g_autoptr(GHashTable) failures = g_hash_table_new(NULL, NULL);
+    struct walk walk = { .periods = g_ptr_array_new_with_free_func(g_free),
+                         .guests = guests };
 
     for (unsigned i = 0; i < events->len; i++) {
         struct kmr_history_event *event =
             &g_array_index(events, struct kmr_history_event, i);
-        struct guest *guest;
+        const struct kmr_history_event *failure;
 
-        if (is_misdated(events, i)) {
-            continue;
-        }
-        if (!event->vm[0]) {
-            g_ptr_array_foreach(guests, on_node_event, event);
+        walk.onset_us = kmr_history_line_onset_us(event);
+        if (IS(event->from, "host") && IS(event->to, "failed")) {
+            g_hash_table_insert(failures,
+                                (void *)(uintptr_t)find_last_sign(
+                                    event, event + events->len - i),
+                                event);
+        } else if (!event->vm[0]) {
+            tell_guests(&walk, event);
         } else if (!kmr_history_line_is_detail(event->from, event->to)) {
-            if (!(guest = g_hash_table_lookup(names, event->vm))) {
-                guest = g_new0(struct guest, 1);
-                guest->periods = periods;
-                guest->vm = event->vm;
-                g_ptr_array_add(guests, guest);
-                g_hash_table_insert(names, (void *)(uintptr_t)event->vm, guest);
-            }
-            on_vm_event(guest, event);
+            on_vm_event(get_guest(&walk, names, event->vm), event);
+        }
+        if ((failure = g_hash_table_lookup(failures, event))) {
+            walk.onset_us = event->time_us;
+            tell_guests(&walk, failure);
         }
     }
-    return periods;
+    return walk.periods;
 }

@@ -23,6 +23,8 @@ enum kmr_period_state {
 struct kmr_period {
     const char *vm;
     enum kmr_period_state state;
+    /* A failure began before its event. An open period ends at UINT64_MAX. */
+    uint64_t start_us, end_us;
     const struct kmr_history_event *first;
     const struct kmr_history_event *next;  /* that ended it, or NULL */
     const struct kmr_history_event *cause; /* that explains it best */

@@ -28,9 +28,8 @@ static void add_periods(GTree *vms, const GArray *events, uint64_t since_us,
 
     for (unsigned i = 0; i < periods->len; i++) {
         const struct kmr_period *period = periods->pdata[i];
-        uint64_t start_us = MAX(period->first->time_us, since_us);
-        uint64_t end_us =
-            period->next ? MIN(period->next->time_us, until_us) : until_us;
+        uint64_t start_us = MAX(period->start_us, since_us);
+        uint64_t end_us = MIN(period->end_us, until_us);
         struct sums *sums = g_tree_lookup(vms, period->vm);
 
         if (end_us <= start_us) {

@@ -69,13 +69,12 @@ static void print_line(const struct kmr_history_event *event, const char *when)
 static void append_member(GString *json, const char *name, const char *text)
 {
     g_string_append(g_string_append(json, name), ":\"");
-    for (; *text; text++) {
-        if (*text == '"' || *text == '\\') {
-            g_string_append_c(json, '\\');
-        }
-        g_string_append_c(json, *text);
+    for (const char *special; (special = strpbrk(text, "\"\\"));
+         text = special + 1) {
+        g_string_append_len(json, text, special - text);
+        g_string_append_printf(json, "\\%c", *special);
     }
-    g_string_append_c(json, '"');
+    g_string_append_c(g_string_append(json, text), '"');
 }
 
 /* Building a thousand objects would double the command's time. */
@@ -181,13 +180,12 @@ static int show_availability(struct kmr_ctl_history *history, const char *vm,
                              char **ret_error)
 {
     uint64_t now_us = kmr_wall_us();
-    /* The state at `since_us` may have begun at any earlier time. */
-    int err = kmr_ctl_history_load(history, vm, "ln", 0, 0, ret_error);
+    int err;
 
+    since_us = since_us ? since_us : parse_since("30d");
+    err = kmr_ctl_history_load(history, vm, "lns", since_us, 0, ret_error);
     if (!err) {
-        kmr_ctl_availability_report(history->events,
-                                    since_us ? since_us : parse_since("30d"),
-                                    now_us, format);
+        kmr_ctl_availability_report(history->events, since_us, now_us, format);
     }
     return err;
 }

@@ -13,6 +13,7 @@
 #include "kemarictl/vm/client.h"
 #include "state/history_store.h"
 
+#define RECENT_EVENTS 700u
 #define RECENT_DETAILS 300u
 /* An incident that began this long before a time may have lasted until then. */
 #define LEAD_US (UINT64_C(24) * 3600 * G_USEC_PER_SEC)
@@ -24,6 +25,7 @@ void kmr_ctl_history_clear(struct kmr_ctl_history *history)
     g_clear_pointer(&history->events, g_array_unref);
     g_clear_pointer(&history->pages, g_ptr_array_unref);
     g_clear_pointer(&history->warning, g_free);
+    g_clear_pointer(&history->session, kmr_ipc_close);
 }
 
 static int compare_events(const void *first, const void *second)
@@ -73,10 +75,17 @@ int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
         const char *const request[] = { "history", vm,     classes,
                                         since,     before, count };
         g_autofree char *out = NULL, *text = NULL;
-        int code = kmr_ipc_call(G_N_ELEMENTS(request), request,
-                                KMR_CTL_CLIENT_WAIT_MS, &out, &text);
+        int code = history->session ? 0
+                                    : kmr_ipc_open(KMR_CTL_CLIENT_WAIT_MS,
+                                                   &history->session);
 
+        if (code == 0) {
+            code = kmr_ipc_session_call(history->session, G_N_ELEMENTS(request),
+                                        request, KMR_CTL_CLIENT_WAIT_MS, &out,
+                                        &text);
+        }
         if (code != 0) {
+            g_clear_pointer(&history->session, kmr_ipc_close);
             return kmr_ctl_error_set(ret_error, code, "%s",
                                      code < 0 ? kmr_ctl_client_strerror(code)
                                               : text);
@@ -96,8 +105,8 @@ int kmr_ctl_history_load(struct kmr_ctl_history *history, const char *vm,
 static int load_recent(struct kmr_ctl_history *history, const char *vm,
                        char **ret_error)
 {
-    int err = kmr_ctl_history_load(history, vm, "ln", 0, KMR_HISTORY_PAGE_MAX,
-                                   ret_error);
+    int err =
+        kmr_ctl_history_load(history, vm, "ln", 0, RECENT_EVENTS, ret_error);
     bool has_more = history->has_more && history->events->len > 0;
     uint64_t since_us =
         has_more ? g_array_index(history->events, struct kmr_history_event, 0)

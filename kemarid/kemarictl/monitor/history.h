@@ -18,6 +18,7 @@ struct kmr_ctl_history {
     GPtrArray *pages; /* These hold the events' texts. */
     bool has_more;    /* The limit has left out earlier events. */
     char *warning;    /* from kemarid, or NULL */
+    struct kmr_ipc_session *session; /* A new one costs more than a page. */
 };
 
 #define KMR_CTL_HISTORY_AUTO __attribute__((cleanup(kmr_ctl_history_clear)))

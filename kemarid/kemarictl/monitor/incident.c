@@ -57,7 +57,7 @@ struct history {
 struct event {
     const struct kmr_history_event *record;
     const char *vm, *node, *from, *to, *reason, *object;
-    double when;
+    double when, onset; /* see kmr_history_line_onset_us() */
 };
 
 static bool equals(const char *a, const char *b)
@@ -118,7 +118,7 @@ static struct kmr_incident *begin_incident(struct history *history,
     incident->vm = e->vm;
     incident->node = e->node;
     incident->reason = e->reason;
-    incident->start_s = e->when;
+    incident->start_s = e->onset;
     if (guest->incident) {
         guest->incident->closed = true;
     }
@@ -352,7 +352,7 @@ static bool follow_standby(struct history *history, struct guest *guest,
         guest->standby = e->node;
     } else if (equals(e->to, "PRIMARY_LOST")) {
         /* This is not a failover yet: the primary may still be running. */
-        guest->lost_s = e->when;
+        guest->lost_s = e->onset;
         guest->lost_by = e->node;
         guest->symptom = e->reason;
     } else if (equals(e->to, "CLAIMED")) {
@@ -499,18 +499,21 @@ static void on_transition(struct history *history, struct guest *guest,
     }
 }
 
-/* Adds the times in which a guest was down, or held for long. */
+/*
+ * Adds the times in which a guest was down, or held for long. A takeover counts
+ * from the guest's last sign, also if its own node has reported a stall first.
+ */
 static void add_outages(struct history *history, const GArray *events,
                         uint64_t now_us)
 {
     g_autoptr(GPtrArray) periods = kmr_ctl_availability_periods(events);
+    /* The silent periods, by the event that has ended each. */
     g_autoptr(GHashTable) recoveries = g_hash_table_new(NULL, NULL);
 
     for (unsigned i = 0; i < periods->len; i++) {
-        const struct kmr_period *period = periods->pdata[i];
-        double start_s = kmr_ctl_incident_seconds(period->first);
-        double end_s = period->next ? kmr_ctl_incident_seconds(period->next)
-                                    : (double)now_us / 1e6;
+        struct kmr_period *period = periods->pdata[i];
+        double start_s = (double)period->start_us / 1e6;
+        double end_s = (double)(period->next ? period->end_us : now_us) / 1e6;
         struct kmr_incident outage = {
             .kind = KMR_INCIDENT_OUTAGE,
             .first = period->first,
@@ -524,8 +527,10 @@ static void add_outages(struct history *history, const GArray *events,
             .closed = period->next != NULL,
         };
 
-        if (outage.was_down) {
-            g_hash_table_add(recoveries, (void *)(uintptr_t)period->next);
+        if (period->next &&
+            (outage.was_down || period->state == KMR_PERIOD_HELD)) {
+            g_hash_table_insert(recoveries, (void *)(uintptr_t)period->next,
+                                period);
         }
         if (outage.was_down || (period->state == KMR_PERIOD_HELD &&
                                 end_s >= start_s + OUTAGE_MIN_S)) {
@@ -535,10 +540,14 @@ static void add_outages(struct history *history, const GArray *events,
     }
     for (unsigned i = 0; i < history->incidents->len; i++) {
         struct kmr_incident *incident = history->incidents->pdata[i];
+        const struct kmr_period *period =
+            g_hash_table_lookup(recoveries, incident->running);
 
-        if (incident->kind == KMR_INCIDENT_BOOT && incident->running) {
-            incident->was_down =
-                g_hash_table_contains(recoveries, incident->running);
+        if (period && incident->kind == KMR_INCIDENT_BOOT) {
+            incident->was_down = period->state == KMR_PERIOD_DOWN;
+        } else if (period && incident->kind == KMR_INCIDENT_FAILOVER) {
+            incident->start_s =
+                MIN(incident->start_s, (double)period->start_us / 1e6);
         }
     }
 }
@@ -572,6 +581,7 @@ GPtrArray *kmr_ctl_incident_group(const GArray *events, uint64_t now_us)
             .reason = record->reason,
             .object = record->object,
             .when = kmr_ctl_incident_seconds(record),
+            .onset = (double)kmr_history_line_onset_us(record) / 1e6,
         };
 
         if (kmr_history_line_is_new_subject(e.from)) {

@@ -13,6 +13,9 @@
 
 char *kmr_ctl_incident_duration(double seconds)
 {
+    if (seconds < 0.095) {
+        return g_strdup_printf("%.0f ms", seconds * 1000);
+    }
     /* A time that rounds to less than 10 s gets one decimal. */
     if (seconds < 120) {
         return g_strdup_printf("%.*f s", seconds < 9.95 ? 1 : 0, seconds);
@@ -43,6 +46,12 @@ static void append_milestone(GString *text, const char *what, const char *node,
 
 static void append_reason(GString *text, const char *reason)
 {
+    static const char engine_prefix[] = "standby lost: ";
+
+    /* The sentence has said that already. */
+    if (reason && g_str_has_prefix(reason, engine_prefix)) {
+        reason += strlen(engine_prefix);
+    }
     if (reason && *reason) {
         g_string_append_printf(text, " (%s)", reason);
     }
@@ -72,7 +81,7 @@ static void append_failed_takeover(GString *text,
     append_reason(text, incident->takeover_failure);
 }
 
-/* A shorter hold would be printed as 0.0 s. */
+/* No client notices a shorter hold. */
 static void append_hold(GString *text, const struct kmr_incident *incident)
 {
     if (incident->running_s >= incident->start_s + 0.05) {

@@ -155,7 +155,7 @@ static bool may_become_due(const GArray *events, uint64_t now_us)
         if (!period->next &&
             (period->state == KMR_PERIOD_HELD ||
              period->state == KMR_PERIOD_DOWN) &&
-            period->first->time_us + HELD_MIN_S * UINT64_C(1000000) > now_us) {
+            period->start_us + HELD_MIN_S * UINT64_C(1000000) > now_us) {
             return true;
         }
     }
