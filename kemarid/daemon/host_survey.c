@@ -9,6 +9,7 @@
 #include "cluster/cpg.h"
 #include "common/child.h"
 #include "common/clock.h"
+#include "common/proc.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
 #include "daemon/node_load.h"
@@ -147,6 +148,10 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                   (json_int_t)load.memory_mib - (json_int_t)load.used_mib,
                   "demands", demands_json(daemon));
 
+    /* vm_memory_mib may allow more than the host has. */
+    json_object_set_new(survey, "memory_mib",
+                        json_integer(MAX(kmr_proc_normal_memory_kib() / 1024,
+                                         load.memory_mib)));
     json_object_set_new(survey, "uncopied_nvram", uncopied_nvram_json(daemon));
     json_object_set_new(survey, "notify_error",
                         json_string(kmr_notify_error(daemon)));

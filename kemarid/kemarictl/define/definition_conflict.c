@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Finds a UUID or an image that the definition of another VM has, too. */
+/* Finds a UUID, an image or a MAC address that another VM has, too. */
 #include "kemarictl/define/definition_conflict.h"
 
 #include <errno.h>
+#include <netinet/ether.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -13,6 +14,14 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/vm_resource.h"
+
+#define MAC "(devices/interface/mac/@address)[%d]"
+
+/* The definition that is being checked. */
+struct candidate {
+    struct kmr_domxml *dom;
+    struct kmr_domxml *known; /* Its MAC addresses are not compared. */
+};
 
 /* Appends the text at `path` to `key`, after `label`, if there is one. */
 static void append(GString *key, const char *label, const xmlNode *node,
@@ -105,15 +114,57 @@ static const xmlNode *root_of(const struct kmr_domxml *dom)
     return dom ? xmlDocGetRootElement(kmr_domxml_doc(dom)) : NULL;
 }
 
-static int compare(const struct kmr_domxml *ours,
+/* libvirt accepts capitals, and groups of one digit. */
+static bool parse_mac(const xmlNode *address, struct ether_addr *ret_mac)
+{
+    g_autofree char *text = kmr_xml_text(address);
+
+    return text && ether_aton_r(text, ret_mac);
+}
+
+static bool has_mac(const struct kmr_domxml *dom, const struct ether_addr *mac)
+{
+    struct ether_addr each;
+    const xmlNode *n;
+
+    for (int i = 1; (n = kmr_xml_findf(root_of(dom), MAC, i)); i++) {
+        if (parse_mac(n, &each) && memcmp(&each, mac, sizeof(each)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static char *find_mac(const struct candidate *ours,
+                      const struct kmr_domxml *theirs)
+{
+    struct ether_addr mac;
+    const xmlNode *n;
+
+    for (int i = 1; (n = kmr_xml_findf(root_of(ours->dom), MAC, i)); i++) {
+        if (parse_mac(n, &mac) && has_mac(theirs, &mac) &&
+            !has_mac(ours->known, &mac)) {
+            g_autofree char *text = kmr_xml_text(n);
+
+            return g_strconcat("the MAC address ", text, NULL);
+        }
+    }
+    return NULL;
+}
+
+static int compare(const struct candidate *ours,
                    const struct kmr_ctl_definition *other, char **ret_error)
 {
     struct kmr_domxml *theirs = kmr_ctl_definition_conflict_parse(other);
+    const xmlNode *root = root_of(ours->dom);
     g_autofree char *what =
-        kmr_ctl_definition_conflict_find(root_of(ours), root_of(theirs));
+        kmr_ctl_definition_conflict_find(root, root_of(theirs));
 
     if (!what) {
-        what = kmr_ctl_definition_conflict_find(root_of(theirs), root_of(ours));
+        what = kmr_ctl_definition_conflict_find(root_of(theirs), root);
+    }
+    if (!what) {
+        what = find_mac(ours, theirs);
     }
     kmr_domxml_free(theirs);
     return what ? kmr_ctl_error_set(ret_error, -EEXIST,
@@ -122,7 +173,7 @@ static int compare(const struct kmr_domxml *ours,
                 : 0;
 }
 
-static int compare_defined(const struct kmr_domxml *ours, const char *vm,
+static int compare_defined(const struct candidate *ours, const char *vm,
                            char **ret_error)
 {
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *other = NULL;
@@ -139,7 +190,7 @@ static int compare_defined(const struct kmr_domxml *ours, const char *vm,
 /*
  * Compares this node's file of each resource that has the parameter `config`.
  */
-static int compare_files(const struct kmr_domxml *ours, const char *vm,
+static int compare_files(const struct candidate *ours, const char *vm,
                          char **ret_error)
 {
     xmlDoc *doc = NULL;
@@ -166,19 +217,31 @@ static int compare_files(const struct kmr_domxml *ours, const char *vm,
     return err;
 }
 
-int kmr_ctl_definition_conflict_check(
-    const struct kmr_ctl_definition *definition, char **ret_error)
+int kmr_ctl_definition_conflict_check_edit(
+    const struct kmr_ctl_definition *definition,
+    const struct kmr_ctl_definition *old, char **ret_error)
 {
-    struct kmr_domxml *ours = kmr_ctl_definition_conflict_parse(definition);
+    struct candidate ours = {
+        .dom = kmr_ctl_definition_conflict_parse(definition),
+        .known = old ? kmr_ctl_definition_conflict_parse(old) : NULL,
+    };
     g_auto(GStrv) vms = NULL;
     int err = kmr_ctl_definition_list(&vms, ret_error);
 
     for (char **vm = vms; !err && *vm; vm++) {
         if (strcmp(*vm, definition->vm) != 0) {
-            err = compare_defined(ours, *vm, ret_error);
+            err = compare_defined(&ours, *vm, ret_error);
         }
     }
-    err = err ? err : compare_files(ours, definition->vm, ret_error);
-    kmr_domxml_free(ours);
+    err = err ? err : compare_files(&ours, definition->vm, ret_error);
+    kmr_domxml_free(ours.dom);
+    kmr_domxml_free(ours.known);
     return err;
+}
+
+int kmr_ctl_definition_conflict_check(
+    const struct kmr_ctl_definition *definition, char **ret_error)
+{
+    return kmr_ctl_definition_conflict_check_edit(definition, definition,
+                                                  ret_error);
 }

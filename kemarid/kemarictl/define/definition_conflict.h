@@ -37,4 +37,12 @@ char *kmr_ctl_definition_conflict_images(const xmlNode *disk);
 int kmr_ctl_definition_conflict_check(
     const struct kmr_ctl_definition *definition, char **ret_error);
 
+/*
+ * Does the same for a definition that replaces `old`, which may be NULL. It
+ * also refuses another VM's MAC address, unless `old` has that already.
+ */
+int kmr_ctl_definition_conflict_check_edit(
+    const struct kmr_ctl_definition *definition,
+    const struct kmr_ctl_definition *old, char **ret_error);
+
 #endif
