@@ -14,6 +14,7 @@ kemarictl_SOURCES = \
 	%D%/util/reading.c %D%/util/reading.h \
 	%D%/util/root_dir.c %D%/util/root_dir.h \
 	%D%/util/settings.c %D%/util/settings.h \
+	%D%/util/size.c %D%/util/size.h \
 	%D%/util/terminal.c %D%/util/terminal.h \
 	%D%/util/timestamp.c %D%/util/timestamp.h \
 	%D%/util/tls_channel.c %D%/util/tls_channel.h \
@@ -52,9 +53,11 @@ kemarictl_SOURCES = \
 	%D%/vm/nodes.c %D%/vm/nodes.h \
 	%D%/vm/nvram.c %D%/vm/nvram.h \
 	%D%/vm/nvram_copy.c %D%/vm/nvram_copy.h \
+	%D%/vm/on_poweroff.c %D%/vm/on_poweroff.h \
 	%D%/vm/operation.c %D%/vm/operation.h \
 	%D%/vm/pacemaker.c %D%/vm/pacemaker.h \
 	%D%/vm/pair_status.c %D%/vm/pair_status.h \
+	%D%/vm/pending_edit.c %D%/vm/pending_edit.h \
 	%D%/vm/placeholder.c %D%/vm/placeholder.h \
 	%D%/vm/protection.c %D%/vm/protection.h \
 	%D%/vm/scheduler.c %D%/vm/scheduler.h \
@@ -73,9 +76,11 @@ kemarictl_SOURCES = \
 	%D%/define/definition_conflict.c %D%/define/definition_conflict.h \
 	%D%/define/definition_pin.c %D%/define/definition_pin.h \
 	%D%/define/devices.c \
+	%D%/define/edit_options.c %D%/define/edit_options.h \
 	%D%/define/file_copy.c %D%/define/file_copy.h \
 	%D%/define/file_copy_node.c %D%/define/file_copy_node.h \
 	%D%/define/guard.c %D%/define/guard.h \
+	%D%/define/host_memory.c %D%/define/host_memory.h \
 	%D%/define/import.c \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \

@@ -18,12 +18,15 @@
 #include "kemarictl/define/checksum.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
+#include "kemarictl/define/edit_options.h"
+#include "kemarictl/define/host_memory.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/pending_edit.h"
 #include "kemarictl/vm/virtual_domain.h"
 
 struct request {
@@ -31,6 +34,7 @@ struct request {
     struct kmr_ctl_definition *new;    /* NULL if an edit has changed nothing */
     struct kmr_ctl_definition *edited; /* what `edit` began with */
     bool done; /* The edited file is no longer needed. */
+    bool has_editor;
 };
 
 /* ---- The storage mode ---- */
@@ -168,7 +172,8 @@ static int check_file(const char *path, const struct kmr_ctl_definition *new,
 }
 
 static void print_next_step(const struct kmr_ctl_definition *new,
-                            const struct kmr_ctl_vm_resource *resource)
+                            const struct kmr_ctl_vm_resource *resource,
+                            bool pending)
 {
     printf("%s is defined, with %s disks%s%s.\n", new->vm,
            kmr_ctl_definition_storage_name(new->storage),
@@ -189,8 +194,10 @@ static void print_next_step(const struct kmr_ctl_definition *new,
                "definition, and restarts the guest:\n"
                "  pcs resource update %s config= disks= origin=\n",
                resource->config, resource->id);
-    } else if (resource->active) {
-        puts("The change takes effect when Pacemaker next boots the VM.");
+    } else if (pending) {
+        printf("The change takes effect when the VM next boots. To apply it "
+               "now, run: kemarictl reboot %s\n",
+               new->vm);
     }
 }
 
@@ -356,7 +363,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         (err = kmr_ctl_definition_validate(new, ret_error)) ||
         (err = pin(new, vm->definition, ret_error)) ||
         (vm->definition && (err = check_change(vm, new, ret_error))) ||
-        (err = kmr_ctl_definition_conflict_check(new, ret_error)) ||
+        (err = kmr_ctl_definition_conflict_check_edit(new, vm->definition,
+                                                      ret_error)) ||
+        (err = kmr_ctl_host_memory_check(vm, new, ret_error)) ||
         (err = check_cluster(new, vm->definition, ret_error)) ||
         (err = check_file(request->path, new, ret_error)) ||
         (err = kmr_ctl_checksum_compare(new, request->edited, ret_error))) {
@@ -374,6 +383,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 static int store(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct request *request = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    bool pending = false;
     int err = 0;
 
     /* The next boot may follow a failure, without `kemarictl start`. */
@@ -381,9 +392,14 @@ static int store(struct kmr_ctl_operation *op, char **ret_error)
         err = kmr_ctl_boot_time_prepare(op->vm.name, request->new->xml,
                                         ret_error);
     }
+    if (request->new && !err && vm->primary[0] && vm->has_resource &&
+        vm->definition && !vm->definition->file) {
+        err = kmr_ctl_pending_edit_note(vm->name, vm->definition->xml,
+                                        request->new->xml, &pending, ret_error);
+    }
     if (request->new && !err &&
         !(err = kmr_ctl_definition_set(request->new, ret_error))) {
-        print_next_step(request->new, &op->vm.resource);
+        print_next_step(request->new, &vm->resource, pending);
     }
     request->done = !err;
     return err;
@@ -393,7 +409,8 @@ static void clear(void *state)
 {
     struct request *request = state;
 
-    if (request->edited && request->done) {
+    if (request->edited && request->path &&
+        (request->done || !request->has_editor)) {
         unlink(request->path);
     } else if (request->edited && request->path) {
         fprintf(stderr, "Your version is kept in %s\n", request->path);
@@ -405,8 +422,9 @@ static void clear(void *state)
 
 /* ---- edit ---- */
 
-/* Lets the user edit `xml` in a new private file, and gets its path. */
-static int run_editor(const char *xml, char **ret_path, char **ret_error)
+/* Writes `xml` to a new private file for any editor, and gets its path. */
+static int write_draft(const char *xml, bool has_editor, char **ret_path,
+                       char **ret_error)
 {
     g_autoptr(GError) error = NULL;
     g_autofree char *path = NULL;
@@ -421,10 +439,11 @@ static int run_editor(const char *xml, char **ret_path, char **ret_error)
     }
     close(fd);
     /* The shell splits the variable, which may include options. */
-    if (!err && kmr_ctl_program_foreground(
-                    KMR_ARGV("sh", "-c", "exec ${VISUAL:-${EDITOR:-vi}} \"$1\"",
-                             "sh", path),
-                    NULL) != 0) {
+    if (!err && has_editor &&
+        kmr_ctl_program_foreground(
+            KMR_ARGV("sh", "-c", "exec ${VISUAL:-${EDITOR:-vi}} \"$1\"", "sh",
+                     path),
+            NULL) != 0) {
         err = kmr_ctl_error_set(ret_error, -EIO,
                                 "the editor has failed, so nothing is changed; "
                                 "check $VISUAL and $EDITOR");
@@ -441,13 +460,21 @@ static int run_editor(const char *xml, char **ret_path, char **ret_error)
 static int parse_edit(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct request *request = op->state;
-    g_autofree char *xml = NULL;
+    g_autofree char *draft = NULL, *xml = NULL;
+    int err;
 
+    request->has_editor = !kmr_ctl_edit_options_given(op->args);
     if (kmr_ctl_definition_get(op->vm.name, &request->edited, ret_error) != 0 ||
         (request->edited->file &&
-         kmr_ctl_definition_validate(request->edited, ret_error) != 0) ||
-        run_editor(request->edited->xml, &request->path, ret_error) != 0) {
-        return -EIO; /* None of these is a usage error. */
+         kmr_ctl_definition_validate(request->edited, ret_error) != 0)) {
+        return -EIO; /* Neither is a usage error. */
+    }
+    if ((!request->has_editor &&
+         (err = kmr_ctl_edit_options_apply(op->args, request->edited->xml,
+                                           &draft, ret_error))) ||
+        (err = write_draft(draft ? draft : request->edited->xml,
+                           request->has_editor, &request->path, ret_error))) {
+        return err;
     }
     g_file_get_contents(request->path, &xml, NULL, NULL);
     if (g_strcmp0(xml, request->edited->xml) != 0) {
@@ -538,8 +565,10 @@ KMR_CTL_COMMAND(define) = {
 KMR_CTL_COMMAND(edit) = {
     .name = "edit",
     .operands = "VM",
+    .options = kmr_ctl_edit_options,
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Edit a VM's domain XML, for its next boot",
+    .details = "Without an option, the XML opens in an editor.",
     .unprivileged = true,
     .state_size = sizeof(struct request),
     .parse = parse_edit,

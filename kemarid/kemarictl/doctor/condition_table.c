@@ -640,6 +640,16 @@ static const struct kmr_ctl_precondition incidents[] = {
         .cause = "overload: throttled {value} % of the time: {name}",
         .action = "{wanted}, or see [overload] in kemari.conf",
     },
+    /* An edit waits for a boot. */
+    {
+        .id = "definition-pending",
+        .topic = "guests",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .check_vm = kmr_ctl_needs_boot_no_pending_edit,
+        .impact = "The guest runs with its earlier definition.",
+        .cause = "a change of {value} waits for a boot",
+        .command = "kemarictl reboot {vm}",
+    },
     /* A newer QEMU is installed. */
     {
         .id = "emulator-outdated",

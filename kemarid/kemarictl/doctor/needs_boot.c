@@ -8,6 +8,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/pending_edit.h"
 #include "kemarictl/vm/scheduler.h"
 
 /* The search for a constraint runs the scheduler several times. */
@@ -75,6 +76,19 @@ void kmr_ctl_needs_boot_managed(struct kmr_ctl_facts *facts,
         resource_of(pair)));
     if (id) {
         KMR_CTL_UNMET(facts, .name = id);
+    }
+}
+
+void kmr_ctl_needs_boot_no_pending_edit(struct kmr_ctl_facts *facts,
+                                        const struct kmr_info_pair *pair)
+{
+    g_autofree char *parts =
+        *pair->primary.node
+            ? kmr_ctl_pending_edit_find(facts->config, pair->name)
+            : NULL;
+
+    if (parts) {
+        KMR_CTL_UNMET(facts, .value = parts);
     }
 }
 

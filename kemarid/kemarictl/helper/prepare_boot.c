@@ -13,6 +13,7 @@
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/vm/pending_edit.h"
 #include "kemarictl/vm/site_record.h"
 
 static int prepare_boot_main(const struct kmr_ctl_args *args)
@@ -32,6 +33,7 @@ static int prepare_boot_main(const struct kmr_ctl_args *args)
         g_autofree char *target = kmr_ctl_device_change_unfilled(vm, node);
 
         fputs(target ? target : "", stdout);
+        kmr_ctl_pending_edit_clear(vm);
     }
     return kmr_ctl_error_exit_status(error);
 }

@@ -19,31 +19,11 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/operate/device_change.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/size.h"
 
-#define SIZE_MAX_BYTES (UINT64_C(1) << 50)
 /* These are positions in "kemarictl grow VM DISK SIZE". */
 #define WORD_DISK 3u
 #define WORD_SIZE 4u
-
-/*
- * Returns the bytes of a text such as "200G" or "200GiB", or 0 if invalid.
- * A relative size is invalid, because the command must be repeatable.
- */
-static uint64_t parse_size(const char *text)
-{
-    static const char units[] = "MGT";
-    char *end;
-    uint64_t count = g_ascii_strtoull(text, &end, 10);
-    const char *unit = *end ? strchr(units, g_ascii_toupper(*end)) : NULL;
-    unsigned shift;
-
-    if (!g_ascii_isdigit(text[0]) || !unit ||
-        (end[1] && strcmp(end + 1, "iB") != 0)) {
-        return 0;
-    }
-    shift = 20 + 10 * (unsigned)(unit - units);
-    return count <= SIZE_MAX_BYTES >> shift ? count << shift : 0;
-}
 
 /* The lines of `stats` have the form "block.0.name=vda", grouped by disk. */
 static uint64_t statistic(const char *stats, const char *target,
@@ -126,7 +106,7 @@ static int parse(struct kmr_ctl_operation *op, char **ret_error)
     struct kmr_ctl_device_change *change = op->state;
     const char *size = op->args->operands[2];
 
-    change->provision.grow_bytes = parse_size(size);
+    change->provision.grow_bytes = kmr_ctl_size_parse(size);
     return change->provision.grow_bytes
                ? 0
                : kmr_ctl_error_set(
@@ -247,7 +227,7 @@ int kmr_ctl_grow_cancel(struct kmr_ctl_operation *op, bool apply,
         !vm->definition || g_strv_length(words) <= WORD_SIZE) {
         return 0;
     }
-    change.provision.grow_bytes = parse_size(words[WORD_SIZE]);
+    change.provision.grow_bytes = kmr_ctl_size_parse(words[WORD_SIZE]);
     err = kmr_ctl_device_change_load(op, &change, ret_error);
     err = err ? err : measure(&change, words[WORD_DISK], ret_error);
     if (!err && must_finish(&change)) {

@@ -1,0 +1,237 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Changes a domain's size, with all the elements that must agree with it. */
+#include "kemarictl/define/edit_options.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include <glib.h>
+
+#include "hypervisor/domxml.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/check/edit.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/size.h"
+#include "kemarictl/vm/on_poweroff.h"
+
+#define VCPUS_MAX 4096u
+#define HUGE_PAGE_BYTES (2u << 20) /* the default size on x86 */
+#define CELL "cpu/numa/cell"
+
+const struct kmr_ctl_option kmr_ctl_edit_options[] = {
+    { "--memory", "SIZE", "Set the memory, such as 512M or 2G", false },
+    { "--vcpus", "COUNT", "Set the number of vCPUs", false },
+    { "--on-poweroff", "ACTION",
+      "After its own shutdown: restart, or destroy (stay off)", false },
+    { 0 },
+};
+
+bool kmr_ctl_edit_options_given(const struct kmr_ctl_args *args)
+{
+    for (const struct kmr_ctl_option *o = kmr_ctl_edit_options; o->name; o++) {
+        if (kmr_ctl_command_value(args, o->name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int refuse(const char *option, const char *obstacle, char **ret_error)
+{
+    return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                             "the domain has %s, which %s does not adjust; run "
+                             "the command without options, to use an editor",
+                             obstacle, option);
+}
+
+static void set_number(xmlNode *node, const char *attribute, uint64_t number)
+{
+    g_autofree char *text = g_strdup_printf("%" G_GUINT64_FORMAT, number);
+
+    if (node && attribute) {
+        kmr_xml_set(node, attribute, text);
+    } else if (node) {
+        xmlNodeSetContent(node, BAD_CAST text);
+    }
+}
+
+static void set_size(xmlNode *node, const char *attribute, uint64_t bytes)
+{
+    if (node) {
+        set_number(node, attribute, bytes / 1024);
+        kmr_xml_set(node, "unit", "KiB");
+    }
+}
+
+/* ---- The memory ---- */
+
+/* Returns the size of the guest's huge pages, or 1 without any. */
+static uint64_t page_bytes(const xmlNode *root)
+{
+    xmlNode *page = kmr_xml_find(root, "memoryBacking/hugepages/page");
+    g_autofree char *size = kmr_xml_text(kmr_xml_find(page, "@size"));
+    xmlNode *copy;
+    uint64_t bytes;
+
+    if (!size) {
+        return kmr_xml_find(root, "memoryBacking/hugepages") ? HUGE_PAGE_BYTES
+                                                             : 1;
+    }
+    /* Unlike the other sizes, this one is an attribute. */
+    copy = xmlCopyNode(page, 2);
+    xmlNodeAddContent(copy, BAD_CAST size);
+    bytes = kmr_domxml_size_bytes(copy);
+    xmlFreeNode(copy);
+    return MAX(bytes, 1);
+}
+
+static bool is_below(const xmlNode *root, const char *path, uint64_t bytes)
+{
+    const xmlNode *limit = kmr_xml_find(root, path);
+    uint64_t limit_bytes = limit ? kmr_domxml_size_bytes(limit) : 0;
+
+    return limit_bytes != 0 && limit_bytes < bytes;
+}
+
+static const char *memory_obstacle(const xmlNode *root, uint64_t bytes)
+{
+    if (kmr_xml_find(root, CELL "[2]")) {
+        return "several NUMA cells";
+    }
+    if (kmr_xml_find(root, "devices/memory")) {
+        return "a <memory> device";
+    }
+    if (is_below(root, "maxMemory", bytes)) {
+        return "a smaller <maxMemory>";
+    }
+    /* The kernel would kill QEMU when the guest uses its new memory. */
+    if (is_below(root, "memtune/hard_limit", bytes + 1) ||
+        is_below(root, "memtune/swap_hard_limit", bytes + 1)) {
+        return "a hard limit in <memtune> that is too low";
+    }
+    return NULL;
+}
+
+static int set_memory(xmlNode *root, const char *text, char **ret_error)
+{
+    uint64_t bytes = kmr_ctl_size_parse(text), page = page_bytes(root);
+    const char *obstacle = memory_obstacle(root, bytes);
+
+    if (bytes == 0) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "--memory must be a whole number with M, G or "
+                                 "T, such as 1536M or 2G");
+    }
+    if (bytes % page != 0) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "--memory must be a multiple of the guest's "
+                                 "huge pages, %" G_GUINT64_FORMAT "M",
+                                 page >> 20);
+    }
+    if (obstacle) {
+        return refuse("--memory", obstacle, ret_error);
+    }
+    set_size(kmr_xml_ensure_child(root, "memory"), NULL, bytes);
+    /* Otherwise the balloon would take the new memory away again. */
+    set_size(kmr_xml_child(root, "currentMemory"), NULL, bytes);
+    set_size(kmr_xml_find(root, CELL), "memory", bytes);
+    return 0;
+}
+
+/* ---- The vCPUs ---- */
+
+static uint64_t factor(const xmlNode *topology, const char *attribute)
+{
+    char text[16];
+
+    kmr_xml_prop(topology, attribute, text, sizeof(text));
+    return CLAMP(g_ascii_strtoull(text, NULL, 10), 1, VCPUS_MAX);
+}
+
+/*
+ * Changes the cores, and never adds a socket: Windows ignores those beyond its
+ * license. Returns false if `count` leaves a core incomplete.
+ */
+static bool fit_topology(xmlNode *topology, uint64_t count)
+{
+    uint64_t sockets = factor(topology, "sockets");
+    uint64_t others = factor(topology, "dies") * factor(topology, "clusters") *
+                      factor(topology, "threads");
+
+    if (count % others != 0) {
+        return false;
+    }
+    while (count / others % sockets != 0) {
+        sockets--;
+    }
+    set_number(topology, "sockets", sockets);
+    set_number(topology, "cores", count / others / sockets);
+    return true;
+}
+
+static const char *vcpus_obstacle(const xmlNode *root)
+{
+    if (kmr_xml_find(root, CELL "[2]")) {
+        return "several NUMA cells";
+    }
+    /* A new vCPU would lack its pinning, and an old one leave it dangling. */
+    if (kmr_xml_find(root, "vcpus | cputune/*[@vcpu or @vcpus]")) {
+        return "settings for single vCPUs";
+    }
+    return NULL;
+}
+
+static int set_vcpus(xmlNode *root, const char *text, char **ret_error)
+{
+    const char *obstacle = vcpus_obstacle(root);
+    xmlNode *cell = kmr_xml_find(root, CELL);
+    guint64 count;
+
+    if (!g_ascii_string_to_unsigned(text, 10, 1, VCPUS_MAX, &count, NULL)) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "--vcpus must be a number from 1 to %u",
+                                 VCPUS_MAX);
+    }
+    if (!obstacle && !fit_topology(kmr_xml_find(root, "cpu/topology"), count)) {
+        obstacle =
+            "a <topology> whose threads or dies do not divide that count";
+    }
+    if (obstacle) {
+        return refuse("--vcpus", obstacle, ret_error);
+    }
+    set_number(kmr_xml_ensure_child(root, "vcpu"), NULL, count);
+    kmr_xml_drop_all(root, "vcpu/@current");
+    if (cell) {
+        g_autofree char *range = g_strdup_printf("0-%u", (unsigned)count - 1);
+
+        kmr_xml_set(cell, "cpus", range);
+    }
+    return 0;
+}
+
+int kmr_ctl_edit_options_apply(const struct kmr_ctl_args *args, const char *xml,
+                               char **ret_xml, char **ret_error)
+{
+    const char *memory = kmr_ctl_command_value(args, "--memory");
+    const char *vcpus = kmr_ctl_command_value(args, "--vcpus");
+    const char *action = kmr_ctl_command_value(args, "--on-poweroff");
+    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
+    xmlNode *root = xmlDocGetRootElement(doc);
+    int err;
+
+    if (!root) {
+        return refuse("an option", "invalid XML", ret_error);
+    }
+    err = memory ? set_memory(root, memory, ret_error) : 0;
+    if (!err && vcpus) {
+        err = set_vcpus(root, vcpus, ret_error);
+    }
+    if (!err && action && !kmr_ctl_on_poweroff_set(root, action)) {
+        err = kmr_ctl_error_set(ret_error, -EINVAL,
+                                "--on-poweroff must be restart or destroy");
+    }
+    if (!err && !(*ret_xml = kmr_edit_serialize(doc))) {
+        err = kmr_ctl_error_set(ret_error, -ENOMEM, "out of memory");
+    }
+    return err;
+}

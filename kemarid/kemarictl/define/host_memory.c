@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Compares a guest's memory with that of its hosts. QEMU allocates it only when
+ * the guest writes to it, so an oversized guest boots, and is killed later.
+ */
+#include "kemarictl/define/host_memory.h"
+
+#include <errno.h>
+
+#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/settings.h"
+#include "kemarictl/vm/nodes.h"
+
+/* Huge pages have a pool of their own, without which QEMU does not start. */
+static uint32_t normal_mib(const struct kmr_ctl_definition *definition)
+{
+    struct kmr_domxml *dom =
+        definition ? kmr_ctl_definition_conflict_parse(definition) : NULL;
+    uint64_t bytes = dom && !kmr_domxml_has_huge_pages(dom)
+                         ? kmr_domxml_memory_bytes(dom)
+                         : 0;
+
+    kmr_domxml_free(dom);
+    return (uint32_t)MIN(bytes >> 20, INT32_MAX);
+}
+
+static long long demand_mib(const char *vm, uint32_t guest_mib)
+{
+    struct kmr_vm_config config =
+        kmr_config_for_vm(kmr_ctl_settings(), vm, guest_mib);
+
+    return (long long)guest_mib + kmr_config_engine_mib(&config, guest_mib);
+}
+
+int kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
+                              const struct kmr_ctl_definition *new,
+                              char **ret_error)
+{
+    uint32_t guest_mib = normal_mib(new);
+    long long need_mib = demand_mib(vm->name, guest_mib);
+    bool has_standby =
+        new->storage == KMR_CTL_STORAGE_REPLICATED || vm->resource.clone[0];
+    g_autoptr(GString) small = g_string_new(NULL);
+    json_auto_t *hosts = NULL;
+    size_t fitting;
+    int err;
+
+    if (guest_mib <= normal_mib(vm->definition)) {
+        return 0;
+    }
+    if ((err = kmr_ctl_nodes_hosts(vm->name, &hosts, ret_error))) {
+        return err;
+    }
+    fitting = json_object_size(hosts);
+    KMR_INFO_EACH(member, vm->status->members) {
+        long long mib = kmr_ctl_json_int(member->survey, "memory_mib");
+
+        if (!json_object_get(hosts, member->name)) {
+            continue;
+        }
+        if (member->vote_only) {
+            fitting--;
+        } else if (mib != 0 && mib < need_mib) {
+            fitting--;
+            g_string_append_printf(small, "%s%s has %lld MiB",
+                                   small->len ? ", " : "", member->name, mib);
+        }
+    }
+    if (small->len == 0 || fitting >= (has_standby ? 2u : 1u)) {
+        return 0;
+    }
+    return kmr_ctl_error_set(ret_error, -ENOMEM,
+                             "%s would need %lld MiB on %s, with the buffers "
+                             "for its checkpoints, but %s; give it less memory",
+                             vm->name, need_mib,
+                             has_standby ? "each of two hosts" : "its host",
+                             small->str);
+}

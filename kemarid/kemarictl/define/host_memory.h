@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DEFINE_HOST_MEMORY_H
+#define KMR_KEMARICTL_DEFINE_HOST_MEMORY_H
+
+#include "kemarictl/vm/vm.h"
+
+/*
+ * Refuses a `new` definition of the loaded `vm` that has more memory than its
+ * present one, and than its hosts. A host that has not reported its size counts
+ * as large enough. It blocks, and follows error.h.
+ */
+int kmr_ctl_host_memory_check(const struct kmr_ctl_vm *vm,
+                              const struct kmr_ctl_definition *new,
+                              char **ret_error);
+
+#endif

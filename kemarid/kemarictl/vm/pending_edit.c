@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tracks the edits that wait for a boot. See pending_edit.h. */
+#include "kemarictl/vm/pending_edit.h"
+
+#include <string.h>
+
+#include <glib.h>
+
+#include "core/text.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/definition.h"
+#include "kemarictl/vm/vm_resource.h"
+
+#define ATTRIBUTE "kemari-booted"
+#define NVPAIR KMR_CTL_CIB_RESOURCES "//nvpair[@id='" ATTRIBUTE "-%s']"
+#define DIGEST_LENGTH 16
+#define NAMES_MAX 8u
+
+/* Each device is a part. The guest does not see the excepted elements. */
+#define PARTS                                                       \
+    "(*[not(self::devices or self::metadata or self::title or "     \
+    "self::description or self::on_poweroff or self::on_reboot or " \
+    "self::on_crash)] | devices/*)"
+
+/* Returns the XML of each part of a domain, without its layout. */
+static GPtrArray *list_parts(const char *xml)
+{
+    GPtrArray *parts = g_ptr_array_new_with_free_func(g_free);
+    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
+    xmlNode *root = xmlDocGetRootElement(doc), *part;
+
+    kmr_xml_drop_all(root, "//text()[not(normalize-space())] | //comment()");
+    for (int i = 1; (part = kmr_xml_findf(root, PARTS "[%d]", i)); i++) {
+        xmlBuffer *buffer = xmlBufferCreate();
+
+        xmlNodeDump(buffer, doc, part, 0, 0);
+        g_ptr_array_add(parts,
+                        g_strdup((const char *)xmlBufferContent(buffer)));
+        xmlBufferFree(buffer);
+    }
+    return parts;
+}
+
+static char *digest_of(const GPtrArray *parts)
+{
+    g_autoptr(GChecksum) sum = g_checksum_new(G_CHECKSUM_SHA256);
+
+    for (unsigned i = 0; i < parts->len; i++) {
+        g_checksum_update(sum, parts->pdata[i], -1);
+    }
+    return g_strndup(g_checksum_get_string(sum), DIGEST_LENGTH);
+}
+
+/* Adds the name of each of the `parts` that `others` lacks to the `words`. */
+static void add_names(GString *words, const GPtrArray *parts, GPtrArray *others)
+{
+    for (unsigned i = 0; i < parts->len; i++) {
+        const char *part = parts->pdata[i];
+        g_autofree char *name = g_strndup(part + 1, strcspn(part + 1, " />"));
+        g_auto(GStrv) known = g_strsplit(words->str, " ", -1);
+
+        if (!g_ptr_array_find_with_equal_func(others, part, g_str_equal,
+                                              NULL) &&
+            !g_strv_contains((const char *const *)known, name) &&
+            g_strv_length(known) <= NAMES_MAX) {
+            g_string_append_printf(words, " %s", name);
+        }
+    }
+}
+
+/* Gets the attribute's value to g_free(), or NULL. */
+static int read_attribute(const char *vm, char **ret_value, char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(NVPAIR, vm);
+    g_autoptr(xmlDoc) doc = NULL;
+    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+
+    *ret_value =
+        kmr_xml_text(kmr_xml_find(xmlDocGetRootElement(doc), "nvpair/@value"));
+    return err;
+}
+
+int kmr_ctl_pending_edit_note(const char *vm, const char *old_xml,
+                              const char *new_xml, bool *ret_pending,
+                              char **ret_error)
+{
+    g_autoptr(GPtrArray) old = list_parts(old_xml), new = list_parts(new_xml);
+    g_autofree char *before = digest_of(old), *after = digest_of(new);
+    g_autofree char *noted = NULL;
+    g_autoptr(GString) value = NULL;
+    int err = read_attribute(vm, &noted, ret_error);
+
+    if (err) {
+        return err;
+    }
+    /* After an edit was taken back, its names no longer apply. */
+    value = g_string_new(noted && !g_str_has_prefix(noted, before) ? noted
+                                                                   : before);
+    *ret_pending = !g_str_has_prefix(value->str, after);
+    if (strcmp(before, after) == 0) {
+        return 0;
+    }
+    add_names(value, new, old);
+    add_names(value, old, new);
+    return kmr_ctl_vm_resource_set_meta(vm, ATTRIBUTE, value->str, ret_error);
+}
+
+char *kmr_ctl_pending_edit_find(const xmlNode *config, const char *vm)
+{
+    const xmlNode *nvpair =
+        kmr_text_is_name(vm) ? kmr_xml_findf(config, NVPAIR, vm) : NULL;
+    g_autofree char *noted = kmr_xml_text(kmr_xml_find(nvpair, "@value"));
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
+        noted ? kmr_ctl_definition_of_primitive(nvpair->parent->parent) : NULL;
+    g_autoptr(GPtrArray) parts = NULL;
+    g_autofree char *digest = NULL;
+    g_auto(GStrv) words = NULL;
+
+    if (!definition) {
+        return NULL;
+    }
+    parts = list_parts(definition->xml);
+    digest = digest_of(parts);
+    words = g_strsplit(noted, " ", -1);
+    if (strcmp(words[0], digest) == 0) {
+        return NULL;
+    }
+    return words[1] ? g_strjoinv(", ", words + 1)
+                    : g_strdup("the order of the devices");
+}
+
+void kmr_ctl_pending_edit_clear(const char *vm)
+{
+    g_autofree char *path = g_strdup_printf(NVPAIR, vm);
+    g_autofree char *noted = NULL;
+
+    if (read_attribute(vm, &noted, NULL) == 0 && noted) {
+        kmr_ctl_cib_delete(path, NULL);
+    }
+}
