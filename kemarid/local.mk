@@ -16,6 +16,7 @@ kemari_core_sources = \
 	kemarid/core/group.c kemarid/core/group.h \
 	kemarid/core/guest_end.c kemarid/core/guest_end.h \
 	kemarid/core/guest_fault.c kemarid/core/guest_fault.h \
+	kemarid/core/guest_off.c kemarid/core/guest_off.h \
 	kemarid/core/guest_shutdown.c kemarid/core/guest_shutdown.h \
 	kemarid/core/health.c kemarid/core/health.h \
 	kemarid/core/health_color.h \
@@ -124,6 +125,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/node_load.c kemarid/daemon/node_load.h \
 	kemarid/daemon/notify.c kemarid/daemon/notify.h \
 	kemarid/daemon/nvram_watch.c kemarid/daemon/nvram_watch.h \
+	kemarid/daemon/off_watch.c kemarid/daemon/off_watch.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
 	kemarid/daemon/overdue_fencing.c kemarid/daemon/overdue_fencing.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \

@@ -99,6 +99,9 @@
     X(ENGINE, "engine")                                                    \
     /* The guest has powered itself off. */                                \
     X(POWEROFF, "poweroff")                                                \
+    /* The operator forces the guest off. */                               \
+    X(DESTROY, "destroy")                                                  \
+    X(OFF_VERDICT, "off verdict")                                          \
     X(GUEST, "guest")                                                      \
     /* The operator asks the owner to reset the guest. */                  \
     X(RESET, "reset")                                                      \
@@ -336,6 +339,11 @@ struct kmr_event_guest {
     bool no_space; /* The I/O error is ENOSPC. */
 };
 
+/* The guest is off (guest_off.h). It boots again, or its stop is on the way. */
+struct kmr_event_off_verdict {
+    bool boot;
+};
+
 /* I/O on the local disk replica's metadata (KMR_EFFECT_STORE) has completed. */
 struct kmr_event_replica {
     bool ok;
@@ -397,6 +405,7 @@ struct kmr_event {
         struct kmr_event_progress progress;
         struct kmr_event_engine engine;
         struct kmr_event_guest guest;
+        struct kmr_event_off_verdict off_verdict;
         struct kmr_event_replica replica;
         struct kmr_event_damage damage;
         struct kmr_event_force_boot force_boot;

@@ -26,6 +26,7 @@
       "the node shuts down, and no other node took the guest")                 \
     X(CLUSTER_SHUTDOWN, "cluster-shutdown", "the cluster shuts down")          \
     /* A person's request that bypasses Pacemaker */                           \
+    X(FORCED, "forced", "forced off by an administrator")                      \
     X(BY_HAND, "by-hand", "stopped by an administrator")                       \
     X(POWEROFF, "poweroff", "the guest powered off")                           \
     /* The guest cannot go on in this QEMU. */                                 \

@@ -11,6 +11,7 @@
  */
 #include "core/ocf.h"
 
+#include "core/guest_off.h"
 #include "core/postcopy.h"
 #include "core/text.h"
 
@@ -250,6 +251,10 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason)
         set_reason(ret_reason, "not started", "");
         return KMR_OCF_NOT_RUNNING;
     }
+    if (kmr_guest_off_keeps_role(pair)) {
+        set_reason(ret_reason, "off on purpose: ", pair->reason);
+        return pair->nonpromotable ? KMR_OCF_SUCCESS : KMR_OCF_RUNNING_PROMOTED;
+    }
     if (pair->nonpromotable) {
         return monitor_nonpromotable(pair, ret_reason);
     }
@@ -303,7 +308,8 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
     }
     /* Until an adopted QEMU answers, the record tells its role. Even a short
      * drop of the score would move the guest. */
-    if (kmr_pair_owns(pair) || (adopting && kmr_pair_hosts_guest(pair))) {
+    if (kmr_pair_owns(pair) || kmr_guest_off_keeps_role(pair) ||
+        (adopting && kmr_pair_hosts_guest(pair))) {
         return KMR_SCORE_OWNER;
     }
     /* Our QEMU is the recorded standby, and so could take over. */

@@ -144,8 +144,9 @@ struct kmr_pair {
     unsigned percent;              /* the progress of the initial sync */
     bool shutting_down;            /* A graceful shutdown was requested. */
     uint64_t shutdown_deadline_ms; /* when QEMU is killed instead */
-    enum kmr_end end; /* why the local primary ends, or may if stuck */
-    bool unmanaged;   /* An unmanaged domain with the VM's name runs here. */
+    enum kmr_end end;      /* why the local primary ends, or may if stuck */
+    uint64_t off_until_ms; /* The role outlasts the guest; see guest_off.h. */
+    bool unmanaged; /* An unmanaged domain with the VM's name runs here. */
     char duplicate_warning[KMR_REASON_MAX]; /* reports such a domain */
     bool takeover_requested; /* This standby was asked to take over. */
     bool leaving;            /* This node is giving up its vote. */

@@ -17,6 +17,7 @@
 #include "core/claim.h"
 #include "core/force_quorum.h"
 #include "core/guest_fault.h"
+#include "core/guest_off.h"
 #include "core/guest_shutdown.h"
 #include "core/liveness.h"
 #include "core/move.h"
@@ -84,6 +85,7 @@ uint64_t kmr_pair_deadline(const struct kmr_pair *pair)
     }
     earliest(&when, pair->announce_ms);
     earliest(&when, pair->failure_ms);
+    earliest(&when, pair->off_until_ms);
     earliest(&when, pair->keep_voters_ms);
     earliest(&when, pair->drain_ms);
     earliest(&when, pair->spare.due_ms);
@@ -545,10 +547,9 @@ static void apply_event(struct kmr_step *step)
         on_engine(step);
         break;
     case KMR_EVENT_POWEROFF:
-        if (kmr_pair_owns(pair)) {
-            kmr_owner_stop_vm(step, KMR_END_POWEROFF,
-                              kmr_end_text(KMR_END_POWEROFF));
-        }
+    case KMR_EVENT_DESTROY:
+    case KMR_EVENT_OFF_VERDICT:
+        kmr_guest_off_on_event(step);
         break;
     case KMR_EVENT_GUEST:
         kmr_guest_fault_on_run_state(step);
@@ -581,5 +582,6 @@ void kmr_pair_step(struct kmr_pair *pair, const struct kmr_event *event,
         kmr_pair_reconcile(&step);
     } while (pair->phase != before && effects->count < 8);
     kmr_promote_reconcile(&step);
+    kmr_guest_off_reconcile(&step);
     kmr_unprotected_update(pair, event->now_ms);
 }

@@ -77,6 +77,9 @@
 /* The power button is pressed at this interval until the guest powers off. */
 #define KMR_POWER_BUTTON_RETRY_MS 5000u
 
+/* A node whose guest is off keeps its role this long without a verdict. */
+#define KMR_OFF_MS 30000u
+
 /* A start or promote waits this long for a VM that seems to run elsewhere. */
 #define KMR_ELSEWHERE_MS 3000u
 

@@ -193,6 +193,20 @@ static void reset(const struct request *req)
     }
 }
 
+/* Kills a guest on this node. The client has disabled its resource. */
+static void destroy(const struct request *req)
+{
+    enum kmr_phase phase;
+
+    kmr_vm_step(req->vm, &(struct kmr_event){ .type = KMR_EVENT_DESTROY });
+    phase = req->vm->pair.phase;
+    if (kmr_phase_has_qemu(phase) && phase != KMR_PHASE_KILLING) {
+        reply(req, 1, "the guest is starting, or has just moved");
+    } else {
+        reply(req, 0, "");
+    }
+}
+
 /* Replies with `json`, and frees it. NULL means out of memory. */
 static void reply_json(const struct request *req, char *json)
 {
@@ -467,6 +481,7 @@ static const struct route {
     { "check-move", check_move, .args = 2, .vm = true, .haclient = always },
     { "check-replica", check_replica, .args = 1, .vm = true },
     { "choose-replica", choose_replica, .args = 1, .vm = true },
+    { "destroy", destroy, .args = 1, .vm = true },
     { "discard", discard, .args = 1, .vm = true },
     { "doctor", doctor, .args = 0, .haclient = always, .reads = always },
     { "emulators", emulators, .args = 0, .haclient = always, .reads = always },

@@ -45,6 +45,7 @@
 #include "daemon/new_uuid.h"
 #include "daemon/node_attrs.h"
 #include "daemon/nvram_watch.h"
+#include "daemon/off_watch.h"
 #include "daemon/online_verify.h"
 #include "daemon/pending_request.h"
 #include "daemon/persist.h"
@@ -376,6 +377,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     }
     kmr_pending_request_check(vm);
     kmr_verdict_watch_check(vm);
+    kmr_off_watch_check(vm);
     kmr_self_fence_check(vm->daemon);
     if (vm->daemon->shutting_down) {
         stop_if_votes_removed(vm->daemon);
@@ -418,6 +420,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_network_watch_attach(vm);
     kmr_node_attrs_attach(vm);
     kmr_nvram_watch_attach(vm);
+    kmr_off_watch_attach(vm);
     kmr_online_verify_attach(vm);
     kmr_persist_attach(vm);
     kmr_qemu_attach(vm);
@@ -445,6 +448,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_network_watch_detach(vm);
     kmr_node_attrs_detach(vm);
     kmr_nvram_watch_detach(vm);
+    kmr_off_watch_detach(vm);
     kmr_online_verify_detach(vm);
     kmr_persist_detach(vm);
     kmr_qemu_binary_detach(vm);

@@ -17,6 +17,7 @@
 #include "daemon/guest_watch.h"
 #include "daemon/host_health.h"
 #include "daemon/memory_keeper.h"
+#include "daemon/off_watch.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_process.h"
 #include "daemon/replica_watch.h"
@@ -75,6 +76,16 @@ static void on_shutdown(struct kmr_vm *vm, const char *data)
     if (kmr_qmp_event_is_guest_shutdown(data) || vm->pair.shutting_down) {
         kmr_qemu_on_power_off(vm);
     }
+    /* With other actions in libvirt, a reset or a panic ends QEMU this way. */
+    if (kmr_qmp_event_is_reset_or_panic(data)) {
+        kmr_off_watch_on_reset(vm);
+    }
+}
+
+static void on_reset(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_off_watch_on_reset(vm);
 }
 
 /* The guest is powering off, and both nodes' copies of its disks are equal. */
@@ -144,6 +155,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "KEMARI_BITMAP_FILE", kmr_bitmap_file_on_event },
         { "KEMARI_MEMORY_COMPARED", kmr_memory_keeper_on_compared },
         { "SHUTDOWN", on_shutdown },
+        { "RESET", on_reset },
         { "BLOCK_IO_ERROR", on_io_error },
         { "DEVICE_TRAY_MOVED", on_tray_moved },
         { "MEMORY_FAILURE", on_memory_failure },

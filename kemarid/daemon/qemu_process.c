@@ -27,6 +27,7 @@
 #include "daemon/domain_prepare.h"
 #include "daemon/frame_relay.h"
 #include "daemon/local_replica.h"
+#include "daemon/off_watch.h"
 #include "daemon/qemu_monitor.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
@@ -629,6 +630,7 @@ void kmr_qemu_on_power_off(struct kmr_vm *vm)
     qemu->powered_off = true;
     kmr_text_set(qemu->exit_reason, sizeof(qemu->exit_reason),
                  "the guest powered off");
+    kmr_off_watch_on_power_off(vm);
     kmr_vm_step(vm, &event);
 }
 

@@ -82,6 +82,7 @@ struct kmr_vm {
     struct kmr_network_watch *network;
     struct kmr_node_attrs *attrs;
     struct kmr_nvram_watch *nvram;
+    struct kmr_off_watch *off;
     struct kmr_online_verify *verifier;
     struct kmr_persist *persist;
     struct kmr_qemu *qemu;

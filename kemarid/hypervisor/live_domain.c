@@ -148,8 +148,36 @@ char *kmr_live_domain_status_file(const char *vm)
     return g_strdup_printf(STATUS_FILE, name);
 }
 
+/* Unlike `virsh domdisplay`, this gives VNC's port, and not its offset. */
+static char *locate_display(const xmlNode *domain)
+{
+    const xmlNode *server =
+        kmr_xml_find(domain, "devices/graphics[@type='vnc' or @type='spice']"
+                             "[@port > 0 or @tlsPort > 0 or listen/@socket]");
+    const char *type = kmr_xml_prop_is(server, "type", "vnc") ? "vnc" : "spice";
+    g_autofree char *path =
+        kmr_xml_text(kmr_xml_find(server, "listen/@socket"));
+    g_autofree char *host =
+        kmr_xml_text(kmr_xml_find(server, "listen/@address[.!='0.0.0.0']"
+                                          "[.!='::']"));
+    g_autofree char *port = kmr_xml_text(kmr_xml_find(server, "@port[. > 0]"));
+    g_autofree char *tls =
+        kmr_xml_text(kmr_xml_find(server, "@tlsPort[. > 0]"));
+    g_autofree char *query = tls ? g_strconcat("tls-port=", tls, NULL) : NULL;
+
+    if (!server) {
+        return NULL;
+    }
+    return path ? g_strconcat(type, "+unix://", path, NULL)
+                : g_uri_join(G_URI_FLAGS_NONE, type, NULL,
+                             host ? host : g_get_host_name(),
+                             port ? MIN(atoi(port), G_MAXUINT16) : -1, "",
+                             query, NULL);
+}
+
 void kmr_live_domain_clear(struct kmr_live_domain *live)
 {
+    g_free(live->display);
     g_strfreev(live->files);
     g_strfreev(live->volumes);
     *live = (struct kmr_live_domain){ 0 };
@@ -183,6 +211,8 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
             !kmr_xml_find(domain,
                           "devices/disk[not(readonly)][@type!='network' or "
                           "source/host[@transport!='tcp']]"),
+        .reboots = kmr_xml_child(xmlDocGetRootElement(doc), "fakereboot"),
+        .display = locate_display(domain),
         .files = list_sources(domain, "@file"),
         .volumes = list_sources(domain, "not(@file)"),
         .file = file,

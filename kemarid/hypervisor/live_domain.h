@@ -28,6 +28,8 @@ struct kmr_live_domain {
     uint64_t settings;
     bool host_only;     /* A NIC's network ends at this host, as with NAT. */
     bool network_disks; /* QEMU writes to its disks only through TCP. */
+    bool reboots;       /* libvirt resets the guest when it has powered off. */
+    char *display;      /* the URI of its first VNC or SPICE server, or NULL */
     unsigned nic_count;
     struct kmr_live_nic nics[KMR_NICS_MAX];
     /* The images of its hard disks with their bases, and swtpm's directory. */

@@ -15,6 +15,15 @@ bool kmr_qmp_event_is_guest_shutdown(const char *json)
     return json_is_true(json_object_get(root, "guest"));
 }
 
+bool kmr_qmp_event_is_reset_or_panic(const char *json)
+{
+    json_auto_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
+    const char *reason = json_string_value(json_object_get(root, "reason"));
+
+    return reason && (strcmp(reason, "guest-reset") == 0 ||
+                      strcmp(reason, "guest-panic") == 0);
+}
+
 /* Gets the device's id from a QOM path such as
  * /machine/peripheral/virtio-disk0/virtio-backend, or else the node name. */
 static void get_disk_name(const json_t *data, char *ret_disk, size_t size)

@@ -13,6 +13,9 @@
 /* Returns true if a SHUTDOWN event says that the guest powered itself off. */
 bool kmr_qmp_event_is_guest_shutdown(const char *json);
 
+/* Returns true if the guest caused a SHUTDOWN event without powering off. */
+bool kmr_qmp_event_is_reset_or_panic(const char *json);
+
 /* Parses a BLOCK_IO_ERROR event into libvirt's alias of the disk, and whether
  * the error has paused the guest. */
 int kmr_qmp_event_parse_io_error(const char *json, char *ret_disk, size_t size,

@@ -143,6 +143,7 @@ kemarictl_SOURCES = \
 	%D%/operate/protect.c \
 	%D%/operate/provision_hosts.c \
 	%D%/operate/rebalance.c \
+	%D%/operate/reboot.c \
 	%D%/operate/replica_choice.c \
 	%D%/operate/upgrade.c \
 	%D%/operate/upgrade_node.c %D%/operate/upgrade_node.h \
@@ -172,6 +173,7 @@ kemarictl_SOURCES = \
 	%D%/helper/guard_dbus.c \
 	%D%/helper/node_task.c \
 	%D%/helper/ocf_action.c \
+	%D%/helper/off_verdict.c %D%/helper/off_verdict.h \
 	%D%/helper/prepare_boot.c \
 	%D%/helper/prepare_tpm.c %D%/helper/prepare_tpm.h \
 	%D%/helper/qualify.c %D%/helper/qualify.h \

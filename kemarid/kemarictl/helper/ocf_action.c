@@ -31,6 +31,7 @@
 #include "kemarictl/disk/swtpm.h"
 #include "kemarictl/doctor/root_cause.h"
 #include "kemarictl/doctor/survey.h"
+#include "kemarictl/helper/off_verdict.h"
 #include "kemarictl/helper/verdict.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -391,7 +392,14 @@ static int print_verdict(const struct kmr_ctl_args *args)
 {
     g_autofree char *error = NULL;
     const char *verdict =
-        kmr_ctl_verdict(args->request_count, args->request, &error);
+        strcmp(args->operands[0], "off") == 0
+            ? kmr_ctl_off_verdict(args->operands[1],
+                                  kmr_ipc_value(args->request_count,
+                                                args->request, "node"),
+                                  kmr_ipc_value(args->request_count,
+                                                args->request, "cause"),
+                                  &error)
+            : kmr_ctl_verdict(args->request_count, args->request, &error);
 
     if (!verdict) {
         fprintf(stderr, "%s\n", error);
@@ -447,7 +455,7 @@ static int resource_main(const struct kmr_ctl_args *args)
     struct qemu_info info;
     int result;
 
-    if (strcmp(action, "verdict") == 0) {
+    if (strcmp(action, "verdict") == 0 || strcmp(action, "off") == 0) {
         return print_verdict(args);
     }
     if (strcmp(action, "complete") == 0) {

@@ -130,7 +130,6 @@ int kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
     const struct kmr_ctl_vm *vm = &change->op->vm;
     xmlBuffer *buffer = xmlBufferCreate();
     g_autofree char *input = NULL;
-    json_auto_t *request = NULL;
 
     if (device) {
         xmlNodeDump(buffer, device->doc, device, 0, 0);
@@ -141,13 +140,7 @@ int kmr_ctl_device_change_virsh(const struct kmr_ctl_device_change *change,
         return kmr_ctl_program_virsh(args, input, VIRSH_TIMEOUT_MS, ret_out,
                                      ret_error);
     }
-    request = json_pack("{s:[], s:s}", "args", "input", input);
-    for (; *args; args++) {
-        json_array_append_new(json_object_get(request, "args"),
-                              json_string(*args));
-    }
-    return kmr_ctl_nodes_run_on(vm->primary, "virsh", request, ret_out,
-                                ret_error);
+    return kmr_ctl_nodes_virsh(vm->primary, args, input, ret_out, ret_error);
 }
 
 int kmr_ctl_device_change_reload(struct kmr_ctl_device_change *change,

@@ -115,6 +115,18 @@ int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
     return 0;
 }
 
+int kmr_ctl_nodes_virsh(const char *node, const char *const *args,
+                        const char *input, char **ret_out, char **ret_error)
+{
+    json_auto_t *request = json_pack("{s:[], s:s*}", "args", "input", input);
+
+    for (; *args; args++) {
+        json_array_append_new(json_object_get(request, "args"),
+                              json_string(*args));
+    }
+    return kmr_ctl_nodes_run_on(node, "virsh", request, ret_out, ret_error);
+}
+
 /* Before and during an adoption, another resource has the VM's constraints. */
 static bool applies_to(const xmlNode *location, const char *vm)
 {

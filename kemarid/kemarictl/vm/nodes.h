@@ -28,6 +28,10 @@ int kmr_ctl_nodes_run(const char *task, json_t *request, json_t **ret_results,
 int kmr_ctl_nodes_run_on(const char *node, const char *task, json_t *request,
                          char **ret_out, char **ret_error);
 
+/* Runs virsh on `node`, like kmr_ctl_program_virsh(), for at most a minute. */
+int kmr_ctl_nodes_virsh(const char *node, const char *const *args,
+                        const char *input, char **ret_out, char **ret_error);
+
 /* Gives a task that was sent in the form of release 0.2 its present form. */
 void kmr_ctl_nodes_unwrap(json_t *message);
 

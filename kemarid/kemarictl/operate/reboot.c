@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Implements `reboot`. It only asks the guest to shut down. kemarid then boots
+ * it from its definition, so the command may be killed at any time.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/clock.h"
+#include "core/pair_timing.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/boot_time.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/on_poweroff.h"
+#include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/uptime.h"
+
+struct reboot {
+    unsigned shutdown_s;
+    char instance[KMR_UUID_MAX]; /* the QEMU that has the old guest */
+    char *domain;                /* virsh's option for that QEMU, or NULL */
+};
+
+static bool is_running(const struct kmr_ctl_vm *vm)
+{
+    return !vm->pair->stale &&
+           g_str_equal(vm->pair->primary.run_state, "running");
+}
+
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct reboot *reboot = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    const char *state = vm->pair->primary.run_state;
+
+    if (!vm->resource.enabled) {
+        return kmr_ctl_error_set(
+            ret_error, -ESRCH,
+            "%s is being stopped; to boot it again, run: kemarictl start %s",
+            vm->name, vm->name);
+    }
+    /* A guest that is just starting has no state yet, or that of a new QEMU. */
+    if (*state && !g_str_equal(state, "running") &&
+        !g_str_equal(state, "prelaunch")) {
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s cannot shut down in the state %s; see: "
+                                 "kemarictl status %s",
+                                 vm->name, state, vm->name);
+    }
+    reboot->shutdown_s = kmr_ctl_boot_time_shutdown_s(vm->name, &vm->resource);
+    printf("Plan: %s shuts down, and boots on %s with its present "
+           "definition.\n",
+           vm->name, vm->primary);
+    if (vm->resource.clone[0]) {
+        puts("It is unprotected until its new standby is in sync.");
+    }
+    return 0;
+}
+
+/*
+ * At first, libvirt prefers the guest agent to the power button. The domain is
+ * addressed by its number, so that a late request cannot reach the new guest.
+ */
+static int ask_guest(struct reboot *reboot, const struct kmr_ctl_vm *vm,
+                     char **ret_error)
+{
+    const char *mode = reboot->domain ? "--mode=acpi" : NULL;
+
+    if (!reboot->domain) {
+        g_autofree char *number = NULL;
+        int err = kmr_ctl_nodes_virsh(vm->primary, KMR_ARGV("domid", vm->name),
+                                      NULL, &number, ret_error);
+
+        if (err) {
+            return err;
+        }
+        reboot->domain = g_strconcat("--domain=", g_strstrip(number), NULL);
+    }
+    return kmr_ctl_nodes_virsh(vm->primary,
+                               KMR_ARGV("shutdown", reboot->domain, mode), NULL,
+                               NULL, ret_error);
+}
+
+/* Follows the guest to another QEMU. Returns -ESRCH if it has ended instead. */
+static int follow(struct reboot *reboot, const struct kmr_ctl_vm *vm,
+                  json_t *guests, char **ret_error)
+{
+    g_autofree char *error = NULL;
+    int err;
+
+    if (strcmp(vm->instance, reboot->instance) == 0) {
+        return 0;
+    }
+    if ((err = kmr_ctl_uptime_check(guests, &error))) {
+        return err == -ESRCH ? err
+                             : kmr_ctl_error_set(ret_error, err, "%s", error);
+    }
+    if (vm->instance[0]) {
+        g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
+        g_clear_pointer(&reboot->domain, g_free);
+    }
+    return 0;
+}
+
+/* A guest that is still booting misses the button, so that is repeated. */
+static int shut_down(struct reboot *reboot, struct kmr_ctl_vm *vm,
+                     json_t *guests, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = reboot->shutdown_s * 1000 };
+    g_autofree char *failure = NULL;
+    uint64_t due_ms = 0;
+    int err;
+
+    g_strlcpy(reboot->instance, vm->instance, sizeof(reboot->instance));
+    while (kmr_ctl_wait_next(&wait)) {
+        if (kmr_ctl_vm_refresh(vm, NULL) != 0) {
+            continue;
+        }
+        if ((err = follow(reboot, vm, guests, ret_error))) {
+            return err == -ESRCH ? 0 : err;
+        }
+        if (is_running(vm) && kmr_now_ms() >= due_ms) {
+            g_clear_pointer(&failure, g_free);
+            ask_guest(reboot, vm, &failure);
+            due_ms = kmr_now_ms() + KMR_POWER_BUTTON_RETRY_MS;
+        } else if (failure && is_running(vm) &&
+                   kmr_now_ms() + KMR_POWER_BUTTON_RETRY_MS / 2 >= due_ms) {
+            /* The request also fails if the guest has just powered off. */
+            kmr_ctl_wait_progress(&wait, "  %s", failure);
+        }
+    }
+    return kmr_ctl_error_set(
+        ret_error, -ETIMEDOUT,
+        "%s has not shut down in %u s, and boots again if it still does; to "
+        "force it off, run: kemarictl stop %s --force",
+        vm->name, reboot->shutdown_s, vm->name);
+}
+
+static int await_boot(struct kmr_ctl_vm *vm, const char *old, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { 0 };
+    int err =
+        kmr_ctl_boot_time_allow(vm->name, false, &wait.timeout_ms, ret_error);
+
+    while (!err && kmr_ctl_wait_next(&wait)) {
+        if (kmr_ctl_vm_refresh(vm, NULL) == 0 && is_running(vm) &&
+            strcmp(vm->instance, old) != 0) {
+            return 0;
+        }
+        err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error);
+        if (!err && !vm->resource.enabled) {
+            return kmr_ctl_error_set(ret_error, -ESRCH,
+                                     "%s was stopped meanwhile; to boot it, "
+                                     "run: kemarictl start %s",
+                                     vm->name, vm->name);
+        }
+    }
+    return err ? err
+               : kmr_ctl_error_set(ret_error, -ETIMEDOUT,
+                                   "%s has shut down, but has not booted; see: "
+                                   "kemarictl status %s",
+                                   vm->name, vm->name);
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct reboot *reboot = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
+    json_auto_t *guests = NULL;
+    int err;
+
+    printf("%s: shutting down\n", vm->name);
+    if ((err = kmr_ctl_uptime_begin(vm->name, &guests, ret_error)) ||
+        (err = kmr_ctl_on_poweroff_request_reboot(vm->name, ret_error)) ||
+        (err = shut_down(reboot, vm, guests, ret_error))) {
+        return err;
+    }
+    printf("%s: booting\n", vm->name);
+    err = await_boot(vm, reboot->instance, ret_error);
+    /* The request is still there if the guest has ended in another way. */
+    kmr_ctl_on_poweroff_take_reboot(vm->name);
+    if (!err) {
+        printf("%s runs on %s\n", vm->name, vm->primary);
+    }
+    if (!err && vm->resource.clone[0] && !vm->is_protected) {
+        printf("To wait for its standby, run: kemarictl protect %s\n",
+               vm->name);
+    }
+    return err;
+}
+
+static void clear(void *state)
+{
+    struct reboot *reboot = state;
+
+    g_free(reboot->domain);
+}
+
+KMR_CTL_COMMAND(reboot) = {
+    .name = "reboot",
+    .operands = "VM",
+    .group = KMR_CTL_GROUP_OPERATION,
+    .summary = "Shut a guest down, and boot it with its present definition",
+    .needs = KMR_CTL_NEEDS_GUEST | KMR_CTL_NEEDS_RESOURCE |
+             KMR_CTL_NEEDS_DEFINITION,
+    .state_size = sizeof(struct reboot),
+    .check = check,
+    .run = run,
+    .clear = clear,
+};
