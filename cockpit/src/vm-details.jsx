@@ -53,6 +53,7 @@ function factsOf(pair) {
         Standby: instance(pair.standby),
         Spare: spareOf(pair),
         Network: pair.network?.reason || pair.network?.state,
+        Display: pair.display && `${pair.display} on ${pair.primary?.node}`,
         Disks: disksOf(pair),
         "Last verification": pair.verify && when(pair.verify.verified),
         "Last backup": when(pair.last_backup),

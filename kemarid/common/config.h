@@ -89,6 +89,7 @@ struct kmr_config {
     /* [engine], [libvirt] and [pacemaker] */
     char emulator[KMR_CONFIG_TEXT_MAX];
     char libvirt_uri[KMR_CONFIG_TEXT_MAX];
+    char remote_uri[KMR_CONFIG_TEXT_MAX];
     bool degraded_monitor; /* A monitor may return OCF_DEGRADED_PROMOTED. */
 
     /* [io_error] and [guest] */

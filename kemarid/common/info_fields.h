@@ -174,6 +174,7 @@
     X(used_percent, INT)                                  \
     X(local, OBJECT(local))                               \
     X(owner, TEXT)                                        \
+    X(display, TEXT_OR_NULL)                              \
     X(waits_for, TEXT)                                    \
     X(wait_node, TEXT)                                    \
     OPTIONAL(diagnosis, LIST(unmet))                      \

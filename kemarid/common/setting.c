@@ -62,6 +62,9 @@ static const struct kmr_setting_syntax one_path = { "(" PATH ")?",
                                                     "an absolute path" };
 static const struct kmr_setting_syntax one_uri = { "([a-z][a-z+]*:\\S+)?",
                                                    "a URI" };
+static const struct kmr_setting_syntax node_uri = {
+    "([a-z][a-z0-9+]*:\\S*\\{node\\}\\S*)?", "a URI that contains {node}"
+};
 static const struct kmr_setting_syntax address_list = {
     LIST(ADDRESS, " \t,", "{0,7}"), "up to 8 IP addresses or host names"
 };
@@ -151,6 +154,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "guest", "dump_dir", STRING(one_path, dump_dir) },
 
     { "libvirt", "uri", STRING(one_uri, libvirt_uri) },
+    { "libvirt", "remote_uri", STRING(node_uri, remote_uri) },
 
     { "pacemaker", "degraded_monitor", FIELD(BOOLEAN, degraded_monitor) },
 

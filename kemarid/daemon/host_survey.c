@@ -12,6 +12,7 @@
 #include "common/proc.h"
 #include "core/text.h"
 #include "daemon/broadcast.h"
+#include "daemon/network_watch.h"
 #include "daemon/node_load.h"
 #include "daemon/notify.h"
 #include "daemon/nvram_watch.h"
@@ -22,6 +23,7 @@
 
 #define SURVEY_ID "6b656d61-7269-4000-8000-737572766579"
 #define SURVEY_MAX (24u * 1024) /* bytes */
+#define DISPLAY_MAX 128u        /* bytes; a socket's path has at most 107 */
 #define TICK_MS 1000u
 #define INTERVAL_MS 20000u
 #define REPAIR_INTERVAL_MS 5000u /* while someone may be at work */
@@ -123,6 +125,22 @@ static json_t *demands_json(const struct kmr_daemon *daemon)
     return demands;
 }
 
+/* A standby's display is known before its takeover. */
+static json_t *displays_json(const struct kmr_daemon *daemon)
+{
+    json_t *displays = json_object();
+
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        struct kmr_vm *vm = daemon->vms[i];
+        const char *uri = kmr_network_watch_display(vm);
+
+        if (uri && strlen(uri) <= DISPLAY_MAX) {
+            json_object_set_new(displays, vm->pair.instance, json_string(uri));
+        }
+    }
+    return displays;
+}
+
 /* The other hosts try this port. No QEMU listens there, to be disturbed. */
 static json_t *listener_json(const struct kmr_config *config)
 {
@@ -152,6 +170,7 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
     json_object_set_new(survey, "memory_mib",
                         json_integer(MAX(kmr_proc_normal_memory_kib() / 1024,
                                          load.memory_mib)));
+    json_object_set_new(survey, "displays", displays_json(daemon));
     json_object_set_new(survey, "uncopied_nvram", uncopied_nvram_json(daemon));
     json_object_set_new(survey, "notify_error",
                         json_string(kmr_notify_error(daemon)));

@@ -523,6 +523,17 @@ void kmr_network_watch_on_peer_status(struct kmr_vm *vm)
     }
 }
 
+const char *kmr_network_watch_display(struct kmr_vm *vm)
+{
+    struct kmr_live_domain *live = &vm->network->live;
+
+    if (vm->proc.pid == 0) {
+        return NULL;
+    }
+    kmr_live_domain_update(live, vm->pair.vm);
+    return live->qemu == vm->proc.pid ? live->display : NULL;
+}
+
 void kmr_network_watch_attach(struct kmr_vm *vm)
 {
     vm->network = g_new0(struct kmr_network_watch, 1);

@@ -30,6 +30,9 @@ void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase);
 /* Adds to the live XML what a standby needs for its ports beyond that. */
 void kmr_network_watch_annotate(const struct kmr_vm *vm, xmlNode *domain);
 
+/* Returns the URI of the local QEMU's display, or NULL. It is not kept. */
+const char *kmr_network_watch_display(struct kmr_vm *vm);
+
 /* Evaluates the network again after another node has reported on the VM. */
 void kmr_network_watch_on_peer_status(struct kmr_vm *vm);
 

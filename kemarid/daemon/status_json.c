@@ -338,6 +338,18 @@ static struct kmr_info_local local_info(const struct kmr_vm *vm)
     };
 }
 
+static const char *display_of(struct kmr_daemon *daemon,
+                              const struct kmr_status_view *view)
+{
+    const struct kmr_member *member =
+        view->node[0] ? kmr_group_by_name(&daemon->group, view->node) : NULL;
+    const json_t *survey = member ? kmr_host_survey_get(daemon, member) : NULL;
+
+    return json_string_value(
+        json_object_get(json_object_get(survey, "displays"),
+                        view->best->instance));
+}
+
 static const char *format_since(GPtrArray *pool,
                                 const struct kmr_status_view *view)
 {
@@ -418,6 +430,7 @@ static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
         .spare = spare_info(pool, vm, view),
         .spare_plan = spare_plan_info(&best->spare),
         .network = network_info(pool, view),
+        .display = display_of(vm->daemon, view),
 
         .transport = transport_info(pool, view),
         .stream = stream_info(vm),

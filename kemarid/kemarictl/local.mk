@@ -131,6 +131,8 @@ kemarictl_SOURCES = \
 	%D%/doctor/survey.c %D%/doctor/survey.h \
 	%D%/operate/cancel.c \
 	%D%/operate/cd.c \
+	%D%/operate/console.c \
+	%D%/operate/console_session.c %D%/operate/console_session.h \
 	%D%/operate/device_change.c %D%/operate/device_change.h \
 	%D%/operate/drain.c \
 	%D%/operate/force_quorum.c \

@@ -257,6 +257,9 @@ static void print_details(const struct kmr_info_pair *pair)
     print_spare(pair);
     print_transport(pair);
     print_network(pair);
+    if (*pair->display) {
+        printf("  %-9s %s on %s\n", "display", pair->display, primary);
+    }
     print_disks(&pair->replicated_disks);
     if (pair->reserved) {
         printf("  %-9s reserved: only the primary can write\n", "disks");
