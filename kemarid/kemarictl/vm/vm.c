@@ -364,7 +364,10 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
         wait.timeout_ms = *obstacle && !vm->primary[0]
                               ? STUCK_TIMEOUT_MS
                               : MAX(RESOURCE_TIMEOUT_MS, boot_ms);
-        if (*obstacle) {
+        if (*vm->pair->waits_for) {
+            kmr_ctl_wait_progress(&wait, "  %s; see: kemarictl status %s",
+                                  obstacle, vm->name);
+        } else if (*obstacle) {
             kmr_ctl_wait_progress(&wait, "  %s", obstacle);
         }
     }
