@@ -12,9 +12,13 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 
 
 def boot(node):
+    def answers():
+        """crm_mon also prints its errors as XML."""
+        view = cluster.view(node)
+        return view is not None and view.find("summary") is not None
+
     faults.power_on(node)
-    wait_for(f"Pacemaker on {node}", lambda: cluster.view(node) is not None,
-             60, 0.3)
+    wait_for(f"Pacemaker on {node}", answers, 60, 0.3)
 
 
 @cases("order", primary_third=("primary", "third", "standby"),

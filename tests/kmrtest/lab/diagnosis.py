@@ -44,6 +44,7 @@ class Screen:
 
     def json(self, command):
         done = self.run(f"kemarictl {command} --output-as=json")
+        assert done.stdout, done
         return schema.parse(command.split()[0], done.stdout)
 
     def first(self):
