@@ -7,9 +7,10 @@
 #include <glib.h>
 #include <libxml/xpath.h>
 
-#define DEVICES                                          \
-    "resources//primitive[@class='stonith' or @template" \
-    "=//template[@class='stonith']/@id]"
+/* The predicate runs for each VM, so it must not search the whole CIB. */
+#define DEVICES                                                         \
+    "resources//primitive[@class='stonith' or (@template and @template" \
+    "=ancestor::resources/template[@class='stonith']/@id)]"
 #define PARAMETER(name) "instance_attributes/nvpair[@name='" name "']/@value"
 #define META(name) "meta_attributes/nvpair[@name='" name "']/@value"
 #define WATCHDOG_AGENT "fence_watchdog"

@@ -34,13 +34,13 @@ enum kmr_wait_kind {
 #undef X
 };
 
-#define X(name, text) text,
-static inline KMR_TEXT_OF(kmr_wait_kind_text, kmr_wait_kind, KMR_WAITS(X))
-#undef X
-
-    struct kmr_wait {
+struct kmr_wait {
     uint8_t kind;            /* enum kmr_wait_kind */
     char node[KMR_NODE_MAX]; /* the one of that kind's comment, or "" */
 };
+
+#define X(name, text) text,
+static inline KMR_TEXT_OF(kmr_wait_kind_text, kmr_wait_kind, KMR_WAITS(X))
+#undef X
 
 #endif

@@ -19,7 +19,8 @@ SETTINGS = ("[timeouts]\nheartbeat_ms = 3000\nstream_ms = 10000\n"
 COMMANDS = ("kemarictl status", "kemarictl status --output-as=json",
             "kemarictl events", "kemarictl events --output-as=json",
             "kemarictl events --availability",
-            "crm_mon -1 --inactive --output-as=xml")
+            "crm_mon -1 --inactive --output-as=xml "
+            "--exclude=attributes,failcounts,fencing,operations")
 # This runs on the node, so that entering it does not count. The commands take
 # turns, so that a disturbance hits all of them alike.
 TIMER = """

@@ -179,6 +179,12 @@ def test_fabric_device_can_be_harmless(cluster):
     assert not unmet()
 
 
+def test_fence_device_can_have_a_template(cluster):
+    cluster(devices="<template id='t' class='stonith' type='fence_scsi'/>"
+            "<group id='g'><primitive id='scsi' template='t'/></group>")
+    assert list(unmet()) == ["fabric-fencing"]
+
+
 def test_fence_device_must_have_started(cluster):
     cluster(symmetric_cluster="false", constraints="".join(
         f"<rsc_location id='{node}' rsc='vm0-clone' node='{node}' score='0'/>"

@@ -319,12 +319,16 @@ void kmr_ctl_needs_guest_standby(struct kmr_ctl_facts *facts,
 void kmr_ctl_needs_guest_standby_emulator(struct kmr_ctl_facts *facts,
                                           const struct kmr_info_pair *pair)
 {
-    g_auto(GStrv) parts = g_regex_split_simple(
+    g_auto(GStrv) parts = NULL;
+
+    if (!kmr_ctl_needs_guest_seeks_standby(pair)) {
+        return;
+    }
+    parts = g_regex_split_simple(
         "^standby on ([^:]+): .*(?:has an old emulator|the peer speaks "
         "versions .* not 26)",
         pair->reason, 0, 0);
-
-    if (g_strv_length(parts) > 1 && kmr_ctl_needs_guest_seeks_standby(pair)) {
+    if (g_strv_length(parts) > 1) {
         KMR_CTL_UNMET(facts, .name = parts[1]);
     }
 }

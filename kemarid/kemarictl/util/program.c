@@ -11,6 +11,7 @@
 #include <glib.h>
 
 #include "common/child.h"
+#include "common/loop.h"
 #include "common/vm_id.h"
 #include "core/text.h"
 #include "hypervisor/virt.h"
@@ -27,6 +28,11 @@ struct run {
     const char *name;
     char **ret_out, **ret_error;
     int result;
+};
+
+struct kmr_ctl_program_job {
+    char *out;
+    bool done, awaited;
 };
 
 /* Returns the concatenation of two lists. Free it with g_strfreev(). */
@@ -219,6 +225,45 @@ int kmr_ctl_program_virsh_lists(const char *const *args, const char *name,
         }
     }
     return 0;
+}
+
+static void on_job_done(const struct kmr_child_result *result, void *user)
+{
+    struct kmr_ctl_program_job *job = user;
+
+    job->out = evaluate("", result, NULL) == 0 ? g_strdup(result->out) : NULL;
+    job->done = true;
+    if (job->awaited) {
+        kmr_loop_stop();
+    }
+}
+
+struct kmr_ctl_program_job *kmr_ctl_program_start(const char *const *argv,
+                                                  uint32_t timeout_ms)
+{
+    g_auto(GStrv) words = join(DIE_WITH_PARENT, argv);
+    struct kmr_child_spec spec = { .argv = (const char *const *)words,
+                                   .timeout_ms = timeout_ms,
+                                   .out_max = OUTPUT_MAX };
+    struct kmr_ctl_program_job *job = g_new0(struct kmr_ctl_program_job, 1);
+
+    if (kmr_child_start(&spec, on_job_done, job, NULL) != 0) {
+        job->done = true;
+    }
+    return job;
+}
+
+char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job)
+{
+    char *out;
+
+    job->awaited = true;
+    while (!job->done) {
+        kmr_loop_run();
+    }
+    out = job->out;
+    g_free(job);
+    return out;
 }
 
 int kmr_ctl_program_foreground(const char *const *argv, char **ret_error)

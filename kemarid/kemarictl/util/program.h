@@ -43,6 +43,13 @@ bool kmr_ctl_program_virsh_mistakes(const char *name);
 int kmr_ctl_program_virsh_domain(const char *vm, char **ret_word,
                                  char **ret_error);
 
+/* Starts `argv`, which then runs beside the caller's next steps. */
+struct kmr_ctl_program_job *kmr_ctl_program_start(const char *const *argv,
+                                                  uint32_t timeout_ms);
+
+/* Waits for `job`, and frees it. Returns its output, or NULL if it failed. */
+char *kmr_ctl_program_finish(struct kmr_ctl_program_job *job);
+
 /* Runs `argv` without a timeout, on kemarictl's standard input and outputs. */
 int kmr_ctl_program_foreground(const char *const *argv, char **ret_error);
 

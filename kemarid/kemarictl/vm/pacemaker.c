@@ -17,18 +17,41 @@
 
 static xmlDoc *doc; /* the output of crm_mon, or NULL if it has failed */
 static uint64_t cached_ms;
+static struct kmr_ctl_program_job *job;
+
+static bool is_cached(unsigned max_age_s)
+{
+    return cached_ms != 0 && kmr_now_ms() < cached_ms + max_age_s * 1000;
+}
+
+/* The excluded sections would be most of the output. */
+static void start(unsigned timeout_s)
+{
+    if (!job) {
+        job = kmr_ctl_program_start(
+            KMR_ARGV("crm_mon", "-1", "--inactive", "--output-as=xml",
+                     "--exclude=attributes,failcounts,fencing,operations"),
+            timeout_s * 1000);
+    }
+}
+
+void kmr_ctl_pacemaker_prefetch(void)
+{
+    if (!is_cached(CACHE_S)) {
+        start(TIMEOUT_S);
+    }
+}
 
 void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s)
 {
     g_autofree char *out = NULL;
 
-    if (cached_ms != 0 && kmr_now_ms() < cached_ms + max_age_s * 1000) {
+    if (is_cached(max_age_s)) {
         return;
     }
     xmlFreeDoc(doc);
-    kmr_ctl_program_run(KMR_ARGV("crm_mon", "-1", "--inactive",
-                                 "--output-as=xml"),
-                        NULL, timeout_s * 1000, &out, NULL);
+    start(timeout_s);
+    out = kmr_ctl_program_finish(g_steal_pointer(&job));
     doc = out ? kmr_xml_parse(out, strlen(out)) : NULL;
     cached_ms = kmr_now_ms();
 }

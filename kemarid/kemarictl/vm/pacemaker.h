@@ -28,6 +28,9 @@ enum kmr_ctl_target {
     KMR_CTL_TARGET_PROMOTABLE,    /* The VM should be protected. */
 };
 
+/* Starts the next refresh now, if one is due. The caller will soon need it. */
+void kmr_ctl_pacemaker_prefetch(void);
+
 /* Refreshes the cache early, if it is older than `max_age_s`. */
 void kmr_ctl_pacemaker_refresh(unsigned max_age_s, unsigned timeout_s);
 
