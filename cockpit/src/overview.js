@@ -31,8 +31,9 @@ function publish(overview) {
 
 // Keeps only what remains true: the names and the past events.
 function withdraw(problem, diagnosis) {
-    const unknown = ({ name }) => ({
+    const unknown = ({ name, domain }) => ({
         name,
+        domain,
         state: "unknown",
         verdict: "unknown",
     });

@@ -82,7 +82,7 @@ export function VmActions({ pair, disabled }) {
             onClick: () =>
                 open(
                     <Dialog
-                        title={`${verb} ${pair.name}`}
+                        title={`${verb} ${pair.domain ?? pair.name}`}
                         args={[command, pair.name]}
                         {...{ verb, danger, children }}
                     />,

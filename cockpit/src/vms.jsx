@@ -102,7 +102,7 @@ function Vm({ pair, hosts, overview, index }) {
                     scope="row"
                     id={`simple-node${index}`}
                 >
-                    {pair.name}
+                    {pair.domain ?? pair.name}
                     {known && pair.primary && (
                         <div className="route subtle">
                             {pair.primary.node}
@@ -157,7 +157,9 @@ export function Vms({ overview }) {
     const shown = pairs
         .filter(
             (pair) =>
-                pair.name.toLowerCase().includes(text.toLowerCase()) &&
+                (pair.domain ?? pair.name)
+                    .toLowerCase()
+                    .includes(text.toLowerCase()) &&
                 (!urgent || needsAttention(pair)),
         )
         .sort(worstFirst);

@@ -463,8 +463,10 @@ int kmr_qmp_prepare(const char *instance, const char *peer, uint64_t generation,
 
 int kmr_qmp_set_capability(char *ret_text, size_t size)
 {
-    json_t *args = json_pack("{s:[{s:s,s:b}]}", "capabilities", "capability",
-                             "x-kemari", "state", 1);
+    /* An interrupted `kemarictl release` leaves auto-converge on. */
+    json_t *args = json_pack("{s:[{s:s,s:b},{s:s,s:b}]}", "capabilities",
+                             "capability", "x-kemari", "state", 1, "capability",
+                             "auto-converge", "state", 0);
 
     return format_command("migrate-set-capabilities", args, ret_text, size);
 }

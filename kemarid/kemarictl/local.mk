@@ -45,6 +45,7 @@ kemarictl_SOURCES = \
 	%D%/vm/constraints.c %D%/vm/constraints.h \
 	%D%/vm/definition.c %D%/vm/definition.h \
 	%D%/vm/definition_file.c %D%/vm/definition_file.h \
+	%D%/vm/domain.c %D%/vm/domain.h \
 	%D%/vm/drained.c %D%/vm/drained.h \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \
@@ -85,6 +86,7 @@ kemarictl_SOURCES = \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
+	%D%/define/references.c %D%/define/references.h \
 	%D%/define/storage_mode.c %D%/define/storage_mode.h \
 	%D%/monitor/diagnosis_text.c %D%/monitor/diagnosis_text.h \
 	%D%/monitor/availability.c %D%/monitor/availability.h \
@@ -152,6 +154,7 @@ kemarictl_SOURCES = \
 	%D%/operate/verify.c \
 	%D%/adopt/adopt.c \
 	%D%/adopt/adopt_plan.c %D%/adopt/adopt_plan.h \
+	%D%/adopt/backing_chain.c %D%/adopt/backing_chain.h \
 	%D%/adopt/pending_changes.c %D%/adopt/pending_changes.h \
 	%D%/adopt/ram_holder.c %D%/adopt/ram_holder.h \
 	%D%/adopt/ram_stream.c %D%/adopt/ram_stream.h \

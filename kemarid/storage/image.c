@@ -282,6 +282,8 @@ int kmr_image_qcow2_header(const char *path, struct kmr_qcow2 *ret_header)
     if (!err) {
         *ret_header = report.header;
         ret_header->backing[sizeof(ret_header->backing) - 1] = '\0';
+        ret_header->backing_format[sizeof(ret_header->backing_format) - 1] =
+            '\0';
     }
     return err;
 }

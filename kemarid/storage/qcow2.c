@@ -23,7 +23,10 @@
 #define INCOMPATIBLE 72
 #define COMPATIBLE 80
 #define AUTOCLEAR 88
+#define HEADER_LENGTH 100
 #define HEADER_BYTES 104
+#define EXTENSION_BACKING_FORMAT 0xe2792acau
+#define EXTENSIONS_MAX 64
 #define INCOMPATIBLE_CORRUPT (1u << 1)
 #define INCOMPATIBLE_DATA_FILE (1u << 2)
 #define INCOMPATIBLE_EXTENDED_L2 (1u << 4)
@@ -55,6 +58,28 @@ static uint64_t load_be64(const uint8_t *at)
 
     memcpy(&number, at, sizeof(number));
     return be64toh(number);
+}
+
+/* An extension has a type, a length, and data that is padded to 8 bytes. */
+static void read_backing_format(int fd, uint64_t offset,
+                                struct kmr_qcow2 *image)
+{
+    for (unsigned i = 0; i < EXTENSIONS_MAX; i++) {
+        uint8_t extension[8 + sizeof(image->backing_format)] = { 0 };
+        uint64_t bytes;
+
+        if (pread(fd, extension, sizeof(extension), (off_t)offset) < 0 ||
+            load_be32(extension) == 0) {
+            return;
+        }
+        bytes = load_be32(extension + 4);
+        if (load_be32(extension) == EXTENSION_BACKING_FORMAT &&
+            bytes < sizeof(image->backing_format)) {
+            memcpy(image->backing_format, extension + 8, bytes);
+            return;
+        }
+        offset += 8 + (bytes + 7) / 8 * 8;
+    }
 }
 
 int kmr_qcow2_read(int fd, struct kmr_qcow2 *ret_image)
@@ -97,6 +122,12 @@ int kmr_qcow2_read(int fd, struct kmr_qcow2 *ret_image)
                   sizeof(ret_image->backing) - 1),
               (off_t)load_be64(header + BACKING_OFFSET)) < 0) {
         ret_image->backing[0] = '\0';
+    }
+    if (ret_image->has_backing) {
+        read_backing_format(fd,
+                            version < 3 ? INCOMPATIBLE
+                                        : load_be32(header + HEADER_LENGTH),
+                            ret_image);
     }
     return 0;
 }

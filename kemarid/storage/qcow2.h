@@ -24,6 +24,7 @@ struct kmr_qcow2 {
     uint64_t l1_offset;
     uint64_t virtual_bytes;
     char backing[1024]; /* the backing image as the header names it, or "" */
+    char backing_format[16]; /* its format, if the header records that */
 };
 
 /* Reads the header. Returns 0, -EBADMSG if it is not qcow2, or -errno. */

@@ -171,8 +171,9 @@ def test_bad_requests_are_refused(kemarid):
     for request in b"", b"0\0status", b"0\0status\0" + b"x" * 5000 + b"\0":
         assert send(request) == (2, "kemarictl: malformed request\n")
     assert "too many arguments" in send_command("status", *["--all"] * 99)[1]
-    for name in "../vm0", "vm0' or '1", "":
+    for name in "../vm0", "":
         assert "invalid VM name" in send_command("status", name)[1]
+    assert "no such" in send_command("status", "vm0' or '1")[1]
     assert answer("status", "x" * 5000, **MEMBER)[0] == 2
 
 

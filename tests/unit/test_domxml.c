@@ -61,7 +61,7 @@ static void test_refused(void **state)
     refused("<network/>", 1, "<network>");
     refused("<domain type='xen'/>", 1, "type='kvm'");
     refused("<domain type='kvm'>\n<name>a/b</name></domain>", 2, "<name>");
-    refused("<domain type='kvm'>\n<name>-a</name></domain>", 2, "<name>");
+    refused("<domain type='kvm'>\n<name>a&#10;b</name></domain>", 2, "<name>");
     refused("<domain type='kvm'>\n\n<uuid/></domain>", 1, "<name>");
     refused("<domain type='kvm'><name>a</name>\n<uuid>zz</uuid></domain>", 2,
             "UUID");
@@ -87,7 +87,7 @@ static void test_refused(void **state)
 static void test_accessors(void **state)
 {
     struct kmr_domxml *dom =
-        parse("<domain type='kvm'><name> vm-0.a </name>"
+        parse("<domain type='kvm'><name>vm-0.a</name>"
               "<uuid>6B656D61-7269-5D00-8000-6E616D657300</uuid>"
               "<memory unit='GiB'>2</memory><vcpu current='1'>4</vcpu>"
               "<devices><emulator>/usr/bin/q</emulator></devices></domain>");

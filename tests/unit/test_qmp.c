@@ -368,9 +368,9 @@ static void test_commands(void **state)
     assert_non_null(strstr(text, UUID_A));
     assert_int_equal(kmr_qmp_set_capability(text, sizeof(text)), 0);
     assert_string_equal(
-        text,
-        "{\"execute\":\"migrate-set-capabilities\",\"arguments\":"
-        "{\"capabilities\":[{\"capability\":\"x-kemari\",\"state\":true}]}}");
+        text, "{\"execute\":\"migrate-set-capabilities\",\"arguments\":"
+              "{\"capabilities\":[{\"capability\":\"x-kemari\",\"state\":true},"
+              "{\"capability\":\"auto-converge\",\"state\":false}]}}");
     assert_int_equal(kmr_qmp_migrate("tcp:10.77.2.12:5000", true, text,
                                      sizeof(text)),
                      0);

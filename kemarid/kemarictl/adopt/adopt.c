@@ -16,6 +16,7 @@
 #include "core/phase.h"
 #include "hypervisor/saved_state.h"
 #include "kemarictl/adopt/adopt_plan.h"
+#include "kemarictl/adopt/backing_chain.h"
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
@@ -154,6 +155,7 @@ static int create_resource(struct adoption *adoption, char **ret_error)
     puts("Creating the resource");
     if ((err = kmr_ctl_definition_set(adoption->plan.definition, ret_error)) ||
         (err = kmr_ctl_vm_resource_create(adoption->vm->name, ret_error)) ||
+        (err = kmr_ctl_transfer_autostart_keep(transfer, ret_error)) ||
         (err = kmr_ctl_boot_time_allow(transfer->vm,
                                        adoption->plan.method ==
                                            KMR_CTL_ADOPT_SAVE,
@@ -216,7 +218,7 @@ static int take_from_libvirt(struct adoption *adoption, char **ret_error)
     kmr_ctl_operation_hold_signals(true);
     if (!err && method == KMR_CTL_ADOPT_MIGRATE) {
         puts("Copying the memory of the running guest");
-        return kmr_ctl_transfer_save_live(transfer, on_migrated, adoption,
+        return kmr_ctl_transfer_save_live(transfer, NULL, on_migrated, adoption,
                                           ret_error);
     }
     if (err || (err = undefine(transfer, ret_error)) ||
@@ -467,6 +469,8 @@ static const struct kmr_ctl_option adopt_options[] = {
       false },
     { "--allow-host-network", NULL, "Allow a network that ends at the host",
       false },
+    { KMR_CTL_BACKING_CHAIN_ALLOW, NULL,
+      "Trust the backing images that the headers name", false },
     { 0 },
 };
 

@@ -16,6 +16,7 @@
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/adopt/backing_chain.h"
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
 #include "kemarictl/adopt/transfer_save.h"
@@ -30,10 +31,6 @@
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/virtual_domain.h"
-
-/* The pause includes the old QEMU's exit, which frees its memory. */
-#define FREED_MIB_S 4096u
-#define LIVE_PAUSE_S 3u
 
 /* ---- What rules an adoption out ---- */
 
@@ -206,12 +203,14 @@ static enum kmr_ctl_storage choose_storage(const struct kmr_ctl_args *args,
                : kmr_ctl_storage_mode_choose(domain);
 }
 
-static int build_definition(const struct kmr_ctl_args *args,
+static int build_definition(const struct kmr_ctl_operation *op,
                             struct kmr_ctl_transfer *transfer,
                             struct kmr_ctl_adopt_plan *plan, char **ret_reason,
                             char **ret_error)
 {
+    const struct kmr_ctl_args *args = op->args;
     const char *vm = transfer->vm;
+    g_autoptr(GString) chain = g_string_new(NULL);
     xmlDoc *next = NULL, *live = NULL;
     int err = kmr_ctl_local_domain_xml(vm, false, &next, ret_error);
 
@@ -226,6 +225,7 @@ static int build_definition(const struct kmr_ctl_args *args,
     }
     if (!err) {
         transfer->libvirt_xml = kmr_xml_dump(next, "UTF-8");
+        kmr_ctl_backing_chain_complete(next, chain);
         plan->definition = g_new0(struct kmr_ctl_definition, 1);
         plan->definition->storage = choose_storage(args, live ? live : next);
         transfer->replicated =
@@ -236,10 +236,15 @@ static int build_definition(const struct kmr_ctl_args *args,
         plan->definition->xml = convert(live, next, transfer->replicated, args,
                                         &plan->method, ret_reason);
         plan->pause_s =
-            plan->method == KMR_CTL_ADOPT_SAVE
-                ? kmr_ctl_transfer_save_pause_s(live)
-                : LIVE_PAUSE_S +
-                      (unsigned)(kmr_ctl_transfer_save_mib(live) / FREED_MIB_S);
+            kmr_ctl_transfer_save_pause_s(live, plan->method ==
+                                                    KMR_CTL_ADOPT_MIGRATE);
+    }
+    /* A guest that keeps running has the chain that its QEMU has open. */
+    if (!err && plan->method == KMR_CTL_ADOPT_BOOT && chain->len > 0) {
+        fputs(chain->str, stdout);
+        err = plan->definition->xml
+                  ? kmr_ctl_backing_chain_confirm(op, ret_error)
+                  : 0;
     }
     xmlFreeDoc(next);
     xmlFreeDoc(live);
@@ -260,14 +265,8 @@ static int announce_method(const struct kmr_ctl_operation *op,
                saves ? "cannot be migrated live" : "has to reboot", reason);
         kmr_ctl_operation_asks_for(op->args, saves ? "--save" : "--reboot");
     }
-    if (plan->method == KMR_CTL_ADOPT_MIGRATE) {
-        printf("The guest pauses for about %u s, after a live migration of its "
-               "memory.\n",
-               plan->pause_s);
-    } else if (saves) {
-        printf("The guest pauses while its memory is saved and restored, for "
-               "about %u s if all of it is in use.\n",
-               plan->pause_s);
+    if (plan->method != KMR_CTL_ADOPT_BOOT) {
+        kmr_ctl_transfer_save_announce(plan->pause_s, !saves);
     } else if (!reason) {
         puts(running ? "The guest is shut down, and boots again."
                      : "The guest boots.");
@@ -294,8 +293,7 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
     if ((err = inspect_domain(transfer, node, ret_error)) ||
         (err = check_cluster(&op->vm, &replaced, &id, ret_error)) ||
         (err = kmr_ctl_transfer_save_check(transfer, ret_error)) ||
-        (err =
-             build_definition(op->args, transfer, plan, &reason, ret_error))) {
+        (err = build_definition(op, transfer, plan, &reason, ret_error))) {
         return err;
     }
     if (!plan->definition->xml) {
@@ -339,12 +337,14 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
         return err;
     }
     printf("Plan: %s becomes the resource %s-clone, with %s disks.\n"
-           "libvirt's definition%s is removed.\n",
+           "libvirt's definition is removed.%s\n",
            kmr_ctl_domain_name(vm), id,
            transfer->replicated ? "replicated"
            : transfer->reserved ? "reserved"
                                 : "shared",
-           transfer->autostart ? ", with its autostart," : "");
+           transfer->autostart
+               ? " The cluster starts the VM in place of libvirt's autostart."
+               : "");
     if (strcmp(kmr_ctl_domain_name(vm), vm) != 0) {
         printf("Files and messages call it %s. Commands take either name.\n",
                vm);

@@ -354,7 +354,7 @@ static int prepare_live(struct release *release, char **ret_error)
         return err;
     }
     xml = kmr_xml_dump(live, "UTF-8");
-    release->pause_s = kmr_ctl_transfer_save_pause_s(live);
+    release->pause_s = kmr_ctl_transfer_save_pause_s(live, false);
     if ((err = kmr_ctl_transfer_save_check_domain(live, &error)) ||
         (err = kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL)) ||
         (err = kmr_domxml_derive(dom, NULL, &plain, &release->live_xml))) {

@@ -79,11 +79,14 @@ char *kmr_ctl_transfer_live_obstacle(xmlDoc *live)
 /*
  * Under TCG, a stock QEMU loses writes after it has read the dirty log of a
  * running guest (`lost_pages` in docs/develop/qemu-bugs.md). With a downtime
- * limit of 0, it makes one pass, and reads the log again only in the pause.
+ * limit of 0, it makes one pass, and reads the log again only in the pause. In
+ * a release, the guest leaves Kemari's QEMU, which has the fix.
  */
-static bool needs_one_pass(xmlDoc *live)
+static bool needs_one_pass(const struct kmr_ctl_transfer *transfer,
+                           xmlDoc *live)
 {
-    return !kmr_xml_prop_is(xmlDocGetRootElement(live), "type", "kvm");
+    return !kmr_ctl_transfer_goes_back(transfer) &&
+           !kmr_xml_prop_is(xmlDocGetRootElement(live), "type", "kvm");
 }
 
 static int start_migration(const char *vm, bool one_pass, int pipe_fd,
@@ -300,7 +303,8 @@ static int receive(struct kmr_ctl_transfer *transfer, xmlDoc *live, int ram_fd,
     holder = holder_in(split);
     /* If the host runs out of memory, the copy must die and not a guest. */
     set_oom_score("1000");
-    err = migrate(transfer->vm, needs_one_pass(live), stream, &holder, &error);
+    err = migrate(transfer->vm, needs_one_pass(transfer, live), stream, &holder,
+                  &error);
     set_oom_score("0");
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "the live migration of %s has failed: %s; "
@@ -353,16 +357,22 @@ int kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer, xmlDoc *live,
     return err;
 }
 
-int kmr_ctl_transfer_live_abandon(const char *vm, char **ret_error)
+int kmr_ctl_transfer_live_has_paused(const char *vm, char **ret_error)
 {
     json_auto_t *info = NULL;
     int err =
         kmr_ctl_local_domain_qmp(vm, KMR_QMP("query-status"), &info, ret_error);
 
-    return err || !kmr_ctl_json_is(info, "status", "postmigrate")
-               ? err
-               : kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,
-                                          ret_error);
+    return err ? err : kmr_ctl_json_is(info, "status", "postmigrate");
+}
+
+int kmr_ctl_transfer_live_abandon(const char *vm, char **ret_error)
+{
+    int paused = kmr_ctl_transfer_live_has_paused(vm, ret_error);
+
+    return paused <= 0 ? paused
+                       : kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,
+                                                  ret_error);
 }
 
 /* Returns the evidence "split" if it applies to the saved state, or NULL. */

@@ -22,15 +22,18 @@ typedef int (*kmr_ctl_transfer_live_cb)(void *user, char **ret_error);
 char *kmr_ctl_transfer_live_obstacle(xmlDoc *live);
 
 /*
- * Saves the domain `live`, and ends its QEMU if `cb` succeeds. Adds to the
- * transfer's evidence, and stores it. A pending SIGINT or SIGTERM cancels the
- * migration.
+ * Saves the guest as the domain `live`, and ends its QEMU if `cb` succeeds.
+ * Adds to the transfer's evidence, and stores it. A pending SIGINT or SIGTERM
+ * cancels the migration.
  */
 int kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer, xmlDoc *live,
                                kmr_ctl_transfer_live_cb cb, void *user,
                                char **ret_error);
 
-/* Resumes a guest whose QEMU has outlasted such a migration. */
+/* Returns 1 if the guest's QEMU has outlasted such a migration, or else 0. */
+int kmr_ctl_transfer_live_has_paused(const char *vm, char **ret_error);
+
+/* Resumes the guest in that case. */
 int kmr_ctl_transfer_live_abandon(const char *vm, char **ret_error);
 
 /* Returns true if the saved state is split, and its RAM is gone. */

@@ -40,8 +40,9 @@
 
 #define LIBVIRT_LOG "/var/log/libvirt/qemu/%s.log"
 #define COMPLETE_MAGIC "LibvirtQemudSave" /* libvirt writes this header last. */
-#define START_S 3u      /* from the end of the save to the restore */
-#define DISK_MIB_S 300u /* a cautious rate for a saved state */
+#define START_S 3u        /* from the end of the save to the restore */
+#define DISK_MIB_S 300u   /* a cautious rate for a saved state */
+#define FREED_MIB_S 4096u /* The old QEMU frees its memory in the pause. */
 #define PROGRESS_MS 1000u
 #define DEVICES_MIB 112u /* Most of the devices' state is video memory. */
 #define PAGE_BYTES_PER_HEADER_BYTE 256u /* A page's header has 8 bytes. */
@@ -54,10 +55,21 @@ uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live)
     return kib ? g_ascii_strtoull(kib, NULL, 10) >> 10 : 0;
 }
 
-unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live)
+unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live, bool migrates)
 {
+    uint64_t mib = kmr_ctl_transfer_save_mib(live);
+
     return START_S +
-           (unsigned)(2 * kmr_ctl_transfer_save_mib(live) / DISK_MIB_S);
+           (unsigned)(migrates ? mib / FREED_MIB_S : 2 * mib / DISK_MIB_S);
+}
+
+void kmr_ctl_transfer_save_announce(unsigned pause_s, bool migrates)
+{
+    printf(migrates ? "The guest pauses for about %u s, after a live migration "
+                      "of its memory.\n"
+                    : "The guest pauses while its memory is saved and "
+                      "restored, for about %u s if all of it is in use.\n",
+           pause_s);
 }
 
 static uint64_t state_bytes(xmlDoc *live)
@@ -300,7 +312,10 @@ static int save(struct kmr_ctl_transfer *transfer, const char *xml,
                                           ret_error)
              : save_paused(transfer, xml, state_bytes(live), ret_error);
     if (!err && cb) {
-        err = kmr_ctl_transfer_live_save(transfer, live, cb, user, ret_error);
+        g_autoptr(xmlDoc) other = xml ? kmr_xml_parse(xml, strlen(xml)) : NULL;
+
+        err = kmr_ctl_transfer_live_save(transfer, other ? other : live, cb,
+                                         user, ret_error);
     }
     xmlFreeDoc(live);
     if (err) {
@@ -319,10 +334,10 @@ int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
 }
 
 int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                               kmr_ctl_transfer_live_cb cb, void *user,
-                               char **ret_error)
+                               const char *xml, kmr_ctl_transfer_live_cb cb,
+                               void *user, char **ret_error)
 {
-    return save(transfer, NULL, cb, user, ret_error);
+    return save(transfer, xml, cb, user, ret_error);
 }
 
 int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
@@ -336,6 +351,9 @@ int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
             "cannot rename the saved memory of %s in " KMR_SAVED_STATE_DIR
             ": %s",
             vm, strerror(-err));
+    }
+    if (state == KMR_CTL_RUN_HALTED) {
+        return kmr_ctl_transfer_live_abandon(vm, ret_error);
     }
     return state == KMR_CTL_RUN_RESTORED
                ? kmr_ctl_local_domain_run(KMR_ARGV("resume", vm), NULL,

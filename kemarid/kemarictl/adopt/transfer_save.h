@@ -22,8 +22,11 @@
 /* Returns the memory size in `live`, an XML that libvirt has printed. */
 uint64_t kmr_ctl_transfer_save_mib(xmlDoc *live);
 
-/* Estimates the pause for a save and a restore of all its memory. */
-unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live);
+/* Estimates the pause for a live migration, or for a save and a restore. */
+unsigned kmr_ctl_transfer_save_pause_s(xmlDoc *live, bool migrates);
+
+/* Prints that estimate as a line of the plan. */
+void kmr_ctl_transfer_save_announce(unsigned pause_s, bool migrates);
 
 /* Checks that there is room to save that domain, and that it could resume. */
 int kmr_ctl_transfer_save_check_domain(xmlDoc *live, char **ret_error);
@@ -37,8 +40,8 @@ int kmr_ctl_transfer_save(struct kmr_ctl_transfer *transfer, const char *xml,
 
 /* Likewise, but the guest runs while its RAM is copied (transfer_live.h). */
 int kmr_ctl_transfer_save_live(struct kmr_ctl_transfer *transfer,
-                               kmr_ctl_transfer_live_cb cb, void *user,
-                               char **ret_error);
+                               const char *xml, kmr_ctl_transfer_live_cb cb,
+                               void *user, char **ret_error);
 
 /* Succeeds if there is no saved state, or if it may be restored. */
 int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
@@ -51,7 +54,7 @@ int kmr_ctl_transfer_save_check(const struct kmr_ctl_transfer *transfer,
 int kmr_ctl_transfer_save_renew(struct kmr_ctl_transfer *transfer,
                                 char **ret_error);
 
-/* Retires any saved state, and resumes a domain whose `state` is RESTORED. */
+/* Retires any saved state, and resumes a guest that a transfer has paused. */
 int kmr_ctl_transfer_save_resume(const char *vm, enum kmr_ctl_run_state state,
                                  char **ret_error);
 

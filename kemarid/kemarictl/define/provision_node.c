@@ -9,7 +9,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <net/if.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -23,11 +22,11 @@
 #include "kemarictl/check/finding.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/provision_lvm.h"
+#include "kemarictl/define/references.h"
 #include "kemarictl/disk/image_tool.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
-#include "kemarictl/vm/local_domain.h"
 
 #define SCAN_TIMEOUT_MS 5000u
 
@@ -101,38 +100,6 @@ static void require_file(struct task *task, const char *path)
     }
 }
 
-static void check_nic(struct task *task, const xmlNode *nic)
-{
-    const xmlNode *source = kmr_xml_child(nic, "source");
-    char name[NAME_MAX];
-
-    if (kmr_xml_prop(source, "network", name, sizeof(name))) {
-        if (!libvirt_lists(task, KMR_ARGV("net-list", "--name"), name)) {
-            add(task->errors, "libvirt's network %s is not active; start it",
-                name);
-        }
-    } else if (kmr_xml_prop(source, "bridge", name, sizeof(name)) &&
-               if_nametoindex(name) == 0) {
-        add(task->errors, "there is no bridge %s; create it", name);
-    }
-}
-
-/* `secret` is the <secret> with a disk's Ceph key, or NULL. */
-static void require_secret(struct task *task, const xmlNode *secret)
-{
-    g_autofree char *error = NULL;
-    char name[NAME_MAX];
-
-    if (!kmr_xml_prop(secret, "uuid", name, sizeof(name))) {
-        return;
-    }
-    if (kmr_ctl_local_domain_run(KMR_ARGV("secret-dumpxml", name), NULL,
-                                 &error) != 0) {
-        add(task->errors, "%s; define the secret with `virsh secret-define`",
-            error);
-    }
-}
-
 /* Requires each image of the disk that Kemari does not replicate. */
 static void check_disk(struct task *task, const xmlNode *disk)
 {
@@ -150,12 +117,11 @@ static void check_disk(struct task *task, const xmlNode *disk)
          n = kmr_xml_child(n, "backingStore")) {
         require_file(task, path);
     }
-    require_secret(task, kmr_xml_find(disk, ".//auth/secret"));
 }
 
 static void check_domain(struct task *task, const struct kmr_domxml *dom)
 {
-    static const char *const boot_files[] = { "kernel", "initrd", "loader" };
+    static const char *const boot_files[] = { "kernel", "initrd" };
     const xmlNode *root = xmlDocGetRootElement(kmr_domxml_doc(dom));
     const xmlNode *devices = kmr_xml_child(root, "devices");
     const char *vm = kmr_domxml_name(dom);
@@ -179,12 +145,11 @@ static void check_domain(struct task *task, const struct kmr_domxml *dom)
     }
     for (const xmlNode *n = devices ? devices->children : NULL; n;
          n = n->next) {
-        if (kmr_xml_is(n, "interface")) {
-            check_nic(task, n);
-        } else if (kmr_xml_is(n, "disk")) {
+        if (kmr_xml_is(n, "disk")) {
             check_disk(task, n);
         }
     }
+    kmr_ctl_references_check_here(root, NULL, task->errors);
     /* Autostart or a managed save would run that domain on the VM's disks. */
     if (has_flag(task, "new") && !task->is_source &&
         libvirt_lists(task, KMR_ARGV("list", "--all", "--name"), vm)) {

@@ -19,7 +19,8 @@
 #define WHY_MAX 256
 
 /* The conversion replaces a pool's volume by its path only later. */
-static bool find_path(const xmlNode *disk, char ret_path[PATH_MAX])
+bool kmr_ctl_storage_mode_find_path(const xmlNode *disk,
+                                    char ret_path[PATH_MAX])
 {
     g_autofree char *pool = kmr_xml_text(kmr_xml_find(disk, "source/@pool"));
     g_autofree char *name = kmr_xml_text(kmr_xml_find(disk, "source/@volume"));
@@ -56,8 +57,8 @@ static bool has_local_disk(xmlDoc *domain)
 
     for (xmlNode *n = xmlFirstElementChild(devices); n;
          n = xmlNextElementSibling(n)) {
-        if (kmr_domxml_is_writable(n) && find_path(n, path) &&
-            !is_shared(path)) {
+        if (kmr_domxml_is_writable(n) &&
+            kmr_ctl_storage_mode_find_path(n, path) && !is_shared(path)) {
             return true;
         }
     }

@@ -4,6 +4,9 @@
 
 /* Chooses the storage mode of a new VM, if the user has not given one. */
 
+#include <limits.h>
+#include <stdbool.h>
+
 #include <libxml/tree.h>
 
 #include "kemarictl/vm/definition.h"
@@ -13,5 +16,9 @@
  * on a network or a cluster storage. The call blocks.
  */
 enum kmr_ctl_storage kmr_ctl_storage_mode_choose(xmlDoc *domain);
+
+/* Gets the local path of a <disk> or <backingStore>, even of a volume. */
+bool kmr_ctl_storage_mode_find_path(const xmlNode *disk,
+                                    char ret_path[PATH_MAX]);
 
 #endif

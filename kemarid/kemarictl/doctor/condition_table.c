@@ -174,7 +174,7 @@ static const struct kmr_ctl_precondition incidents[] = {
         .explains = KMR_CTL_PLIGHT_DOWN,
         .check_vm = kmr_ctl_needs_boot_no_unmanaged_domain,
         .cause = "an unmanaged domain of this name runs on {name}",
-        .command = "virsh shutdown {vm}",
+        .command = "virsh shutdown {domain}",
         .at = "{name}",
     },
     /* Pacemaker may not start the resource. */
@@ -378,7 +378,7 @@ static const struct kmr_ctl_precondition incidents[] = {
         .impact = "The guest runs twice, which can destroy its disks.",
         .cause = "DANGER: the VM was started a second time",
         .action = "run at once on {name}: {command}",
-        .command = "virsh destroy {vm}",
+        .command = "virsh destroy {domain}",
         .at = "{name}",
     },
     /* An adoption or a release has the guest. */
@@ -497,7 +497,7 @@ static const struct kmr_ctl_precondition incidents[] = {
         .check_vm = kmr_ctl_needs_guest_awake,
         .impact = NO_ANSWER,
         .cause = "the guest {value}",
-        .command = "virsh {wanted} {vm}",
+        .command = "virsh {wanted} {domain}",
         .at = "{name}",
     },
     /* `unprotect` or a change has ended the standby. */

@@ -8,6 +8,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/domain.h"
 
 #define TOOL_TIMEOUT_MS 2000u
 
@@ -21,10 +22,11 @@ static json_t *valid_text(const char *text)
 void kmr_ctl_facts_report(struct kmr_ctl_facts *facts,
                           const struct kmr_ctl_case *found)
 {
+    const char *vm = found->vm ? found->vm : facts->vm;
     json_auto_t *item =
-        json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "node",
-                  valid_text(found->node), "vm",
-                  valid_text(found->vm ? found->vm : facts->vm), "name",
+        json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "node",
+                  valid_text(found->node), "vm", valid_text(vm), "domain",
+                  valid_text(vm ? kmr_ctl_domain_word(vm) : NULL), "name",
                   valid_text(found->name), "value", valid_text(found->value),
                   "wanted", valid_text(found->wanted), "command",
                   valid_text(found->command), "at", valid_text(found->at));

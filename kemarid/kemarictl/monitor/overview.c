@@ -30,6 +30,7 @@
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/unfinished.h"
@@ -170,6 +171,7 @@ static json_t *describe(struct kmr_info_status *status, const json_t *health,
         json_array_append_new(json_object_get(overview, "pairs"),
                               kmr_info_pair_write(pair));
     }
+    kmr_ctl_domain_add_names(overview);
     set_string(overview, "node", status->node);
     set_string(overview, "verdict",
                kmr_ctl_pair_status_verdict_text(summary.verdict));

@@ -25,8 +25,10 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/terminal.h"
 #include "kemarictl/util/timestamp.h"
+#include "kemarictl/util/wrap.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/last_backup.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
@@ -223,9 +225,10 @@ static void print_details(const struct kmr_info_pair *pair)
     const char *primary = pair->primary.node;
     const char *standby = pair->standby.node;
     const char *unmanaged = pair->unmanaged_on;
+    const char *name = kmr_ctl_domain_name(pair->name);
     char when[32];
 
-    printf("%s: %s", pair->name, kmr_ctl_pair_status_state(pair));
+    printf("%s: %s", name, kmr_ctl_pair_status_state(pair));
     if (has_progress(pair)) {
         long long left_s = pair->left_s;
 
@@ -248,6 +251,9 @@ static void print_details(const struct kmr_info_pair *pair)
         printf(": %s", pair->diagnosis[0]->cause);
     }
     putchar('\n');
+    if (strcmp(name, pair->name) != 0) {
+        printf("  %-9s %s\n", "ID", pair->name);
+    }
     if (*unmanaged) {
         printf("  %-9s a domain of this name runs on %s, outside Kemari\n",
                "libvirt", unmanaged);
@@ -300,6 +306,19 @@ static void set_cell(char *ret_text, const char *format, ...)
     va_end(args);
 }
 
+static int width_of(const char *text)
+{
+    return (int)kmr_ctl_wrap_width(text, strlen(text));
+}
+
+/* A long name would leave no room for the other columns. */
+static const char *label_of(const struct kmr_info_pair *pair)
+{
+    const char *name = kmr_ctl_domain_name(pair->name);
+
+    return width_of(name) <= width_of(pair->name) ? name : pair->name;
+}
+
 static void fill_row(const struct kmr_info_pair *pair,
                      char (*ret_cells)[CELL_MAX])
 {
@@ -309,7 +328,7 @@ static void fill_row(const struct kmr_info_pair *pair,
             ? kmr_ctl_summary_note(pair)
             : g_strdup(pair->diagnosis[0]->id);
 
-    set_cell(ret_cells[VM], "%s", pair->name);
+    set_cell(ret_cells[VM], "%s", label_of(pair));
     if (has_progress(pair)) {
         set_cell(ret_cells[STATE], "%s %lld%%", kmr_ctl_pair_status_state(pair),
                  pair->progress);
@@ -332,7 +351,7 @@ static void widen_columns(int *widths, const struct kmr_info_pair *pair)
 
     fill_row(pair, cells);
     for (int i = 0; i < NOTE; i++) {
-        int width = (int)strlen(cells[i]);
+        int width = width_of(cells[i]);
 
         widths[i] = width > widths[i] ? width : widths[i];
     }
@@ -350,8 +369,10 @@ static void print_row(const int *widths, const struct kmr_info_pair *pair)
         fill_row(pair, cells);
     }
     for (int i = 0; i < NOTE; i++) {
-        used += (size_t)sprintf(line + used, "%-*s  ", widths[i],
-                                pair ? cells[i] : titles[i]);
+        const char *cell = pair ? cells[i] : titles[i];
+
+        used += (size_t)sprintf(line + used, "%s%*s  ", cell,
+                                widths[i] - width_of(cell), "");
     }
     if (*note && (columns == 0 || used + strlen(note) <= columns)) {
         printf("%s%s\n", line, note);
@@ -437,6 +458,7 @@ static void add_from_pacemaker(json_t *reply)
     status->has_operations = status->operations != NULL;
     diagnose(status);
     json_object_update_new(reply, kmr_info_status_write(status));
+    kmr_ctl_domain_add_names(reply);
 }
 
 static int request_status(const struct kmr_ctl_args *args,
@@ -449,7 +471,7 @@ static int request_status(const struct kmr_ctl_args *args,
     return kmr_ctl_client_request_amended(args, KMR_CTL_CLIENT_TIMEOUT_MS,
                                           full && args->format != KMR_CTL_TEXT
                                               ? add_from_pacemaker
-                                              : NULL,
+                                              : kmr_ctl_domain_add_names,
                                           print_text);
 }
 

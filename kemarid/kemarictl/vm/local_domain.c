@@ -13,15 +13,12 @@
 #include "common/clock.h"
 #include "common/proc.h"
 #include "common/vm_id.h"
-#include "core/text.h"
-#include "hypervisor/domxml.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/util/json.h"
-#include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/domain.h"
 
 #define QUERY_TIMEOUT_MS 60000u
@@ -262,53 +259,4 @@ int kmr_ctl_local_domain_shut_down(const char *vm, char **ret_error)
         }
     }
     return err;
-}
-
-/* Returns a text of the VM's definition, or NULL. */
-static const char *look_up(const char *vm,
-                           const char *(*get)(const struct kmr_domxml *dom))
-{
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    struct kmr_domxml *dom = NULL;
-    const char *text = NULL;
-
-    if (kmr_ctl_definition_get(vm, &definition, NULL) == 0 &&
-        kmr_domxml_read_text(definition->xml, strlen(definition->xml), vm, &dom,
-                             NULL) == 0) {
-        text = g_intern_string(get(dom));
-    }
-    kmr_domxml_free(dom);
-    return text;
-}
-
-const char *kmr_ctl_domain_name(const char *vm)
-{
-    g_autofree char *name = kmr_vm_id_name(vm);
-    const char *defined = kmr_vm_id_is_derived(vm) && strcmp(name, vm) == 0
-                              ? look_up(vm, kmr_domxml_domain_name)
-                              : NULL;
-
-    return defined ? defined : g_intern_string(name);
-}
-
-const char *kmr_ctl_domain_word(const char *vm)
-{
-    const char *name = kmr_ctl_domain_name(vm), *uuid;
-    g_autofree char *quoted = NULL, *word = NULL;
-
-    /* `virsh destroy 101` would end the domain that has the number 101. */
-    if (kmr_ctl_program_virsh_mistakes(name)) {
-        if (kmr_ctl_program_virsh_domain(vm, &word, NULL) == 0) {
-            return g_intern_string(word);
-        }
-        if ((uuid = look_up(vm, kmr_domxml_uuid))) {
-            return uuid;
-        }
-    }
-    if (kmr_text_is_name(name)) {
-        return name;
-    }
-    quoted = g_shell_quote(name);
-    word = g_strconcat(name[0] == '-' ? "--domain=" : "", quoted, NULL);
-    return g_intern_string(word);
 }

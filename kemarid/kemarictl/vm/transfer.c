@@ -24,6 +24,7 @@
 #define FILE_NAME "%s.transfer"
 #define FILE_PATH KMR_SAVED_STATE_DIR "/" FILE_NAME
 #define FORMAT_VERSION 2
+#define AUTOSTART "kemari-autostart" /* a meta attribute */
 #define PIN_ID "kemari-transfer-%s"
 #define PIN_XPATH "/cib/configuration/constraints/*[@id='" PIN_ID "']"
 
@@ -196,6 +197,28 @@ int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
         transfer->step = step;
     }
     return err;
+}
+
+int kmr_ctl_transfer_autostart_keep(const struct kmr_ctl_transfer *transfer,
+                                    char **ret_error)
+{
+    return transfer->autostart
+               ? kmr_ctl_vm_resource_set_meta(transfer->vm, AUTOSTART, "true",
+                                              ret_error)
+               : 0;
+}
+
+int kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
+                                   const char *id, char **ret_error)
+{
+    g_autofree char *condition = g_strdup_printf(
+        "configuration/resources//primitive[@id='%s']/meta_attributes/"
+        "nvpair[@name='" AUTOSTART "'][" KMR_CTL_CIB_TRUE "]",
+        id);
+    int found = kmr_ctl_cib_test(condition, ret_error);
+
+    transfer->autostart = found > 0;
+    return MIN(found, 0);
 }
 
 /* Gets the node to which the VM is pinned, or "". */

@@ -82,6 +82,14 @@ int kmr_ctl_transfer_end(struct kmr_ctl_transfer *transfer, char **ret_error);
 int kmr_ctl_transfer_pin(struct kmr_ctl_transfer *transfer, const char *node,
                          enum kmr_ctl_transfer_step step, char **ret_error);
 
+/* Notes `autostart` in the VM's new resource, for a later release. */
+int kmr_ctl_transfer_autostart_keep(const struct kmr_ctl_transfer *transfer,
+                                    char **ret_error);
+
+/* Sets `autostart` from that note in the primitive `id`. */
+int kmr_ctl_transfer_autostart_get(struct kmr_ctl_transfer *transfer,
+                                   const char *id, char **ret_error);
+
 /* Returns true if this node has a transfer, unless that is surely obsolete. */
 bool kmr_ctl_transfer_is_active(const char *vm);
 
