@@ -30,6 +30,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/last_backup.h"
+#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/unfinished.h"
@@ -467,6 +468,9 @@ static int request_status(const struct kmr_ctl_args *args,
     bool full = kmr_ctl_command_flag(args, "--full") ||
                 kmr_ctl_command_flag(args, "--backups");
 
+    if (full || args->format == KMR_CTL_TEXT) {
+        kmr_ctl_pacemaker_prefetch();
+    }
     kmr_ctl_cib_share_queries();
     return kmr_ctl_client_request_amended(args, KMR_CTL_CLIENT_TIMEOUT_MS,
                                           full && args->format != KMR_CTL_TEXT
