@@ -28,6 +28,7 @@ enum criterion {
     BY_FAILED_SPARE,
     BY_ROOM,
     BY_RESYNC,
+    BY_AGE,
     BY_KEPT_MEMORY,
     BY_QUEUE,
     BY_PAIRS,
@@ -73,6 +74,17 @@ bool kmr_placement_is_urgent(const struct kmr_pair *pair)
            pair->disks.damage != KMR_DAMAGE_NONE;
 }
 
+/* After a restore, the former standby still has most of the data. */
+static bool is_replaced(const struct kmr_pair *pair,
+                        const struct kmr_peer *peer)
+{
+    const struct kmr_metadata *source = &pair->disks.replica.meta;
+
+    return kmr_replica_belongs_to(&peer->replica, source->vm) &&
+           kmr_replica_compare(source, &peer->replica) ==
+               KMR_RELATION_DISCARDED;
+}
+
 static enum resync resync_to(const struct kmr_pair *pair,
                              const struct kmr_peer *peer)
 {
@@ -86,6 +98,9 @@ static enum resync resync_to(const struct kmr_pair *pair,
         return RESYNC_ALL;
     }
     relation = kmr_replica_compare(&disks->replica.meta, &peer->replica);
+    if (is_replaced(pair, peer)) {
+        return RESYNC_COMPARED;
+    }
     if (relation != KMR_RELATION_EARLIER) {
         return kmr_relation_allows_copy(relation) ? RESYNC_ALL : RESYNC_REFUSED;
     }
@@ -181,6 +196,9 @@ static struct rating rating_of(const struct kmr_step *step,
         kmr_text_equal(peer->node, step->pair->spare.failed_node);
     rating.by[BY_ROOM] = kmr_load_shares_room(load, &step->event->place.local);
     rating.by[BY_RESYNC] = resync;
+    if (is_replaced(step->pair, peer)) {
+        rating.by[BY_AGE] = UINT64_MAX - peer->replica.written_s;
+    }
     rating.by[BY_KEPT_MEMORY] =
         !kmr_kept_memory_is_on(step->pair, peer, step->event->now_ms);
     rating.by[BY_QUEUE] = busy_node(step, peer) != NULL;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/placement.h"
 #include "core/rebalance.h"
 #include "core/sync_queue.h"
 #include "tests/sim/scenario.h"
@@ -81,6 +82,36 @@ static void test_best_place(void **state)
     scenario_run(5000);
     assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_PROTECTED);
     assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
+/* A restore gives up all other replicas, but they are not equally far off. */
+static void test_former_standby_after_a_restore(void **state)
+{
+    static struct kmr_pair pair;
+    const struct kmr_event event = { 0 };
+    const struct kmr_step step = { .pair = &pair, .event = &event };
+
+    (void)state;
+    pair.consensus.record.replicated = true;
+    pair.disks.replica.meta.vm = 1;
+    for (unsigned i = 0; i < 3; i++) {
+        struct kmr_peer *peer = &pair.peers[i];
+
+        snprintf(peer->node, sizeof(peer->node), "node%u", i + 2);
+        peer->present = peer->started = peer->idle = true;
+        peer->replica = (struct kmr_replica){
+            .meta = { .vm = 1, .history = { { .id = 7 } } },
+            .images = KMR_IMAGES_INTACT,
+            .empty = i == 0,
+            .stamp = i,
+            .written_s = i == 0 ? 3000 : 1000 * i,
+        };
+        pair.disks.replica.meta.replaces[i] =
+            kmr_replica_fingerprint(&peer->replica);
+    }
+    assert_ptr_equal(kmr_placement_best(&step), &pair.peers[2]);
+    pair.peers[2].idle = false;
+    assert_ptr_equal(kmr_placement_best(&step), &pair.peers[1]);
 }
 
 /* A restarted kemarid invites another node, so the first standby is killed. */
@@ -431,6 +462,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_standby_replaced),
         cmocka_unit_test(test_best_place),
+        cmocka_unit_test(test_former_standby_after_a_restore),
         cmocka_unit_test(test_forgotten_standby_goes),
         cmocka_unit_test_setup(test_fewest_pairs_then_most_memory, four_nodes),
         cmocka_unit_test_setup(test_other_room, four_nodes),
