@@ -18,6 +18,7 @@ kemarictl_SOURCES = \
 	%D%/util/terminal.c %D%/util/terminal.h \
 	%D%/util/timestamp.c %D%/util/timestamp.h \
 	%D%/util/tls_channel.c %D%/util/tls_channel.h \
+	%D%/util/unit.h \
 	%D%/util/wait.c %D%/util/wait.h \
 	%D%/util/wrap.c %D%/util/wrap.h \
 	%D%/disk/backup_store.c %D%/disk/backup_store.h \
@@ -47,6 +48,7 @@ kemarictl_SOURCES = \
 	%D%/vm/definition_file.c %D%/vm/definition_file.h \
 	%D%/vm/domain.c %D%/vm/domain.h \
 	%D%/vm/drained.c %D%/vm/drained.h \
+	%D%/vm/forward.c %D%/vm/forward.h \
 	%D%/vm/last_backup.c %D%/vm/last_backup.h \
 	%D%/vm/local_domain.c %D%/vm/local_domain.h \
 	%D%/vm/lock.c %D%/vm/lock.h \
@@ -166,7 +168,11 @@ kemarictl_SOURCES = \
 	%D%/adopt/transfer_tpm.c %D%/adopt/transfer_tpm.h \
 	%D%/adopt/transfer_xml.c %D%/adopt/transfer_xml.h \
 	%D%/backup/backup.c %D%/backup/backup.h \
+	%D%/backup/backup_command.c \
+	%D%/backup/backup_export.c %D%/backup/backup_export.h \
 	%D%/backup/backup_job.c %D%/backup/backup_job.h \
+	%D%/backup/backup_label.c %D%/backup/backup_label.h \
+	%D%/backup/backup_list.c %D%/backup/backup_list.h \
 	%D%/backup/recover.c \
 	%D%/backup/restore.c %D%/backup/restore.h \
 	%D%/backup/restore_replicas.c %D%/backup/restore_replicas.h \
@@ -174,6 +180,7 @@ kemarictl_SOURCES = \
 	%D%/backup/site_promote.c \
 	%D%/backup/site_setup.c \
 	%D%/backup/site_ticket.c %D%/backup/site_ticket.h \
+	%D%/backup/undo_point.c %D%/backup/undo_point.h \
 	%D%/helper/definition_cache.c %D%/helper/definition_cache.h \
 	%D%/helper/guard_dbus.c \
 	%D%/helper/node_task.c \

@@ -14,7 +14,6 @@
 #include <stdio.h>
 
 #include "common/safepath.h"
-#include "common/throwaway.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/backup/backup_job.h"
@@ -25,14 +24,9 @@
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
-#include "kemarictl/vm/last_backup.h"
-#include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/nvram.h"
-#include "kemarictl/vm/pacemaker.h"
 #include "kemarictl/vm/pair_status.h"
 
-#define CHAIN_MAX 14u /* backups in a chain */
-#define KEEP_MAX 10000u
 #define SCRATCH_DEFAULT "/var/lib/libvirt/images"
 #define TOOL_TIMEOUT_MS 60000u
 
@@ -237,12 +231,25 @@ static int copy_all(const char *vm, const char *socket, const char *path,
     return err;
 }
 
+int kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm, const char *path,
+                               char **ret_error)
+{
+    g_autofree char *xml = NULL;
+    int err =
+        kmr_ctl_program_run(KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
+                            vm->definition->xml, TOOL_TIMEOUT_MS, &xml,
+                            ret_error);
+
+    return err ? err
+               : kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
+                                        ret_error);
+}
+
 static int copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
                         const char *link, char **ret_error)
 {
     KMR_CTL_VM_AUTO struct kmr_ctl_vm before = { .name = vm->name };
     KMR_CTL_VM_AUTO struct kmr_ctl_vm after = { .name = vm->name };
-    g_autofree char *xml = NULL;
     int err;
 
     /* The check waits until the record shows the last stop. */
@@ -250,11 +257,7 @@ static int copy_stopped(const struct kmr_ctl_vm *vm, const char *path,
         (err = kmr_ctl_vm_check_images(&before, ret_error)) ||
         (err = kmr_ctl_vm_refresh(&before, ret_error)) ||
         (err = kmr_ctl_nvram_fetch(vm, ret_error)) ||
-        (err = kmr_ctl_program_run(
-             KMR_ARGV("kemarictl", "check-files", "/dev/stdin"),
-             vm->definition->xml, TOOL_TIMEOUT_MS, &xml, ret_error)) ||
-        (err = kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_DOMAIN, xml,
-                                      ret_error)) ||
+        (err = kmr_ctl_backup_save_domain(vm, path, ret_error)) ||
         (err = copy_all(vm->name, NULL, path, link, ret_error)) ||
         (err = kmr_ctl_vm_refresh(&after, ret_error))) {
         return err;
@@ -311,7 +314,10 @@ int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
         (err = op->vm.runs_here
                    ? run_job(vm, scratch, path, link, ret_error)
                    : copy_stopped(&op->vm, path, link, ret_error)) ||
-        (err = kmr_ctl_backup_store_commit(path, parent, &final, ret_error))) {
+        (err = kmr_ctl_backup_store_commit(path,
+                                           parent ? KMR_CTL_BACKUP_INCREMENT
+                                                  : KMR_CTL_BACKUP_FULL,
+                                           parent, &final, ret_error))) {
         kmr_ctl_backup_store_clean(store);
         if (op->vm.pair->verify.lost_bytes > 0) {
             kmr_ctl_error_prefix(ret_error, err, "%s; ",
@@ -324,131 +330,3 @@ int kmr_ctl_backup_make(const struct kmr_ctl_operation *op, const char *store,
     *ret_name = g_path_get_basename(final);
     return 0;
 }
-
-/* ---- The command; its state is the number of chains to keep, or 0 ---- */
-
-static char *store_of(const struct kmr_ctl_operation *op)
-{
-    return kmr_ctl_backup_store_path(
-        op->args->operands[op->args->operand_count - 1], op->vm.name);
-}
-
-/* A VM that is between two hosts is selected too, so that a node reports it. */
-static bool selects(G_GNUC_UNUSED const struct kmr_ctl_args *args,
-                    const struct kmr_ctl_vm *vm)
-{
-    const char *node = kmr_ctl_vm_data_node(vm);
-    struct kmr_ctl_site site;
-
-    if (kmr_throwaway_is(vm->name) ||
-        (!vm->primary[0] &&
-         (kmr_ctl_pacemaker_target(vm->pair) == KMR_CTL_TARGET_NONE ||
-          (kmr_ctl_site_record_load(vm->name, &site, NULL) == 0 &&
-           !kmr_ctl_site_record_is_primary(&site))))) {
-        return false;
-    }
-    return node ? strcmp(node, vm->node) == 0
-                : kmr_ctl_nodes_is_first_host(vm->name, vm->node);
-}
-
-static int parse(struct kmr_ctl_operation *op, char **ret_error)
-{
-    const char *keep = kmr_ctl_command_value(op->args, "--keep");
-
-    if (keep &&
-        !g_ascii_string_to_unsigned(keep, 10, 1, KEEP_MAX, op->state, NULL)) {
-        return kmr_ctl_error_set(ret_error, -EINVAL, "--keep must be 1 to %u",
-                                 KEEP_MAX);
-    }
-    return 0;
-}
-
-static int check_stopped(struct kmr_ctl_operation *op, char **ret_error)
-{
-    struct kmr_ctl_vm *vm = &op->vm;
-    int err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error);
-
-    if (err) {
-        return err;
-    }
-    /* Its definition may not name the disks that the guest has last used. */
-    if (vm->unfinished.kind == KMR_CTL_UNFINISHED_DEVICE) {
-        return kmr_ctl_operation_refuse(op, ret_error);
-    }
-    if (vm->has_site && !kmr_ctl_site_record_is_primary(&vm->site)) {
-        return kmr_ctl_error_set(ret_error, -ESTALE,
-                                 "the other site has the newest data of %s; "
-                                 "back it up there",
-                                 vm->name);
-    }
-    return vm->resource.enabled || vm->resource.active
-               ? kmr_ctl_error_set(ret_error, -EBUSY,
-                                   "%s is neither running nor disabled; see: "
-                                   "kemarictl status %s",
-                                   vm->name, vm->name)
-               : 0;
-}
-
-static int check(struct kmr_ctl_operation *op, char **ret_error)
-{
-    const char *keep = kmr_ctl_command_value(op->args, "--keep");
-    g_autofree char *store = store_of(op);
-    int err = op->vm.unfinished.enforced
-                  ? kmr_ctl_operation_refuse(op, ret_error)
-              : op->vm.primary[0] ? 0
-                                  : check_stopped(op, ret_error);
-
-    err = err ? err : kmr_ctl_backup_check(op, store, ret_error);
-    if (!err && keep && op->vm.unfinished.kind == KMR_CTL_UNFINISHED_RESTORE) {
-        puts(
-            "No chain is removed, because the unfinished restore may need it.");
-        *(guint64 *)op->state = 0;
-    } else if (!err && keep) {
-        printf("Then all chains but the newest %s are removed.\n", keep);
-    }
-    return err;
-}
-
-static int run(struct kmr_ctl_operation *op, char **ret_error)
-{
-    unsigned chain_max =
-        kmr_ctl_command_flag(op->args, "--full") ? 1 : CHAIN_MAX;
-    g_autofree char *store = store_of(op), *name = NULL;
-    const guint64 *keep = op->state;
-    int err;
-
-    if ((err = kmr_ctl_backup_make(op, store, chain_max, false, &name,
-                                   ret_error)) ||
-        (err = kmr_ctl_last_backup_set(op->vm.name,
-                                       kmr_ctl_backup_store_time(store, name),
-                                       ret_error))) {
-        return err;
-    }
-    return *keep ? kmr_ctl_backup_store_prune(store, (unsigned)*keep, ret_error)
-                 : 0;
-}
-
-static const struct kmr_ctl_option options[] = {
-    { "--all", NULL, "Back up this node's share of all VMs", false },
-    { "--full", NULL, "Begin a new chain with a full backup", false },
-    { "--keep", "COUNT", "Then remove all but the newest COUNT chains", false },
-    KMR_CTL_BACKUP_SCRATCH_OPTION,
-    { 0 },
-};
-
-KMR_CTL_COMMAND(backup) = {
-    .name = "backup",
-    .operands = "VM|--all DIRECTORY",
-    .options = options,
-    .group = KMR_CTL_GROUP_BACKUP,
-    .summary = "Back up the disks of a VM, incrementally",
-    .details = "Run this command on the primary node, or on one that could "
-               "boot the VM.",
-    .waits_for = "site", /* Its timer must not make a nightly backup fail. */
-    .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
-    .state_size = sizeof(guint64),
-    .selects = selects,
-    .parse = parse,
-    .check = check,
-    .run = run,
-};

@@ -23,6 +23,10 @@ int kmr_ctl_backup_check_store(const char *store, char **ret_error);
 int kmr_ctl_backup_check(struct kmr_ctl_operation *op, const char *store,
                          char **ret_error);
 
+/* Writes the XML of a stopped VM into the incomplete backup `path`. */
+int kmr_ctl_backup_save_domain(const struct kmr_ctl_vm *vm, const char *path,
+                               char **ret_error);
+
 /*
  * Adds a backup, and gets its name to g_free(). The VM either runs on this
  * node, or cannot start. A chain of `chain_max` backups is not continued. With

@@ -2,9 +2,11 @@
 /*
  * Replaces the disks of a VM with a backup (backup_store.h), and boots it.
  *
- * The backup is checked and unpacked before the guest is shut down. Then all
- * old data is kept before any is replaced. From then until the end, the
- * resource's parameter `restoring` prevents a boot. Each step may be repeated.
+ * The backup is checked before the guest is shut down. Then all old data is
+ * kept before any is replaced. From then until the end, the resource's
+ * parameter `restoring` prevents a boot. Each step may be repeated.
+ *
+ * The other replicas follow by a resync, which sends only what differs.
  */
 #include "kemarictl/backup/restore.h"
 
@@ -15,7 +17,9 @@
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/backup/backup_label.h"
 #include "kemarictl/backup/restore_replicas.h"
+#include "kemarictl/backup/undo_point.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/restore_image.h"
@@ -194,6 +198,18 @@ static bool is_wanted(const struct kmr_ctl_restore *restore,
     return !restore->disk || strcmp(restore->disk, target_of(disk)) == 0;
 }
 
+/* An undo point has only the disks that its restore has replaced. */
+static bool is_saved(const struct kmr_ctl_restore *restore, const xmlNode *disk)
+{
+    g_autofree char *image =
+        g_strdup_printf("%s/%s/%s" KMR_CTL_BACKUP_IMAGE_SUFFIX, restore->store,
+                        restore->name, target_of(disk));
+
+    return counterpart(restore->saved, disk) &&
+           (kmr_ctl_backup_store_kind(restore->name) != KMR_CTL_BACKUP_UNDO ||
+            access(image, F_OK) == 0 || errno != ENOENT);
+}
+
 static int plan_disks(struct kmr_ctl_operation *op,
                       struct kmr_ctl_restore *restore, const char *path,
                       char **ret_error)
@@ -208,7 +224,7 @@ static int plan_disks(struct kmr_ctl_operation *op,
         struct kmr_ctl_restore_image *image;
         int err = 0;
 
-        if (!is_wanted(restore, disk) || !counterpart(restore->saved, disk)) {
+        if (!is_wanted(restore, disk) || !is_saved(restore, disk)) {
             printf("  %s is NOT %s, and keeps its data\n", target,
                    is_wanted(restore, disk) ? "in the backup" : "selected");
             restore->partial = true;
@@ -261,7 +277,10 @@ int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
     if ((err = kmr_ctl_root_dir_check(store, NULL, ret_error))) {
         return err;
     }
-    *ret_name = from ? g_strdup(from) : kmr_ctl_backup_store_newest(store);
+    if (from) {
+        return kmr_ctl_backup_label_resolve(store, from, ret_name, ret_error);
+    }
+    *ret_name = kmr_ctl_backup_store_newest(store);
     return *ret_name ? 0
                      : kmr_ctl_error_set(ret_error, -ENOENT, "%s has no backup",
                                          store);
@@ -270,11 +289,10 @@ int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
 int kmr_ctl_restore_verify(const char *store, const char *name,
                            char **ret_error)
 {
-    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
     g_autofree char *damage = NULL;
     int err;
 
-    if (!g_strv_contains((const char *const *)names, name)) {
+    if (!kmr_ctl_backup_store_has(store, name)) {
         return kmr_ctl_error_set(
             ret_error, -ENOENT,
             "there is no backup %s; for the names, run: ls %s", name, store);
@@ -284,6 +302,36 @@ int kmr_ctl_restore_verify(const char *store, const char *name,
                                    "%s; choose another backup with --from",
                                    damage)
                : 0;
+}
+
+/* The interrupted attempt has kept the disks, and may have changed them. */
+static bool is_kept(const struct kmr_ctl_vm *vm,
+                    const struct kmr_ctl_restore *restore)
+{
+    return restore->earlier && vm->resource.restoring[0];
+}
+
+/*
+ * An undo point can be booted, so it must be a state that the guest has had.
+ * It cannot mark a lost sector. Any other data is kept as whole images.
+ */
+static bool can_roll_back(const struct kmr_ctl_vm *vm,
+                          const struct kmr_ctl_restore *restore)
+{
+    bool shared = vm->definition->storage != KMR_CTL_STORAGE_REPLICATED;
+    bool good = shared || (restore->own.current && restore->own.intact);
+
+    for (unsigned i = 0; i < restore->images->len; i++) {
+        if (!kmr_ctl_restore_image_is_usable(restore->images->pdata[i])) {
+            return false;
+        }
+    }
+    if (is_kept(vm, restore)) {
+        return good || strcmp(vm->resource.restoring, vm->node) == 0;
+    }
+    return good && !vm->resource.restoring[0] &&
+           vm->pair->verify.lost_bytes == 0 &&
+           access(restore->store, W_OK) == 0;
 }
 
 int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
@@ -308,6 +356,13 @@ int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
         (err = plan_disks(op, restore, path, ret_error))) {
         return err;
     }
+    /* Other disks would either stay partly written, or not be undone. */
+    if (is_kept(&op->vm, restore) &&
+        !kmr_ctl_undo_point_matches(restore->store, restore->earlier,
+                                    restore->images)) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    restore->rolls_back &= can_roll_back(&op->vm, restore);
     if (named->len > 0) {
         kmr_ctl_operation_loses(op, "%.*s", (int)named->len - 1, named->str);
     }
@@ -332,7 +387,9 @@ static int check_again(struct kmr_ctl_vm *vm,
         (err = kmr_ctl_vm_refresh(vm, ret_error))) {
         return err;
     }
-    if (resource.enabled || resource.active) {
+    /* Each boot changes the record, and outdates the comparison. */
+    if (resource.enabled || resource.active ||
+        (restore->undo && vm->generation != restore->generation)) {
         return kmr_ctl_error_set(
             ret_error, -EBUSY,
             "%s was enabled during the restore; repeat the command", vm->name);
@@ -351,21 +408,81 @@ static int check_again(struct kmr_ctl_vm *vm,
     return err;
 }
 
+static int unpack(const struct kmr_ctl_restore *restore, char **ret_error)
+{
+    int err = 0;
+
+    for (unsigned i = 0; !err && i < restore->images->len; i++) {
+        err =
+            kmr_ctl_restore_image_unpack(restore->images->pdata[i], ret_error);
+    }
+    return err;
+}
+
+static int keep_differences(struct kmr_ctl_vm *vm,
+                            struct kmr_ctl_restore *restore, char **ret_error)
+{
+    uint64_t bytes = 0;
+    int err = 0;
+
+    /* This waits until the record shows the stop. */
+    kmr_ctl_vm_check_images(vm, NULL);
+    if ((err = kmr_ctl_vm_refresh(vm, ret_error))) {
+        return err;
+    }
+    restore->generation = vm->generation;
+    if (!can_roll_back(vm, restore)) {
+        return kmr_ctl_error_set(ret_error, -ESTALE,
+                                 "this node lacks the guest's last state");
+    }
+    for (unsigned i = 0; !err && i < restore->images->len; i++) {
+        err = kmr_ctl_restore_image_check(restore->images->pdata[i], ret_error);
+    }
+    if (err ||
+        (!is_kept(vm, restore) &&
+         (err = kmr_ctl_undo_point_make(vm, restore->store, restore->name,
+                                        restore->images, &restore->undo, &bytes,
+                                        ret_error)))) {
+        return err;
+    }
+    /* An attempt without its marker has either changed nothing, or all. */
+    if (restore->earlier && bytes == 0) {
+        g_free(restore->undo);
+        restore->undo = g_strdup(restore->earlier);
+    }
+    printf("the old data is kept in %s/%s\n", restore->store, restore->undo);
+    for (unsigned i = 0; i < restore->images->len; i++) {
+        kmr_ctl_restore_image_roll_back(restore->images->pdata[i]);
+    }
+    return 0;
+}
+
 static int stop_and_keep(struct kmr_ctl_vm *vm, struct kmr_ctl_restore *restore,
                          char **ret_error)
 {
     g_autoptr(GDateTime) now = g_date_time_new_now_utc();
     g_autofree char *suffix =
         g_date_time_format(now, ".before-restore-%Y%m%dT%H%M%S.%fZ");
+    g_autofree char *obstacle = NULL;
     int err = kmr_ctl_vm_stop(vm, ret_error);
 
     restore->own = own_replica(vm);
     err = err ? err : check_again(vm, restore, ret_error);
+    if (!err && restore->rolls_back) {
+        /* Damage is a reason for a restore, so it must not prevent one. */
+        if (keep_differences(vm, restore, &obstacle) != 0) {
+            printf("%s: %s; keeping its whole images instead, without an undo "
+                   "point\n",
+                   vm->name, obstacle);
+        }
+        err = check_again(vm, restore, ret_error);
+        err = err ? err : unpack(restore, ret_error);
+    }
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
         err = kmr_ctl_restore_image_keep(restore->images->pdata[i],
                                          restore->store, suffix, ret_error);
     }
-    if (!err && vm->resource.restoring[0]) {
+    if (!err && vm->resource.restoring[0] && !restore->undo) {
         printf("%s: its data may be partly restored; the original of each "
                "disk is the first that was kept\n",
                vm->name);
@@ -377,12 +494,8 @@ int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
                           struct kmr_ctl_restore *restore, char **ret_error)
 {
     bool enabled = vm->resource.enabled;
-    int err = 0;
+    int err = restore->rolls_back ? 0 : unpack(restore, ret_error);
 
-    for (unsigned i = 0; !err && i < restore->images->len; i++) {
-        err =
-            kmr_ctl_restore_image_unpack(restore->images->pdata[i], ret_error);
-    }
     if (!err && (err = stop_and_keep(vm, restore, ret_error)) && enabled &&
         kmr_ctl_vm_resource_enable(vm->name, true, NULL) == 0) {
         printf("%s: the resource is enabled again\n", vm->name);
@@ -438,6 +551,8 @@ void kmr_ctl_restore_clear(void *state)
     kmr_domxml_free(restore->saved);
     g_free(restore->store);
     g_free(restore->name);
+    g_free(restore->earlier);
+    g_free(restore->undo);
 }
 
 /* ---- The command ---- */
@@ -490,37 +605,76 @@ static bool is_doubtful(struct kmr_ctl_operation *op,
     return found;
 }
 
+static bool earlier_had(const struct kmr_ctl_operation *op, const char *option)
+{
+    g_auto(GStrv) words = NULL;
+
+    return g_shell_parse_argv(op->vm.unfinished.finish, NULL, &words, NULL) &&
+           g_strv_contains((const char *const *)words, option);
+}
+
 /* The other disks of an interrupted restore may be partly written. */
 static int check_covers_earlier(const struct kmr_ctl_operation *op,
                                 char **ret_error)
 {
     const struct kmr_ctl_restore *restore = op->state;
     g_autofree char *option = g_strconcat("--disk=", restore->disk, NULL);
-    g_auto(GStrv) earlier = NULL;
 
     return !restore->disk || !op->vm.unfinished.enforced ||
-                   (g_shell_parse_argv(op->vm.unfinished.finish, NULL, &earlier,
-                                       NULL) &&
-                    g_strv_contains((const char *const *)earlier, option))
+                   earlier_had(op, option)
                ? 0
                : kmr_ctl_operation_refuse(op, ret_error);
 }
 
+static bool is_undo(const struct kmr_ctl_operation *op)
+{
+    return kmr_ctl_command_flag(op->args, "--undo");
+}
+
+static int parse(struct kmr_ctl_operation *op, char **ret_error)
+{
+    return is_undo(op) && kmr_ctl_command_value(op->args, "--from")
+               ? kmr_ctl_error_set(ret_error, -EINVAL,
+                                   "--undo and --from exclude each other")
+               : 0;
+}
+
+static int choose(const struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_restore *restore = op->state;
+
+    if (!is_undo(op)) {
+        return kmr_ctl_restore_choose(op->args, restore->store, &restore->name,
+                                      ret_error);
+    }
+    kmr_ctl_backup_store_watch(restore->store);
+    /* The store still names the undo point of the restore before that one. */
+    if (op->resuming && !restore->earlier && !earlier_had(op, "--undo")) {
+        return kmr_ctl_error_prefix(ret_error,
+                                    kmr_ctl_operation_refuse(op, ret_error),
+                                    "there is no undo point: ");
+    }
+    return kmr_ctl_undo_point_last(restore->store, &restore->name, ret_error);
+}
+
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
-    const char *from = kmr_ctl_command_value(op->args, "--from"),
-               *vm = op->vm.name;
+    bool chosen = is_undo(op) || kmr_ctl_command_value(op->args, "--from");
+    const char *vm = op->vm.name;
     struct kmr_ctl_restore *restore = op->state;
-    g_autofree char *obstacle = NULL;
+    g_autofree char *obstacle = NULL, *kept = NULL;
     int err;
 
     restore->store = kmr_ctl_backup_store_path(op->args->operands[1], vm);
     restore->disk = kmr_ctl_command_value(op->args, "--disk");
+    restore->earlier =
+        kmr_ctl_undo_point_of(&op->vm.unfinished, restore->store);
+    restore->rolls_back = true;
     if ((err = check_covers_earlier(op, ret_error)) ||
-        (err = kmr_ctl_restore_choose(op->args, restore->store, &restore->name,
-                                      ret_error))) {
+        (err = choose(op, ret_error))) {
         return err;
     }
+    g_strlcpy(op->record.undo, op->vm.unfinished.undo, sizeof(op->record.undo));
     if ((err = kmr_ctl_site_record_check_boot(vm, &obstacle)) &&
         op->vm.primary[0]) {
         return kmr_ctl_error_set(ret_error, err, "%s could not boot again: %s",
@@ -529,7 +683,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if ((err = kmr_ctl_restore_plan(op, restore, ret_error))) {
         return err;
     }
-    if (is_doubtful(op, restore) && !from) {
+    if (is_doubtful(op, restore) && !chosen) {
         return kmr_ctl_error_set(
             ret_error, -EEXIST,
             "this may be the wrong backup of %s; to use it anyway, add "
@@ -537,17 +691,39 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
             vm, restore->name);
     }
     /* A newer backup may be made before an interrupted restore is repeated. */
-    if (!from) {
+    if (!chosen) {
         g_strlcat(op->record.finish, " --from=", sizeof(op->record.finish));
         g_strlcat(op->record.finish, restore->name, sizeof(op->record.finish));
     }
+    kept = restore->rolls_back ? g_strconcat("What is overwritten is kept in ",
+                                             restore->store, NULL)
+                               : g_strdup("Its old images are kept");
     kmr_ctl_operation_loses(
-        op,
-        "Plan: %s shuts down, loses its writes%s%s after %s, and %s. Its old "
-        "images are kept.",
+        op, "Plan: %s shuts down, loses its writes%s%s after %s, and %s. %s.",
         vm, restore->disk ? " to " : "", restore->disk ? restore->disk : "",
-        restore->name, obstacle ? "stays off" : "boots");
+        restore->name, obstacle ? "stays off" : "boots", kept);
     return 0;
+}
+
+/*
+ * Says how to go back, before a disk changes. An undo leaves the store's choice
+ * as it is, so that to repeat it is not to undo it.
+ */
+static int announce_undo(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct kmr_ctl_restore *restore = op->state;
+    int err;
+
+    if (op->vm.resource.restoring[0]) {
+        return 0;
+    }
+    if (!is_undo(op) &&
+        (err = kmr_ctl_undo_point_set_last(restore->store, restore->undo,
+                                           ret_error))) {
+        return err;
+    }
+    kmr_ctl_undo_point_advise(op, restore->undo);
+    return kmr_ctl_unfinished_record(&op->record, ret_error);
 }
 
 static int run(struct kmr_ctl_operation *op, char **ret_error)
@@ -559,7 +735,11 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 
     /* The earlier attempt may have stopped the guest. */
     op->unfinished = op->resuming;
-    if ((err = kmr_ctl_restore_stage(vm, restore, ret_error)) ||
+    if ((err = kmr_ctl_restore_stage(vm, restore, ret_error))) {
+        return err;
+    }
+    op->unfinished = true;
+    if ((err = announce_undo(op, ret_error)) ||
         (err = kmr_ctl_restore_replace(vm, restore, ret_error))) {
         return err;
     }
@@ -576,6 +756,7 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
 
 static const struct kmr_ctl_option options[] = {
     KMR_CTL_RESTORE_FROM_OPTION,
+    { "--undo", NULL, "Return to the disks before the last restore", false },
     { "--disk", "TARGET", "Restore only this disk, such as vdb", false },
     { 0 },
 };
@@ -585,12 +766,13 @@ KMR_CTL_COMMAND(restore) = {
     .operands = "VM DIRECTORY",
     .options = options,
     .group = KMR_CTL_GROUP_BACKUP,
-    .summary = "Boot a VM from a backup, and keep its old disks",
+    .summary = "Roll a VM back to a backup, or undo that",
     .needs = KMR_CTL_NEEDS_DEFINITION | KMR_CTL_NEEDS_RESOURCE,
     .destructive = true,
     .leaves = KMR_CTL_UNFINISHED_RESTORE,
     .finishes = KMR_CTL_UNFINISHED_RESTORE,
     .state_size = sizeof(struct kmr_ctl_restore),
+    .parse = parse,
     .check = check,
     .run = run,
     .clear = kmr_ctl_restore_clear,

@@ -10,9 +10,9 @@
 #include "hypervisor/domxml.h"
 #include "kemarictl/vm/operation.h"
 
-#define KMR_CTL_RESTORE_FROM_OPTION                                           \
-    {                                                                         \
-        "--from", "BACKUP", "Restore BACKUP instead of the newest one", false \
+#define KMR_CTL_RESTORE_FROM_OPTION                                         \
+    {                                                                       \
+        "--from", "BACKUP", "Use the backup with this name or label", false \
     }
 
 /* The caller zeroes this, and sets the backup's `store` and `name`. */
@@ -23,10 +23,18 @@ struct kmr_ctl_restore {
     GPtrArray *images;              /* of struct kmr_ctl_restore_image */
     struct kmr_ctl_replica own; /* this node's replica, before it is replaced */
     bool partial;               /* A writable disk keeps its data. */
-    GString *named;             /* the preview's lines about other replicas */
+    /* The caller may set the first two; see undo_point.h. */
+    bool rolls_back; /* An undo point keeps the old data, if it can. */
+    char *earlier;   /* the undo point of an interrupted attempt, or NULL */
+    char *undo;      /* the undo point that has the old data, or NULL */
+    long long generation; /* of the ownership record, when that was made */
+    GString *named;       /* the preview's lines about other replicas */
 };
 
-/* Gets the name of the backup that --from selects in `store`, to g_free(). */
+/*
+ * Gets the name of the backup that --from selects in `store`, or else of the
+ * newest one, to g_free().
+ */
 int kmr_ctl_restore_choose(const struct kmr_ctl_args *args, const char *store,
                            char **ret_name, char **ret_error);
 
@@ -45,7 +53,7 @@ int kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
 int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
                          struct kmr_ctl_restore *restore, char **ret_error);
 
-/* Unpacks the backup, stops the VM, and keeps its data. No disk is changed. */
+/* Stops the VM, and keeps its data. No disk is changed. */
 int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
                           struct kmr_ctl_restore *restore, char **ret_error);
 

@@ -26,7 +26,7 @@
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
 #define TIME_PATTERN "[0-9]{8}T[0-9]{6}Z"
 #define TIME_LENGTH 16
-#define NAME_PATTERN TIME_PATTERN "-(full|inc)"
+#define NAME_PATTERN TIME_PATTERN "-(full|inc|undo)"
 #define PARTIAL ".partial"
 #define SUMS "SHA256SUMS"
 #define BEGAN "began" /* The time in a name can be too late. */
@@ -36,6 +36,13 @@
 #define QUIET_BYTES (256u << 20) /* Smaller files show no progress. */
 /* A file server may fail over or reboot in this time. */
 #define HUNG_MAX_S 180u
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+
+static const char *const suffixes[] = {
+    [KMR_CTL_BACKUP_FULL] = "-full",
+    [KMR_CTL_BACKUP_INCREMENT] = "-inc",
+    [KMR_CTL_BACKUP_UNDO] = "-undo",
+};
 
 static bool matches(const char *pattern, const char *text)
 {
@@ -113,7 +120,41 @@ static GStrv list_matching(const char *directory, const char *pattern)
 
 GStrv kmr_ctl_backup_store_list(const char *store)
 {
-    return list_matching(store, NAME_PATTERN "$");
+    return list_matching(store, TIME_PATTERN "-(full|inc)\\z");
+}
+
+GStrv kmr_ctl_backup_store_list_all(const char *store)
+{
+    return list_matching(store, NAME_PATTERN "\\z");
+}
+
+bool kmr_ctl_backup_store_has(const char *store, const char *name)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
+
+    return g_strv_contains((const char *const *)names, name);
+}
+
+bool kmr_ctl_backup_store_is_name(const char *text)
+{
+    return matches(NAME_PATTERN "\\z", text);
+}
+
+/* The file may have been saved by an editor. */
+char *kmr_ctl_backup_store_label(const char *store, const char *name)
+{
+    g_autofree char *path = g_build_filename(store, name, NULL);
+    g_autofree char *text =
+        kmr_ctl_root_dir_read(path, KMR_CTL_BACKUP_LABEL, NULL);
+    const char *line = text;
+
+    if (!text) {
+        return NULL;
+    }
+    if (g_str_has_prefix(line, BYTE_ORDER_MARK)) {
+        line += strlen(BYTE_ORDER_MARK);
+    }
+    return g_utf8_make_valid(line, (gssize)strcspn(line, "\r\n"));
 }
 
 char *kmr_ctl_backup_store_newest(const char *store)
@@ -175,7 +216,17 @@ int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
 
 bool kmr_ctl_backup_store_is_full(const char *name)
 {
-    return g_str_has_suffix(name, "-full");
+    return kmr_ctl_backup_store_kind(name) == KMR_CTL_BACKUP_FULL;
+}
+
+enum kmr_ctl_backup_kind kmr_ctl_backup_store_kind(const char *name)
+{
+    for (unsigned kind = 0; kind < G_N_ELEMENTS(suffixes); kind++) {
+        if (g_str_has_suffix(name, suffixes[kind])) {
+            return kind;
+        }
+    }
+    return KMR_CTL_BACKUP_INCREMENT;
 }
 
 bool kmr_ctl_backup_store_is_foreign(const char *store,
@@ -276,6 +327,16 @@ static int read_sums(const char *path, GStrv *ret_lines, char **ret_parent,
     return 0;
 }
 
+char *kmr_ctl_backup_store_parent(const char *store, const char *name)
+{
+    g_autofree char *path = g_build_filename(store, name, NULL);
+    g_autofree char *parent = NULL;
+    g_auto(GStrv) lines = NULL;
+
+    read_sums(path, &lines, &parent, NULL);
+    return parent ? g_path_get_basename(parent) : NULL;
+}
+
 static int verify_chain(const char *directory, char **ret_error)
 {
     g_autofree char *parent = NULL;
@@ -366,7 +427,7 @@ void kmr_ctl_backup_store_clean(const char *store)
 int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
                                char **ret_error)
 {
-    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
+    g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
     g_autofree char *path = NULL;
     unsigned count = g_strv_length(names);
     time_t now = time(NULL);
@@ -423,13 +484,14 @@ static int write_sums(const char *path, const char *parent, char **ret_error)
     return kmr_ctl_root_dir_write(path, SUMS, sums->str, ret_error);
 }
 
-int kmr_ctl_backup_store_commit(const char *path, const char *parent,
-                                char **ret_path, char **ret_error)
+int kmr_ctl_backup_store_commit(const char *path, enum kmr_ctl_backup_kind kind,
+                                const char *parent, char **ret_path,
+                                char **ret_error)
 {
     g_autofree char *store = g_path_get_dirname(path);
     g_autofree char *final =
-        g_strdup_printf("%s/%.*s-%s", store, TIME_LENGTH,
-                        strrchr(path, '/') + 1, parent ? "inc" : "full");
+        g_strdup_printf("%s/%.*s%s", store, TIME_LENGTH, strrchr(path, '/') + 1,
+                        suffixes[kind]);
     int err = write_sums(path, parent, ret_error);
 
     if (err || (err = kmr_ctl_root_dir_rename(store, basename(path),
@@ -452,10 +514,36 @@ static bool is_intact(const char *store, const char *name)
     return true;
 }
 
+/* A label that cannot be read now still protects its backup. */
+static bool has_label(const char *store, const char *name)
+{
+    g_autofree char *path =
+        g_build_filename(store, name, KMR_CTL_BACKUP_LABEL, NULL);
+
+    return access(path, F_OK) == 0 || errno != ENOENT;
+}
+
+/* Without readable checksums, all back to the previous full backup stay. */
+static void need_parent(GHashTable *needed, const char *store, GStrv names,
+                        unsigned index)
+{
+    char *parent = kmr_ctl_backup_store_parent(store, names[index]);
+
+    if (parent) {
+        g_hash_table_add(needed, parent);
+        return;
+    }
+    while (index > 0 && !kmr_ctl_backup_store_is_full(names[index])) {
+        g_hash_table_add(needed, g_strdup(names[--index]));
+    }
+}
+
 int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
                                char **ret_error)
 {
-    g_auto(GStrv) names = kmr_ctl_backup_store_list(store);
+    g_autoptr(GHashTable) needed =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
     unsigned chains = 0;
     int err;
 
@@ -471,8 +559,10 @@ int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
     for (unsigned i = g_strv_length(names); i-- > 0;) {
         g_autofree char *partial = g_strconcat(names[i], PARTIAL, NULL);
 
-        if (keep > 0) {
-            keep -= kmr_ctl_backup_store_is_full(names[i]) &&
+        if (keep > 0 || g_hash_table_contains(needed, names[i]) ||
+            has_label(store, names[i])) {
+            need_parent(needed, store, names, i);
+            keep -= keep > 0 && kmr_ctl_backup_store_is_full(names[i]) &&
                     is_intact(store, names[i]);
             continue;
         }

@@ -8,8 +8,13 @@
  * each disk. The images of an increment are overlays on those of the previous
  * backup, its parent. A full backup and its increments form a chain.
  *
+ * An undo point, TIME-undo, is an increment that a restore has made of the
+ * disks that it was about to overwrite. Its parent is the restored backup, and
+ * no chain continues from it.
+ *
  * A backup gets its name only when it is complete and durable. Its file
- * SHA256SUMS covers its other files, and the parent's SHA256SUMS.
+ * SHA256SUMS covers its other files except the label, and the parent's
+ * SHA256SUMS.
  *
  * All access goes through root_dir.h. A store that it refuses lists no backup.
  *
@@ -30,6 +35,13 @@
 #define KMR_CTL_BACKUP_DOMAIN "domain.xml"
 #define KMR_CTL_BACKUP_CHECKPOINT "checkpoint.xml" /* only with qcow2 disks */
 #define KMR_CTL_BACKUP_NVRAM "nvram.fd"            /* only with UEFI */
+#define KMR_CTL_BACKUP_LABEL "label"               /* optional, one line */
+
+enum kmr_ctl_backup_kind {
+    KMR_CTL_BACKUP_FULL,
+    KMR_CTL_BACKUP_INCREMENT,
+    KMR_CTL_BACKUP_UNDO,
+};
 
 /* Returns the absolute path of the VM's store. */
 char *kmr_ctl_backup_store_path(const char *directory, const char *vm);
@@ -53,10 +65,24 @@ int kmr_ctl_backup_store_chain(const char *path, const char *target,
 int kmr_ctl_backup_store_domain(const char *path, struct kmr_domxml **ret_dom,
                                 char **ret_error);
 
-/* Lists the complete backups, oldest first. Free the list with g_strfreev(). */
+/*
+ * These list the complete backups, oldest first, for g_strfreev(). Only the
+ * second includes the undo points.
+ */
 GStrv kmr_ctl_backup_store_list(const char *store);
+GStrv kmr_ctl_backup_store_list_all(const char *store);
 
-/* Returns the name of the newest complete backup, or NULL. */
+/* Returns true if the store has a backup or an undo point of this name. */
+bool kmr_ctl_backup_store_has(const char *store, const char *name);
+
+/* Returns true if `text` has the form of such a name. */
+bool kmr_ctl_backup_store_is_name(const char *text);
+
+/* These return a backup's label, and the name of its parent, or NULL. */
+char *kmr_ctl_backup_store_label(const char *store, const char *name);
+char *kmr_ctl_backup_store_parent(const char *store, const char *name);
+
+/* Returns the name of the newest backup that is no undo point, or NULL. */
 char *kmr_ctl_backup_store_newest(const char *store);
 
 /* Returns a time up to which the backup has all writes, or 0 if unknown. */
@@ -64,6 +90,8 @@ time_t kmr_ctl_backup_store_time(const char *store, const char *name);
 
 /* Returns true if `name` is that of a full backup. */
 bool kmr_ctl_backup_store_is_full(const char *name);
+
+enum kmr_ctl_backup_kind kmr_ctl_backup_store_kind(const char *name);
 
 /* Returns true if the newest backup is of a VM with another UUID than `dom`. */
 bool kmr_ctl_backup_store_is_foreign(const char *store,
@@ -81,15 +109,18 @@ int kmr_ctl_backup_store_begin(const char *store, char **ret_path,
  * Completes the backup in `path`, and gets its final path. `parent` is a name,
  * or NULL for a full backup.
  */
-int kmr_ctl_backup_store_commit(const char *path, const char *parent,
-                                char **ret_path, char **ret_error);
+int kmr_ctl_backup_store_commit(const char *path, enum kmr_ctl_backup_kind kind,
+                                const char *parent, char **ret_path,
+                                char **ret_error);
 
 /* Removes the incomplete backups. */
 void kmr_ctl_backup_store_clean(const char *store);
 
 /*
  * Removes all but the newest `keep` chains, and prints each backup's name. A
- * chain whose full backup is damaged does not count.
+ * chain whose full backup is damaged does not count. What stays besides are the
+ * labeled backups, the undo points that are younger than a kept chain, and all
+ * that these depend on.
  */
 int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
                                char **ret_error);

@@ -27,6 +27,7 @@
 #define READ_BYTES (4u << 20)
 #define STATUS_BYTES (1u << 30) /* the range of one block status request */
 #define STATE_DIRTY 1u          /* the flag of a qemu:dirty-bitmap context */
+#define GAP_BYTES (1u << 20)    /* Closer ranges are joined, to save memory. */
 #define NVRAM_MAX_BYTES (16 << 20)
 
 /* An extent is a range that has the same flags in one NBD metadata context. */
@@ -217,7 +218,25 @@ static int fill_buffer(struct side *side, uint64_t offset, size_t bytes,
 
 struct progress {
     uint64_t offset, compared, written; /* bytes */
+    uint64_t limit;                     /* the end of the present range */
+    GArray *differences;                /* of struct kmr_ctl_disk_range */
 };
+
+static void note_write(struct progress *progress, uint64_t start, uint64_t end)
+{
+    GArray *all = progress->differences;
+    struct kmr_ctl_disk_range range = { start, end };
+    struct kmr_ctl_disk_range *last =
+        all->len ? &g_array_index(all, struct kmr_ctl_disk_range, all->len - 1)
+                 : NULL;
+
+    progress->written += end - start;
+    if (last && start - last->end < GAP_BYTES) {
+        last->end = end;
+    } else {
+        g_array_append_val(all, range);
+    }
+}
 
 /* Writes each run of differing clusters at once, as direct I/O needs. */
 static int write_differences(const char *data, struct side *to, size_t bytes,
@@ -231,11 +250,13 @@ static int write_differences(const char *data, struct side *to, size_t bytes,
         if (memcmp(data + at, to->buffer + at, count) != 0) {
             continue;
         }
-        if (at > start && nbd_pwrite(to->nbd, data + start, at - start,
-                                     offset + start, 0) < 0) {
-            return fail(to, "write", ret_error);
+        if (at > start) {
+            if (nbd_pwrite(to->nbd, data + start, at - start, offset + start,
+                           0) < 0) {
+                return fail(to, "write", ret_error);
+            }
+            note_write(progress, offset + start, offset + at);
         }
-        progress->written += at - start;
         start = at + count;
     }
     progress->compared += bytes;
@@ -270,6 +291,7 @@ static int copy_next(struct side *from, struct side *to,
     }
     end = MIN(from->allocation.end, from->confirmation.end);
     end = MIN(end, MIN(from->dirty.end, to->allocation.end));
+    end = MIN(end, progress->limit);
     if (is_zero(from) && is_zero(to)) {
         progress->offset = end;
         return 0;
@@ -284,26 +306,56 @@ static int copy_next(struct side *from, struct side *to,
     return write_differences(from->buffer, to, bytes, progress, ret_error);
 }
 
+static int copy_ranges(struct side *from, struct side *to, const char *label,
+                       struct progress *progress, char **ret_error)
+{
+    const GArray *only = from->disk->ranges;
+    const struct kmr_ctl_disk_range whole = { 0, MAX(from->bytes, to->bytes) };
+    int err = 0;
+
+    for (unsigned i = 0; !err && i < (only ? only->len : 1); i++) {
+        struct kmr_ctl_disk_range range =
+            only ? g_array_index(only, struct kmr_ctl_disk_range, i) : whole;
+
+        progress->offset = range.start;
+        progress->limit = MIN(range.end, whole.end);
+        while (!err && progress->offset < progress->limit) {
+            if (progress->offset >= from->bytes) {
+                pad(from, to->bytes);
+            }
+            kmr_ctl_progress_bytes(label, progress->offset, whole.end);
+            err = copy_next(from, to, progress, ret_error);
+        }
+    }
+    return err;
+}
+
 int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
                       const struct kmr_ctl_chain *target, const char *label,
                       char **ret_error)
 {
+    g_autoptr(GArray) ranges = NULL;
+    uint64_t bytes;
+
+    return kmr_ctl_disk_copy_noting(source, target, label, &ranges, &bytes,
+                                    ret_error);
+}
+
+int kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
+                             const struct kmr_ctl_chain *target,
+                             const char *label, GArray **ret_ranges,
+                             uint64_t *ret_bytes, char **ret_error)
+{
+    g_autoptr(GArray) ranges =
+        g_array_new(false, false, sizeof(struct kmr_ctl_disk_range));
     const struct kmr_ctl_disk result = { .chain = target };
     SIDE_AUTO struct side from = { .disk = source };
     SIDE_AUTO struct side to = { .disk = &result };
-    struct progress progress = { 0 };
+    struct progress progress = { .differences = ranges };
     int err = open_side(&from, false, ret_error);
 
     err = err ? err : open_side(&to, true, ret_error);
-    while (!err && progress.offset < MAX(from.bytes, to.bytes)) {
-        if (progress.offset >= from.bytes) {
-            pad(&from, to.bytes);
-        }
-        kmr_ctl_progress_bytes(label, progress.offset,
-                               MAX(from.bytes, to.bytes));
-        err = copy_next(&from, &to, &progress, ret_error);
-    }
-    if (err) {
+    if (err || (err = copy_ranges(&from, &to, label, &progress, ret_error))) {
         return err;
     }
     if (nbd_flush(to.nbd, 0) < 0) {
@@ -312,6 +364,8 @@ int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
     printf("%s: %.1f MiB compared, %.1f MiB written\n", label,
            (double)progress.compared / (1 << 20),
            (double)progress.written / (1 << 20));
+    *ret_ranges = g_steal_pointer(&ranges);
+    *ret_bytes = progress.written;
     return 0;
 }
 

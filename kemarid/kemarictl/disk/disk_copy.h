@@ -24,6 +24,12 @@ struct kmr_ctl_disk {
      * If the server lacks it, the whole disk is compared.
      */
     const char *bitmap;
+    /* So do these optional ranges of the source, in ascending order. */
+    const GArray *ranges;
+};
+
+struct kmr_ctl_disk_range {
+    uint64_t start, end;
 };
 
 #define KMR_CTL_DISK(images) (&(const struct kmr_ctl_disk){ .chain = (images) })
@@ -49,6 +55,15 @@ int kmr_ctl_disk_copy_zero(const struct kmr_ctl_disk *disk, uint32_t bytes,
 int kmr_ctl_disk_copy(const struct kmr_ctl_disk *source,
                       const struct kmr_ctl_chain *target, const char *label,
                       char **ret_error);
+
+/*
+ * Does the same, and gets a new array of ranges that cover all differences. The
+ * sum of the bytes that were written goes to `ret_bytes`.
+ */
+int kmr_ctl_disk_copy_noting(const struct kmr_ctl_disk *source,
+                             const struct kmr_ctl_chain *target,
+                             const char *label, GArray **ret_ranges,
+                             uint64_t *ret_bytes, char **ret_error);
 
 /*
  * Copies a file of UEFI variables durably into the empty file `target_fd`.

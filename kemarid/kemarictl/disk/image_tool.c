@@ -22,6 +22,7 @@
 #define IMAGES_MAX 256
 #define OUTPUT_MAX_BYTES 1024
 #define NBD_PORT 10809
+#define CHECK_FOUND_LEAKS 3 /* as after a crash; they only waste space */
 
 /* A call collects the descriptors for a tool, by their numbers there. */
 struct call {
@@ -195,6 +196,7 @@ int kmr_ctl_image_tool_finish(struct kmr_ctl_image_tool *tool, char **ret_error)
         return 0;
     }
     status = kmr_ctl_sandbox_wait(tool->pid, TIMEOUT_MS);
+    status = status == tool->harmless ? 0 : status;
     tool->pid = 0;
     text = read_output(tool->output);
     close(tool->output);
@@ -255,6 +257,27 @@ int kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain, uint64_t bytes,
                      KMR_ARGV("qemu-img", "resize", "-f", chain->format,
                               call.name, size),
                      ret_error);
+}
+
+int kmr_ctl_image_tool_check(const struct kmr_ctl_chain *chain,
+                             char **ret_error)
+{
+    CALL_AUTO struct call call = CALL_INIT;
+    struct kmr_ctl_image_tool tool = { 0 };
+    int err;
+
+    if (strcmp(chain->format, "raw") == 0) {
+        return 0;
+    }
+    if ((err = add_chain(&call, chain, O_RDONLY, ret_error)) ||
+        (err = start(&call,
+                     KMR_ARGV("qemu-img", "check", "-f", chain->format,
+                              call.name),
+                     &tool, ret_error))) {
+        return err;
+    }
+    tool.harmless = CHECK_FOUND_LEAKS;
+    return kmr_ctl_image_tool_finish(&tool, ret_error);
 }
 
 int kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,

@@ -21,6 +21,7 @@ struct kmr_ctl_image_tool {
     const char *program;
     pid_t pid;
     int output;
+    int harmless; /* an exit status that counts as 0 */
 };
 
 /*
@@ -33,6 +34,10 @@ int kmr_ctl_image_tool_create(const struct kmr_ctl_chain *chain, uint64_t bytes,
 /* Grows the top image. */
 int kmr_ctl_image_tool_resize(const struct kmr_ctl_chain *chain, uint64_t bytes,
                               char **ret_error);
+
+/* Checks that a write to the top image would not spread damage in it. */
+int kmr_ctl_image_tool_check(const struct kmr_ctl_chain *chain,
+                             char **ret_error);
 
 /* Gets the size of a qcow2 file that would hold the chain's data. */
 int kmr_ctl_image_tool_measure(const struct kmr_ctl_chain *chain,

@@ -28,11 +28,15 @@
 struct kmr_ctl_restore_image {
     char target[64]; /* "" for the UEFI variables */
     char *path;
+    char *file;                   /* its name in a backup */
     char *variables;              /* their file in the backup */
     struct kmr_ctl_chain *source; /* the disk in the backup */
     /* QEMU puts the XML's backing images under any image, so this has them. */
     struct kmr_ctl_chain *result;
-    bool in_place; /* `path` is overwritten, and not renamed. */
+    bool usable;         /* The present image has a good header. */
+    bool rolls_back;     /* An undo point has its content. */
+    GArray *differences; /* the ranges that a rollback writes, if known */
+    bool in_place;       /* `path` is overwritten, and not renamed. */
     /* Otherwise this is its directory, which QEMU's user might replace. */
     int directory;
     char *name, *unpacked; /* the old and the new file in it */
@@ -74,12 +78,16 @@ static int open_present(struct kmr_ctl_restore_image *image,
     }
     image->in_place = !replicated || is_device(image);
     if (image->result->kind == KMR_CTL_CHAIN_NBD) {
+        image->usable = true;
         return 0;
     }
     g_free(image->path);
     image->path = g_file_read_link(KMR_CTL_FD_PATH(image->result->fd), NULL);
     /* A disk that has grown keeps its size, which the other replicas have. */
     if (kmr_image_inspect(image->path, format, 0, &present, why) == 0) {
+        image->usable =
+            present.virtual_bytes >= image->bytes &&
+            (!present.has_backing || kmr_xml_find(disk, "backingStore/source"));
         image->bytes = MAX(image->bytes, present.virtual_bytes);
     }
     return 0;
@@ -158,6 +166,7 @@ int kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
     image->path = kmr_ctl_chain_location(disk);
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image->target,
                  sizeof(image->target));
+    image->file = g_strconcat(image->target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);
     if ((err = inspect(image, disk, replicated, backup, ret_error))) {
         kmr_ctl_restore_image_free(image);
         return err;
@@ -171,7 +180,9 @@ struct kmr_ctl_restore_image *kmr_ctl_restore_image_nvram(const char *path,
 {
     struct kmr_ctl_restore_image image = {
         .path = g_strdup(path),
+        .file = g_strdup(KMR_CTL_BACKUP_NVRAM),
         .variables = g_strdup(source),
+        .usable = true,
         .result = kmr_ctl_chain_new(-1, path, "raw"),
     };
 
@@ -183,6 +194,110 @@ const char *kmr_ctl_restore_image_path(
 {
     return image->path;
 }
+
+const char *kmr_ctl_restore_image_file(
+    const struct kmr_ctl_restore_image *image)
+{
+    return image->file;
+}
+
+/* ---- A rollback ---- */
+
+bool kmr_ctl_restore_image_is_usable(const struct kmr_ctl_restore_image *image)
+{
+    return image->usable;
+}
+
+int kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image,
+                                char **ret_error)
+{
+    uint64_t bytes;
+    int err;
+
+    if (image->variables) {
+        return 0;
+    }
+    if ((err = kmr_ctl_image_tool_check(image->result, ret_error)) ||
+        (err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(image->result), &bytes,
+                                      ret_error))) {
+        return kmr_ctl_error_prefix(ret_error, err, "%s: ", image->path);
+    }
+    return bytes >= image->bytes
+               ? 0
+               : kmr_ctl_error_set(ret_error, -ENOSPC,
+                                   "%s is smaller than its backup",
+                                   image->path);
+}
+
+/* An overlay on the backup ends up with exactly the blocks that differ. */
+int kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
+                                  const char *path, const char *parent,
+                                  uint64_t *bytes, char **ret_error)
+{
+    g_autofree char *label = g_strconcat("comparing ", image->target, NULL);
+    g_autofree char *name = g_build_filename(path, image->file, NULL);
+    g_autofree char *link = g_build_filename("..", parent, image->file, NULL);
+    KMR_CTL_FD_AUTO int fd =
+        kmr_ctl_root_dir_create(path, image->file, ret_error);
+    const struct kmr_ctl_disk present = { .chain = image->result };
+    struct kmr_ctl_chain below, overlay = {
+        .name = name, .format = "qcow2", .fd = fd, .backing = &below
+    };
+    uint64_t size, differing;
+    int err;
+
+    if (fd < 0) {
+        return fd;
+    }
+    if (image->variables) {
+        return kmr_ctl_disk_copy_nvram(image->path, fd, ret_error);
+    }
+    below = *image->source;
+    below.name = link;
+    if ((err = kmr_ctl_disk_copy_size(&present, &size, ret_error)) ||
+        (err = kmr_ctl_image_tool_create(&overlay, size, ret_error)) ||
+        (err = kmr_ctl_disk_copy_noting(&present, &overlay, label,
+                                        &image->differences, &differing,
+                                        ret_error))) {
+        return err;
+    }
+    *bytes += differing;
+    return 0;
+}
+
+void kmr_ctl_restore_image_roll_back(struct kmr_ctl_restore_image *image)
+{
+    image->rolls_back = true;
+}
+
+/* Only a sparse file grows, but then the rollback must not fail halfway. */
+static int check_growth(const struct kmr_ctl_restore_image *image,
+                        char **ret_error)
+{
+    uint64_t bytes = 0;
+
+    for (unsigned i = 0; image->differences && i < image->differences->len;
+         i++) {
+        struct kmr_ctl_disk_range range =
+            g_array_index(image->differences, struct kmr_ctl_disk_range, i);
+
+        bytes += range.end - range.start;
+    }
+    return kmr_ctl_free_space_check(KMR_CTL_FD_PATH(image->result->fd),
+                                    image->path, bytes, ret_error);
+}
+
+static int write_differences(const struct kmr_ctl_restore_image *image,
+                             char **ret_error)
+{
+    g_autofree char *label = g_strconcat("rolling back ", image->target, NULL);
+    const struct kmr_ctl_disk backup = { .chain = image->source,
+                                         .ranges = image->differences };
+
+    return kmr_ctl_disk_copy(&backup, image->result, label, ret_error);
+}
+
+/* ---- A new image ---- */
 
 static int write_disk(const struct kmr_ctl_restore_image *image,
                       char **ret_error)
@@ -270,6 +385,9 @@ int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
 {
     int err;
 
+    if (image->rolls_back && !image->variables) {
+        return check_growth(image, ret_error);
+    }
     if (image->in_place) {
         return is_device(image) ? 0 : check_space(image, ret_error);
     }
@@ -313,7 +431,7 @@ int kmr_ctl_restore_image_keep(struct kmr_ctl_restore_image *image,
     int err;
 
     g_strlcpy(image->suffix, suffix, sizeof(image->suffix));
-    if (!image->in_place) {
+    if (!image->in_place || image->rolls_back) {
         return 0;
     }
     /* The saved copy may have taken the room that the new data needs. */
@@ -346,10 +464,13 @@ int kmr_ctl_restore_image_replace(const struct kmr_ctl_restore_image *image,
     int dir = image->directory, err;
 
     printf("replacing %s\n", image->path);
+    if (image->rolls_back && !image->variables) {
+        return write_differences(image, ret_error);
+    }
     if (image->in_place) {
         return write_disk(image, ret_error);
     }
-    if ((err = link_old_file(image, ret_error))) {
+    if (!image->rolls_back && (err = link_old_file(image, ret_error))) {
         return err;
     }
     if (renameat(dir, image->unpacked, dir, image->name) != 0 ||
@@ -369,6 +490,8 @@ void kmr_ctl_restore_image_free(void *data)
     }
     kmr_ctl_chain_cleanup(&image->source);
     kmr_ctl_chain_cleanup(&image->result);
+    g_clear_pointer(&image->differences, g_array_unref);
+    g_free(image->file);
     g_free(image->variables);
     g_free(image->unpacked);
     g_free(image->name);

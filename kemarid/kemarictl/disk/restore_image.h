@@ -6,10 +6,14 @@
  * Replaces one disk, or the UEFI variables, with its content in a backup, and
  * keeps the old content.
  *
- * A replica's file is unpacked beside the old one while the guest still runs,
- * and renamed later. Any other disk is saved to a file, and then overwritten.
- * A shared file must keep its inode: NFS clients cache names, so after a rename
- * another node could boot the old file.
+ * A disk is rolled back: the blocks that differ are kept in an undo point
+ * (backup_store.h), and then overwritten.
+ *
+ * An image that is missing or damaged cannot be compared, and is made anew. A
+ * replica's file is then unpacked beside the old one, and renamed later. Any
+ * other disk is saved to a file, and then overwritten. A shared file must keep
+ * its inode: NFS clients cache names, so after a rename another node could boot
+ * the old file.
  *
  * The functions block and print their progress. They return 0, or else a
  * message to g_free() in `ret_error` and a value that is not 0.
@@ -38,7 +42,32 @@ struct kmr_ctl_restore_image *kmr_ctl_restore_image_nvram(const char *path,
 const char *kmr_ctl_restore_image_path(
     const struct kmr_ctl_restore_image *image);
 
-/* Does the work that is possible while the guest runs. Call this first. */
+/* Returns the name of the image's file in a backup. `image` owns it. */
+const char *kmr_ctl_restore_image_file(
+    const struct kmr_ctl_restore_image *image);
+
+/* Returns false if the present image cannot be rolled back, by its header. */
+bool kmr_ctl_restore_image_is_usable(const struct kmr_ctl_restore_image *image);
+
+/* Checks the whole image of the stopped guest for that. */
+int kmr_ctl_restore_image_check(const struct kmr_ctl_restore_image *image,
+                                char **ret_error);
+
+/*
+ * Adds what the backup would overwrite to the incomplete undo point `path`, and
+ * its size to `bytes`. `parent` is the backup's name.
+ */
+int kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
+                                  const char *path, const char *parent,
+                                  uint64_t *bytes, char **ret_error);
+
+/*
+ * Tells the next three steps that a complete undo point has the old content, so
+ * that they write only the differences, and keep nothing.
+ */
+void kmr_ctl_restore_image_roll_back(struct kmr_ctl_restore_image *image);
+
+/* Prepares the new image, which is possible while the guest runs. */
 int kmr_ctl_restore_image_unpack(struct kmr_ctl_restore_image *image,
                                  char **ret_error);
 

@@ -19,11 +19,6 @@
 
 #include "kemarictl/util/fd.h"
 
-/*
- * A tool's user and group are this number plus its process ID. The range is
- * above those of systemd's containers, of /etc/subuid and of SSSD.
- */
-#define FIRST_ID 0x7f000000
 #define FAILED 126 /* the exit status of a tool that did not run to its end */
 
 #define NOTIFY_OF(call)                              \
@@ -63,7 +58,7 @@ static void exec_tool(const char *const *argv, const char *program)
     GStrvBuilder *words = g_strv_builder_new();
     char id[16], listener[32];
 
-    snprintf(id, sizeof(id), "%d", FIRST_ID + getpid());
+    snprintf(id, sizeof(id), "%d", KMR_CTL_SANDBOX_FIRST_ID + getpid());
     snprintf(listener, sizeof(listener), "LISTEN_PID=%d", getpid());
     g_strv_builder_add_many(words, "setpriv", "--reuid", id, "--regid", id,
                             "--clear-groups", "--pdeathsig", "KILL", "--",

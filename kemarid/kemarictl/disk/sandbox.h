@@ -20,6 +20,12 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+/*
+ * A tool's user and group are this number plus a process ID. The range is above
+ * those of systemd's containers, of /etc/subuid and of SSSD.
+ */
+#define KMR_CTL_SANDBOX_FIRST_ID 0x7f000000
+
 /* These are the tool's descriptors after the standard ones. */
 #define KMR_CTL_SANDBOX_LISTENER 3 /* as for systemd's socket activation */
 #define KMR_CTL_SANDBOX_IMAGES 4   /* the first image: a file or a socket */

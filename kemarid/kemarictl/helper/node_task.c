@@ -23,6 +23,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/forward.h"
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/nvram_copy.h"
@@ -47,6 +48,16 @@ static json_t *relay(const char *word, const json_t *request,
                             KMR_CTL_CLIENT_WAIT_MS, NULL, &error);
 
     return result_of(code, NULL, error);
+}
+
+static json_t *forward(const char *node, const json_t *request)
+{
+    g_autofree char *out = NULL, *error = NULL;
+    int code = kmr_ctl_json_is(request, "node", node)
+                   ? kmr_ctl_forward_node(request, &out, &error)
+                   : 0;
+
+    return result_of(code, out, error);
 }
 
 static json_t *measure(const char *node, const json_t *request)
@@ -114,6 +125,7 @@ static const struct {
 } tasks[] = {
     { "checksum", kmr_ctl_checksum_node },
     { "copy", kmr_ctl_file_copy_node },
+    { "forward", forward },
     { "measure", measure },
     { "move-disk", move_disk },
     { "nvram", kmr_ctl_nvram_copy_node },

@@ -38,6 +38,16 @@ static char *login_name(void)
                 : g_strdup_printf("user %u", (unsigned)uid);
 }
 
+/* A label that cannot be changed is no failed backup, and alerts nobody. */
+static const char *subject_of(const struct kmr_ctl_args *args)
+{
+    return strcmp(args->command->name, "backup") == 0 &&
+                   (kmr_ctl_command_value(args, "--unlabel") ||
+                    kmr_ctl_command_value(args, "--from"))
+               ? "label"
+               : args->command->name;
+}
+
 static void record(const struct kmr_ctl_args *args, const char *vm,
                    const char *state, const char *error)
 {
@@ -62,7 +72,7 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
         state = "scheduled";
     }
     kmr_ctl_client_call(KMR_ARGV("record", "command", state, vm ? vm : "",
-                                 args->command->name, text),
+                                 subject_of(args), text),
                         WAIT_MS, NULL, NULL);
 }
 
@@ -75,7 +85,7 @@ void kmr_ctl_command_log_begin(const struct kmr_ctl_args *args, const char *vm)
 void kmr_ctl_command_log_end(const struct kmr_ctl_args *args, const char *vm,
                              const char *error)
 {
-    if (has_begun || (error && strcmp(args->command->name, "backup") == 0 &&
+    if (has_begun || (error && strcmp(subject_of(args), "backup") == 0 &&
                       !kmr_ctl_command_flag(args, "--dry-run"))) {
         record(args, vm, error ? "failed" : "done", error);
     }

@@ -146,6 +146,9 @@ static void add_marker(GHashTable *all, const char *vm, const char *node,
     if (marker == &pin && g_str_has_prefix(entry->undo, "kemarictl adopt ")) {
         return; /* The record also has the command's options. */
     }
+    if (marker == &restoring && strstr(entry->undo, " --from=")) {
+        return; /* The restore has made an undo point. */
+    }
     entry->undo[0] = '\0';
     if (marker->undo) {
         bool undoing = strcmp(entry->command, marker->undo) == 0;

@@ -65,7 +65,7 @@ def test_chain_survives_a_failover_and_a_restore(guest, record_property):
 
     newest = snapshot(guest, "node2")
     kept, = restore("node2", guest.name, f"--from={second.name}")
-    assert_same(live_path("node2", kept), newest)
+    assert_same(outside(kept) / "vda.qcow2", newest)
     assert_same(guest.file("node2"), second.image)
     guest.ledger = old_ledger
     guest.write()
@@ -186,7 +186,7 @@ def test_bad_input_harms_neither_guest_nor_chain(guest):
     fill(guest, 1, 20, 8)
     generation = guest.status()["generation"]
     first = back_up(guest, "node1", "full")
-    pair.assert_kemarictl("node2", f"backup {name} {SHARED}", 1, "on node1")
+    pair.assert_kemarictl("node2", f"backup {name} /none", 1, "/none is not")
     pair.assert_kemarictl("node1", f"backup {name} /none", 1, "/none is not")
     pair.shell("node1", f"mkdir {small}\n"
                f"mount -t tmpfs -o size=2m,mode=755 x {small}")

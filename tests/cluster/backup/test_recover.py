@@ -34,8 +34,8 @@ def remove(vm, files):
 def test_cluster_is_rebuilt_from_the_backup_alone(clone, request, tmp_path):
     stale, = set(ledger.NODES) - set(clone.wait_protected())
     clone.stop()
-    assert_kemarictl(stale, f"backup {clone.name} {base.SHARED}", 1,
-                     "run this command on node")
+    assert_kemarictl(stale, f"backup {clone.name} {base.SHARED} --dry-run", 0,
+                     "the backup runs on node")
     made = [assert_kemarictl(node, f"backup --all {base.SHARED}", 0)
             for node in ledger.NODES]
     assert "".join(made).count(f"{clone.name}: backed up") == 1

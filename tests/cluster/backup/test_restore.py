@@ -44,8 +44,8 @@ def test_killed_restore_can_be_repeated(guest):
     fill(guest, 2, 20, 2, disk=1)
     newest = [snapshot(guest, "node1", disk) for disk in (0, 1)]
 
-    for step in ("unpacking", "shutting down", "replacing", "is kept",
-                 "selecting", "booting"):
+    for step in ("shutting down", "comparing", "old data is kept", "replacing",
+                 "rolling back", "selecting"):
         printed = kill_restore_at(guest, step)
         # kemarid may notice a replaced image only after the next plan.
         if "to accept it, repeat the command" in printed:
@@ -55,10 +55,12 @@ def test_killed_restore_can_be_repeated(guest):
     guest.ledger = old_ledger
     guest.write()
     assert_same(guest.file("node2", 1), backup.path / "vdb.qcow2")
-    directory = live_path("node1", guest.directory)
-    for disk, state in enumerate(newest):
-        assert_same(min(directory.glob(f"disk{disk}*.before-restore-*")), state)
-    assert not list(directory.glob("*.kemari-restore"))
+    restore("node1", guest.name, "--undo")
+    for node in guest.wait_protected():
+        for disk, state in enumerate(newest):
+            assert_same(guest.file(node, disk), state)
+    assert "restore" not in pair.on("node1", "ls", guest.directory)
+    assert not list(backup.path.parent.glob("*.partial"))
 
 
 def test_chain_and_restore_across_a_resize(guest):
@@ -79,6 +81,9 @@ def test_chain_and_restore_across_a_resize(guest):
     restore("node1", guest.name, f"--from={small.name}")
     for node in guest.wait_protected():
         assert_same(small.image, guest.file(node))
+    restore("node1", guest.name, "--undo")
+    for node in guest.wait_protected():
+        assert_same(large.image, guest.file(node))
 
 
 def test_restore_into_a_vm_that_never_ran(guest):
@@ -144,14 +149,20 @@ def test_restore_of_a_block_device_and_uefi_variables(guest):
         assert (backup.path / "nvram.fd").read_bytes() == variables
         guest.write()
         newest = snapshot(guest, "node2")
+        (backup.path / "nvram.fd").write_bytes(saved := os.urandom(128 << 10))
+        base.run(["sh", "-ec", 'cd "$0"; sums=$(cut -c67- SHA256SUMS | xargs '
+                  'sha256sum); echo "$sums" >SHA256SUMS', backup.path])
 
-        kept, kept_nvram = restore("node1", guest.name)
+        kept, = restore("node1", guest.name)
         guest.wait_protected()
-        assert_same(outside(kept), newest)
+        assert_same(outside(kept) / "vda.qcow2", newest)
         assert_same(guest.file("node2"), backup.image)
         restored = live_path("node1", nvram)
+        assert restored.read_bytes() == saved
+        restore("node1", guest.name, "--undo")
+        guest.wait_protected()
+        assert_same(guest.file("node2"), newest)
         assert restored.read_bytes() == variables
-        assert not restored.samefile(live_path("node1", kept_nvram))
         guest.stop()
 
 
@@ -175,21 +186,23 @@ def test_shared_file_boots_only_when_it_is_fully_restored(guest):
         file.write(b"another VM")
     command = f"restore {guest.name} {base.SHARED} --accept-data-loss"
 
-    done = intercept("node3", command, "qemu-img", "raw",
+    done = intercept("node3", command, "qemu-img", "create",
                      f"pcs resource enable {guest.resource}")
     assert "enabled during the restore" in done.stderr
     guest.write()
     newest = snapshot(guest, node)
 
-    done = intercept("node3", command, "qemu-nbd", "qcow2?--detect-zeroes")
+    # The first writable image is that of the undo point.
+    done = intercept("node3", command, "qemu-nbd", "qcow2?--detect-zeroes",
+                     "mkdir /run/first-write || { kill -9 $KEMARICTL; exit; }")
     assert "replacing" in done.stdout and done.returncode != 0
-    assert_same(max(outside(base.SHARED).glob(f"{guest.name}/*.before-*")),
-                newest)
+    kept = max(outside(base.SHARED).glob(f"{guest.name}/*-undo"))
+    assert_same(kept / "vda.qcow2", newest)
     guest.start()
     pair.wait_for_output("node1", "crm_mon -1", "only partly restored", 30)
     assert not guest.qemu_nodes()
 
-    restore("node1", guest.name, text="the first that was kept")
+    assert list(map(outside, restore("node1", guest.name))) == [kept]
     guest.ledger = old_ledger
     guest.write()
     assert image.stat().st_ino == inode, "NFS clients would open the old file"
@@ -210,6 +223,7 @@ def test_backup_and_restore_of_a_shared_disk(vm):
     pair.on(vm.third, *compare)
     pair.on(vm.third, "qemu-io", "-f", "raw", "-c", "write -P 7 60M 1M", export)
     kept, = restore(vm.third, vm.name)
-    pair.on(vm.third, "qemu-io", "-f", "raw", "-c", "read -P 7 60M 1M", kept)
+    pair.on(vm.third, "qemu-io", "-r", "-c", "read -P 7 60M 1M",
+            f"{kept}/vda.qcow2")
     pair.on(vm.third, *compare)
     pair.wait_protected()

@@ -209,7 +209,7 @@ def test_lost_terminal_harms_neither_backup_nor_restore(guest):
     image, = outside(SHARED).glob(f"{guest.name}/*-full/vda.qcow2")
     assert_same(image, guest.file("node1"))
     guest.write()
-    hang_up("unpacking", "restore", "--accept-data-loss")
+    hang_up("shutting", "restore", "--accept-data-loss")
     for node in guest.wait_protected():
         assert_same(image, guest.file(node))
 
@@ -251,6 +251,8 @@ def test_canceled_restore_leaves_no_file(guest):
     guest.deploy()
     Backup("node1", guest.name)
     guest.write()
+    store = f"{SHARED}/{guest.name}"  # Without it, the whole image is kept.
+    pair.on("node1", "mount", "--bind", "-o", "ro", store, store)
     done = intercept(
         "node1", f"restore {guest.name} {SHARED} --accept-data-loss",
         "cibadmin", "modify", f"[ ! -e {guest.directory}/*.kemari-restore ] || "

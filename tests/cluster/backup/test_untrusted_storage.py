@@ -10,7 +10,7 @@ import pytest
 
 from kmrtest.lab import base, cluster, ledger, pacemaker, pair
 from kmrtest.lab.backups import (MIB, Backup, assert_same, edit_xml, intercept,
-                                 outside, restore)
+                                 outside, restore, snapshot)
 from kmrtest.lab.base import SHARED
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.lab.protected import create_command
@@ -213,10 +213,10 @@ def test_restore_bypasses_a_stale_page_cache(guest, lun):
     backup = Backup("node1", guest.name)
     lun["node3"].read()
     guest.write(protected=False)
-    newest = guest.ledger.encode()
+    newest = snapshot(guest, "node1")
     kept, = restore("node3", guest.name, f"--from={backup.name}")
     assert_same(guest.file("node1"), backup.image)
-    assert outside(kept).read_bytes().startswith(newest, ledger.LEDGER_OFFSET)
+    assert_same(outside(kept) / "vda.qcow2", newest)
 
 
 def test_restore_zeroes_the_tail_of_a_grown_device(guest, lun):

@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Changes the disks of a LedgerVM, and compares them with their backups."""
 
+import dataclasses
+import json
 import re
+import time
 import uuid
 from pathlib import Path
 
 from kmrtest.lab import base, cluster, ledger, pair
 from kmrtest.lab.disks import live_path
+from kmrtest.wait import wait_for
 
 MIB = 1 << 20
 
@@ -89,4 +93,55 @@ def restore(node, vm, options="", status=0, text="restored from"):
         node, f"restore {vm} {base.SHARED} --accept-data-loss {options}",
         status, text)
     print(printed)
-    return re.findall(r"is kept in (\S+)", printed)
+    return re.findall(r"old data is kept in (\S+)", printed)
+
+
+def listing(node: str, vm: str) -> list[dict[str, object]]:
+    """Returns the backups that `kemarictl backup --list` shows."""
+    return json.loads(pair.on(node, "kemarictl", "backup", vm, base.SHARED,
+                              "--list", "--output-as=json"))["backups"]
+
+
+@dataclasses.dataclass
+class Cost:
+    """What a restore took. The kernel has counted the writes."""
+
+    written_mib: float     # by the command, including what it has kept
+    kept_mib: float        # in the backup directory
+    replicated_mib: float  # on the link, with the guest's memory
+    standby_mib: float     # written by the standby's QEMU
+    command_s: float
+    protected_s: float     # from the command's start
+
+
+def measure_restore(guest: ledger.LedgerVM, node: str, *options: str) -> Cost:
+    """Restores the guest, and waits for its protection."""
+    def written_mib(counters: str) -> float:
+        return int(re.findall(r"(?m)^write_bytes: (\d+)", counters)[0]) / MIB
+
+    def store_mib() -> float:
+        return sum(file.stat().st_size for file in outside(
+            f"{base.SHARED}/{guest.name}").rglob("*")) / MIB
+
+    def sent_mib() -> float:
+        return int(pair.on(node, "cat", "/proc/net/dev").partition(
+            "repl:")[2].split()[8]) / MIB
+
+    before, sent, began = store_mib(), sent_mib(), time.monotonic()
+    # A shell's counters include those of its children that have ended.
+    done = cluster.in_node(
+        node, "sh", "-ec", '"$@"; cat /proc/$$/io', "sh", "kemarictl",
+        "restore", guest.name, base.SHARED, "--accept-data-loss", *options,
+        timeout=1800)
+    print(done.stdout)
+    assert done.returncode == 0, done.stderr
+    command_s = time.monotonic() - began
+    _, standby = wait_for(
+        "protection", lambda: pair.roles(guest.name), 1800, 0.5)
+    protected_s = time.monotonic() - began
+    return Cost(
+        written_mib(done.stdout), store_mib() - before,
+        sent_mib() - sent,
+        written_mib(pair.on(
+            standby, "cat", f"/proc/{pair.qemu_pid(standby, guest.name)}/io")),
+        command_s, protected_s)

@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Shows a backup's disks through qemu-nbd and nbdfuse; see backup_export.h. */
+#include "kemarictl/backup/backup_export.h"
+
+#include <errno.h>
+#include <sched.h>
+#include <signal.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/disk/image_tool.h"
+#include "kemarictl/disk/sandbox.h"
+#include "kemarictl/util/command.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/fd.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/wait.h"
+
+#define DIRECTORY "/tmp"
+#define SIZE "size=1g" /* The guests need the memory. */
+#define SOCKET_FD 3
+#define MOUNT_TIMEOUT_MS 60000u
+#define POLL_MS 20u
+
+struct disk {
+    char *target;
+    struct kmr_ctl_chain *chain;
+};
+
+static void clear_disk(void *data)
+{
+    struct disk *disk = data;
+
+    kmr_ctl_chain_cleanup(&disk->chain);
+    g_free(disk->target);
+}
+
+static int open_disks(const char *path, GArray *disks, char **ret_error)
+{
+    g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
+    int err = kmr_ctl_root_dir_check(path, NULL, ret_error);
+
+    for (char **file = files; !err && *file; file++) {
+        if (g_str_has_suffix(*file, KMR_CTL_BACKUP_IMAGE_SUFFIX)) {
+            struct disk disk = {
+                .target =
+                    g_strndup(*file, strlen(*file) -
+                                         strlen(KMR_CTL_BACKUP_IMAGE_SUFFIX)),
+            };
+            uint64_t bytes;
+
+            err = kmr_ctl_backup_store_chain(path, disk.target, &disk.chain,
+                                             &bytes, ret_error);
+            g_array_append_val(disks, disk);
+        }
+    }
+    return err;
+}
+
+/* Without a controlling terminal, a child cannot type into root's shell. */
+static void detach(G_GNUC_UNUSED void *data)
+{
+    setsid();
+    prctl(PR_SET_PDEATHSIG, (long)SIGKILL);
+}
+
+/* Starts `argv`, with the optional `socket` as its SOCKET_FD. */
+static int spawn(const char *const *argv, int socket, GPid *ret_pid,
+                 char **ret_error)
+{
+    g_autoptr(GError) error = NULL;
+
+    return g_spawn_async_with_pipes_and_fds(DIRECTORY, argv, NULL,
+                                            G_SPAWN_SEARCH_PATH |
+                                                G_SPAWN_DO_NOT_REAP_CHILD |
+                                                G_SPAWN_CHILD_INHERITS_STDIN,
+                                            detach, NULL, -1, -1, -1, &socket,
+                                            (const int[]){ SOCKET_FD },
+                                            socket >= 0, ret_pid, NULL, NULL,
+                                            NULL, &error)
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EIO, "%s", error->message);
+}
+
+/* Both servers die with this process. */
+static int show_disk(const struct disk *disk, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = MOUNT_TIMEOUT_MS,
+                                 .interval_ms = POLL_MS };
+    g_autofree char *link = g_build_filename(DIRECTORY, disk->target, NULL);
+    g_autofree char *point = g_strconcat(DIRECTORY "/.", disk->target, NULL);
+    g_autofree char *file = g_build_filename(point, disk->target, NULL);
+    struct kmr_ctl_image_tool server = { 0 };
+    KMR_CTL_FD_AUTO int socket = -1;
+    GPid pid;
+    int err;
+
+    if (mkdir(point, 0755) != 0 || symlink(file, link) != 0) {
+        return kmr_ctl_error_file("create", link, -errno, ret_error);
+    }
+    err = kmr_ctl_image_tool_serve(disk->chain, false, &server, &socket,
+                                   ret_error);
+    err = err ? err
+              : spawn(KMR_ARGV("nbdfuse", "--readonly", "-o", "allow_other",
+                               file, "--fd", G_STRINGIFY(SOCKET_FD)),
+                      socket, &pid, ret_error);
+    if (err) {
+        return err;
+    }
+    kmr_ctl_fd_close(&socket);
+    while (kmr_ctl_wait_next(&wait) && waitpid(pid, NULL, WNOHANG) == 0) {
+        if (access(file, F_OK) == 0) {
+            return 0;
+        }
+    }
+    return kmr_ctl_error_set(ret_error, -EIO, "nbdfuse cannot export %s",
+                             disk->chain->name);
+}
+
+static int run(const char *command, int *ret_status, char **ret_error)
+{
+    g_autofree char *id =
+        g_strdup_printf("%d", KMR_CTL_SANDBOX_FIRST_ID + getpid());
+    GPid pid;
+    int status;
+    int err =
+        spawn(KMR_ARGV("unshare", "--net", "--pid", "--kill-child",
+                       "--mount-proc", "setpriv", "--reuid", id, "--regid", id,
+                       "--clear-groups", "--no-new-privs", "--pdeathsig",
+                       "KILL", "env", "-i",
+                       "PATH=/usr/local/bin:/usr/bin:/usr/sbin", "HOME=/tmp",
+                       "TMPDIR=/tmp", "LANG=C.UTF-8", "sh", "-c", command),
+              -1, &pid, ret_error);
+
+    if (err) {
+        return err;
+    }
+    *ret_status =
+        TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) == pid && WIFEXITED(status)
+            ? WEXITSTATUS(status)
+            : KMR_CTL_FAILED;
+    return 0;
+}
+
+int kmr_ctl_backup_export(const char *store, const char *name,
+                          const char *command, int *ret_status,
+                          char **ret_error)
+{
+    g_autofree char *path = g_build_filename(store, name, NULL);
+    g_autofree char *nbdfuse = g_find_program_in_path("nbdfuse");
+    g_autoptr(GArray) disks = g_array_new(false, false, sizeof(struct disk));
+    int err;
+
+    if (!nbdfuse) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "--run needs nbdfuse; install the package "
+                                 "libnbd-bin or nbdfuse");
+    }
+    /* The mount may hide the store, so its images are opened first. */
+    g_array_set_clear_func(disks, clear_disk);
+    if ((err = open_disks(path, disks, ret_error))) {
+        return err;
+    }
+    if (unshare(CLONE_NEWNS) != 0 ||
+        mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
+        mount("tmpfs", DIRECTORY, "tmpfs", MS_NOSUID | MS_NODEV, SIZE) != 0) {
+        return kmr_ctl_error_file("mount a private", DIRECTORY, -errno,
+                                  ret_error);
+    }
+    for (unsigned i = 0; !err && i < disks->len; i++) {
+        err = show_disk(&g_array_index(disks, struct disk, i), ret_error);
+    }
+    return err ? err : run(command, ret_status, ret_error);
+}

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Finds and changes the labels of backups; see backup_label.h. */
+#include "kemarictl/backup/backup_label.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/root_dir.h"
+
+#define LABEL_MAX_BYTES 128u
+
+int kmr_ctl_backup_label_check_text(const char *text, char **ret_error)
+{
+    if (!*text || strlen(text) > LABEL_MAX_BYTES) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "a label must have 1 to %u bytes",
+                                 LABEL_MAX_BYTES);
+    }
+    /* A byte order mark would not be read back. */
+    if (!g_utf8_validate(text, -1, NULL) ||
+        g_regex_match_simple("\\p{Cc}|^\\x{feff}", text, 0, 0)) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "a label must be one line of UTF-8, without control characters");
+    }
+    return kmr_ctl_backup_store_is_name(text)
+               ? kmr_ctl_error_set(ret_error, -EINVAL,
+                                   "a label must not look like a backup's name")
+               : 0;
+}
+
+/* Returns the name of the newest backup with this label, or NULL. */
+static char *find(const char *store, const char *text)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
+
+    for (unsigned i = g_strv_length(names); i-- > 0;) {
+        g_autofree char *label = kmr_ctl_backup_store_label(store, names[i]);
+
+        if (g_strcmp0(label, text) == 0) {
+            return g_strdup(names[i]);
+        }
+    }
+    return NULL;
+}
+
+int kmr_ctl_backup_label_check_free(const char *store, const char *text,
+                                    const char *name, char **ret_error)
+{
+    g_autofree char *owner = find(store, text);
+
+    return !owner || g_strcmp0(owner, name) == 0
+               ? 0
+               : kmr_ctl_error_set(ret_error, -EEXIST,
+                                   "%s has the label '%s' already; choose "
+                                   "another, or remove it with --unlabel",
+                                   owner, text);
+}
+
+int kmr_ctl_backup_label_resolve(const char *store, const char *text,
+                                 char **ret_name, char **ret_error)
+{
+    char *name = kmr_ctl_backup_store_has(store, text) ? g_strdup(text)
+                                                       : find(store, text);
+
+    if (!name) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "there is no backup '%s' in %s; for the names "
+                                 "and labels, use `kemarictl backup --list`",
+                                 text, store);
+    }
+    *ret_name = name;
+    return 0;
+}
+
+int kmr_ctl_backup_label_set(const char *store, const char *name,
+                             const char *text, char **ret_error)
+{
+    g_autofree char *path = g_build_filename(store, name, NULL);
+    g_autofree char *file = g_build_filename(path, KMR_CTL_BACKUP_LABEL, NULL);
+    g_autofree char *line = text ? g_strconcat(text, "\n", NULL) : NULL;
+
+    if (text) {
+        return kmr_ctl_root_dir_write(path, KMR_CTL_BACKUP_LABEL, line,
+                                      ret_error);
+    }
+    kmr_ctl_root_dir_remove(path, KMR_CTL_BACKUP_LABEL);
+    return access(file, F_OK) == 0
+               ? kmr_ctl_error_set(ret_error, -EIO, "cannot remove %s", file)
+               : 0;
+}

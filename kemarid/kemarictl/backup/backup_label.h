@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_BACKUP_BACKUP_LABEL_H
+#define KMR_KEMARICTL_BACKUP_BACKUP_LABEL_H
+
+/*
+ * A label is a user's name for one backup of a store (backup_store.h), and
+ * protects it from pruning. It is only ever the content of a file, so it can be
+ * any line of text. The functions block, and follow error.h.
+ */
+
+/* Checks that `text` can be a label. */
+int kmr_ctl_backup_label_check_text(const char *text, char **ret_error);
+
+/* Checks that no backup but the optional `name` has the label. */
+int kmr_ctl_backup_label_check_free(const char *store, const char *text,
+                                    const char *name, char **ret_error);
+
+/* Gets the name of the backup whose name or label is `text`, to g_free(). */
+int kmr_ctl_backup_label_resolve(const char *store, const char *text,
+                                 char **ret_name, char **ret_error);
+
+/* Replaces the label of the backup `name`, or removes it for NULL. */
+int kmr_ctl_backup_label_set(const char *store, const char *name,
+                             const char *text, char **ret_error);
+
+#endif

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Prints `kemarictl backup --list`. */
+#include "kemarictl/backup/backup_list.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "kemarictl/backup/backup.h"
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/output.h"
+#include "kemarictl/util/root_dir.h"
+#include "kemarictl/util/timestamp.h"
+
+#define ROW "%-21s  %-14s  %10s%s%s\n"
+
+static json_int_t bytes_of(const char *store, const char *name)
+{
+    g_autofree char *path = g_build_filename(store, name, NULL);
+    g_auto(GStrv) files = kmr_ctl_root_dir_list(path);
+    json_int_t bytes = 0;
+
+    for (char **file = files; *file; file++) {
+        g_autofree char *each = g_build_filename(path, *file, NULL);
+        struct stat status;
+
+        bytes += lstat(each, &status) == 0 ? status.st_size : 0;
+    }
+    return bytes;
+}
+
+static json_t *describe(const char *store, const char *name)
+{
+    static const char *const kinds[] = {
+        [KMR_CTL_BACKUP_FULL] = "full",
+        [KMR_CTL_BACKUP_INCREMENT] = "increment",
+        [KMR_CTL_BACKUP_UNDO] = "undo",
+    };
+    time_t began = kmr_ctl_backup_store_time(store, name);
+    g_autofree char *time =
+        began ? kmr_ctl_timestamp_rfc3339((double)began) : NULL;
+    g_autofree char *label = kmr_ctl_backup_store_label(store, name);
+    g_autofree char *parent = kmr_ctl_backup_store_parent(store, name);
+
+    return json_pack("{s:s, s:s, s:s?, s:s?, s:s?, s:I}", "name", name, "kind",
+                     kinds[kmr_ctl_backup_store_kind(name)], "time", time,
+                     "label", label, "parent", parent, "bytes",
+                     bytes_of(store, name));
+}
+
+static void print_row(const json_t *backup)
+{
+    double began = kmr_ctl_timestamp_parse(kmr_ctl_json_str(backup, "time"));
+    const char *label = kmr_ctl_json_str(backup, "label");
+    g_autofree char *size =
+        g_strdup_printf("%.1f MiB",
+                        (double)kmr_ctl_json_int(backup, "bytes") / (1 << 20));
+    char age[32] = "unknown";
+
+    if (began > 0) {
+        kmr_ctl_timestamp_age((time_t)began, age, sizeof(age));
+    }
+    printf(ROW, kmr_ctl_json_str(backup, "name"), age, size, *label ? "  " : "",
+           label);
+}
+
+int kmr_ctl_backup_list(const char *vm, const char *store,
+                        enum kmr_ctl_format format, char **ret_error)
+{
+    g_autofree char *directory = g_utf8_make_valid(store, -1);
+    json_auto_t *backups = json_array();
+    g_auto(GStrv) names = NULL;
+    int err = kmr_ctl_backup_check_store(store, ret_error);
+
+    if (err) {
+        return err;
+    }
+    names = kmr_ctl_backup_store_list_all(store);
+    for (char **name = names; *name; name++) {
+        json_array_append_new(backups, describe(store, *name));
+    }
+    if (format != KMR_CTL_TEXT) {
+        json_auto_t *root = json_pack("{s:s, s:s, s:O}", "vm", vm, "directory",
+                                      directory, "backups", backups);
+
+        kmr_ctl_output_print(root, format);
+    } else if (!names[0]) {
+        printf("%s has no backup.\n", store);
+    } else {
+        printf(ROW, "NAME", "MADE", "SIZE", "  ", "LABEL");
+        for (size_t i = 0; i < json_array_size(backups); i++) {
+            print_row(json_array_get(backups, i));
+        }
+    }
+    return 0;
+}
