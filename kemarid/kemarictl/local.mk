@@ -133,6 +133,14 @@ kemarictl_SOURCES = \
 	%D%/doctor/precondition_table.c %D%/doctor/precondition_table.h \
 	%D%/doctor/root_cause.c %D%/doctor/root_cause.h \
 	%D%/doctor/survey.c %D%/doctor/survey.h \
+	%D%/estimate/cost_model.c %D%/estimate/cost_model.h \
+	%D%/estimate/dialogs.c %D%/estimate/dialogs.h \
+	%D%/estimate/estimate.c %D%/estimate/estimate.h \
+	%D%/estimate/link_probe.c %D%/estimate/link_probe.h \
+	%D%/estimate/observation.c %D%/estimate/observation.h \
+	%D%/estimate/packet_ring.c %D%/estimate/packet_ring.h \
+	%D%/estimate/prediction.c %D%/estimate/prediction.h \
+	%D%/estimate/ram_sample.c %D%/estimate/ram_sample.h \
 	%D%/operate/cancel.c \
 	%D%/operate/cd.c \
 	%D%/operate/console.c \
@@ -197,7 +205,7 @@ kemarictl_SOURCES = \
 kemarictl_CFLAGS = $(AM_CFLAGS) -DKMR_PKGLIBEXECDIR='"$(pkglibexecdir)"'
 kemarictl_LDADD = $(check_libs) $(kemari_libs) $(XML_LIBS) $(JANSSON_LIBS) \
 	$(UUID_LIBS) $(NBD_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
-	$(GNUTLS_LIBS)
+	$(GNUTLS_LIBS) -lm
 
 reportdir = $(pkglibexecdir)
 report_SCRIPTS = %D%/write-report

@@ -44,6 +44,7 @@ unit_tests = \
 	tests/unit/test_config \
 	tests/unit/test_config_docs \
 	tests/unit/test_cost_meter \
+	tests/unit/test_cost_model \
 	tests/unit/test_devices \
 	tests/unit/test_udp_channel \
 	tests/unit/test_domxml \
@@ -65,6 +66,7 @@ unit_tests = \
 	tests/unit/test_qomwalk \
 	tests/unit/test_reason \
 	tests/unit/test_replica \
+	tests/unit/test_sampling \
 	tests/unit/test_shared_storage \
 	tests/unit/test_state \
 	tests/unit/test_stream_address \
@@ -132,6 +134,7 @@ tests_unit_test_check_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_child_LDADD = $(io_test_libs)
 tests_unit_test_config_LDADD = $(io_test_libs)
 tests_unit_test_config_docs_LDADD = $(io_test_libs)
+tests_unit_test_cost_model_LDADD = $(io_test_libs) -lm
 tests_unit_test_cpg_LDADD = $(io_test_libs)
 tests_unit_test_devices_LDADD = $(io_test_libs)
 tests_unit_test_udp_channel_LDADD = $(io_test_libs)
@@ -148,6 +151,7 @@ tests_unit_test_mismatch_LDADD = $(io_test_libs)
 tests_unit_test_qmp_client_LDADD = $(io_test_libs)
 tests_unit_test_qmp_LDADD = $(io_test_libs)
 tests_unit_test_qomwalk_LDADD = $(io_test_libs)
+tests_unit_test_sampling_LDADD = $(io_test_libs)
 tests_unit_test_shared_storage_LDADD = $(io_test_libs)
 tests_unit_test_state_LDADD = $(io_test_libs)
 tests_unit_test_stream_address_LDADD = $(io_test_libs)
@@ -175,6 +179,11 @@ tests_unit_test_events_SOURCES = tests/unit/test_events.c \
 	kemarid/kemarictl/monitor/availability.c \
 	kemarid/kemarictl/monitor/notification.c \
 	kemarid/kemarictl/util/timestamp.c
+tests_unit_test_cost_model_SOURCES = tests/unit/test_cost_model.c \
+	kemarid/kemarictl/estimate/cost_model.c
+tests_unit_test_sampling_SOURCES = tests/unit/test_sampling.c \
+	kemarid/kemarictl/estimate/dialogs.c \
+	kemarid/kemarictl/estimate/ram_sample.c
 tests_unit_test_terminal_SOURCES = tests/unit/test_terminal.c \
 	kemarid/kemarictl/util/progress.c kemarid/kemarictl/util/terminal.c \
 	kemarid/kemarictl/util/wrap.c

@@ -22,6 +22,7 @@
 #include "storage/imagewatch.h"
 
 #define BLOCK_BYTES (64 << 10) /* A block of zeroes becomes a hole. */
+#define MEET_MS 20000
 
 struct task {
     const json_t *request;
@@ -46,7 +47,8 @@ static int pass_block(const struct task *task,
     if (task->sends && pread(fd, block, bytes, offset) != (ssize_t)bytes) {
         return kmr_ctl_error_file("read", task->path, -errno, ret_error);
     }
-    err = kmr_ctl_tls_channel_pass(channel, block, bytes, ret_error);
+    err =
+        kmr_ctl_tls_channel_pass(channel, task->sends, block, bytes, ret_error);
     if (err || task->sends || memcmp(block, zeroes, bytes) == 0 ||
         (err = kmr_ctl_free_space_check(KMR_CTL_FD_PATH(fd), task->path, bytes,
                                         ret_error))) {
@@ -69,8 +71,8 @@ static int pass_chunk(const struct task *task, int fd, char **ret_error)
         kmr_ctl_tls_channel_open(task->sends,
                                  kmr_ctl_json_str(request, "addresses"),
                                  (unsigned)kmr_ctl_json_int(request, "port"),
-                                 kmr_ctl_json_str(request, "key"), &channel,
-                                 ret_error);
+                                 kmr_ctl_json_str(request, "key"), MEET_MS,
+                                 &channel, ret_error);
 
     for (off_t at = offset; !err && at < end; at += BLOCK_BYTES) {
         err = pass_block(task, channel, fd, at,

@@ -13,6 +13,7 @@
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
 #include "kemarictl/doctor/survey.h"
+#include "kemarictl/estimate/link_probe.h"
 #include "kemarictl/helper/prepare_tpm.h"
 #include "kemarictl/helper/qualify.h"
 #include "kemarictl/monitor/streams.h"
@@ -126,6 +127,7 @@ static const struct {
     { "checksum", kmr_ctl_checksum_node },
     { "copy", kmr_ctl_file_copy_node },
     { "forward", forward },
+    { "link", kmr_ctl_link_probe_node },
     { "measure", measure },
     { "move-disk", move_disk },
     { "nvram", kmr_ctl_nvram_copy_node },

@@ -9,6 +9,7 @@
 #include "core/suspension.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/operation.h"
@@ -196,19 +197,14 @@ static int parse_duration(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *text = kmr_ctl_command_value(op->args, "--for");
     unsigned *seconds = op->state;
-    char *unit;
-    guint64 count = g_ascii_strtoull(text ? text : "", &unit, 10);
-    unsigned unit_s = strcmp(unit, "s") == 0   ? 1
-                      : strcmp(unit, "m") == 0 ? 60
-                      : strcmp(unit, "h") == 0 ? 3600
-                                               : 0;
 
-    if (!unit_s || !count || count > KMR_SUSPENSION_MAX_S / unit_s) {
+    *seconds =
+        kmr_ctl_timestamp_duration_s(text ? text : "", KMR_SUSPENSION_MAX_S);
+    if (*seconds == 0) {
         return kmr_ctl_error_set(
             ret_error, -EINVAL,
             "unprotect needs a duration from 1s to 24h, such as --for=30m");
     }
-    *seconds = (unsigned)count * unit_s;
     return 0;
 }
 

@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 
 #include <glib.h>
@@ -49,4 +50,16 @@ void kmr_ctl_timestamp_age(time_t when, char *ret_text, size_t size)
     } else {
         snprintf(ret_text, size, "%d days ago", hours / 24);
     }
+}
+
+unsigned kmr_ctl_timestamp_duration_s(const char *text, unsigned max_s)
+{
+    char *unit;
+    guint64 count = g_ascii_strtoull(text, &unit, 10);
+    unsigned unit_s = strcmp(unit, "s") == 0   ? 1
+                      : strcmp(unit, "m") == 0 ? 60
+                      : strcmp(unit, "h") == 0 ? 3600
+                                               : 0;
+
+    return unit_s && count <= max_s / unit_s ? (unsigned)count * unit_s : 0;
 }

@@ -22,4 +22,7 @@ void kmr_ctl_timestamp_format(double seconds, char *ret_text, size_t size);
 /* Formats the time since `when`, as in "5 min ago". */
 void kmr_ctl_timestamp_age(time_t when, char *ret_text, size_t size);
 
+/* Parses a duration such as "30s", "10m" or "2h". An invalid one is 0. */
+unsigned kmr_ctl_timestamp_duration_s(const char *text, unsigned max_s);
+
 #endif

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <netdb.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
 
@@ -15,7 +16,9 @@
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/wait.h"
 
-#define PRIORITY "NORMAL:-VERS-ALL:+VERS-TLS1.3:-KX-ALL:+ECDHE-PSK"
+/* With a pre-shared key, GnuTLS would prefer ChaCha20 to the faster AES. */
+#define PRIORITY \
+    "NORMAL:-VERS-ALL:+VERS-TLS1.3:-KX-ALL:+ECDHE-PSK:-CHACHA20-POLY1305"
 #define KEY_BYTES 32
 #define TIMEOUT_S 20
 #define ATTEMPT_S 3 /* for one address, or one handshake */
@@ -114,6 +117,7 @@ static bool shake_hands(struct kmr_ctl_tls_channel *channel, int fd)
         return false;
     }
     set_timeout(fd, TIMEOUT_S);
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
     gnutls_session_set_ptr(channel->session, &channel->key);
     gnutls_transport_set_int(channel->session, fd);
     gnutls_handshake_set_timeout(channel->session, ATTEMPT_S * 1000);
@@ -129,9 +133,9 @@ static int accept_waiting(int listener)
 }
 
 static bool meet(struct kmr_ctl_tls_channel *channel, GStrv hosts,
-                 unsigned port)
+                 unsigned port, unsigned meet_ms)
 {
-    struct kmr_ctl_wait wait = { .timeout_ms = TIMEOUT_S * 1000,
+    struct kmr_ctl_wait wait = { .timeout_ms = meet_ms,
                                  .interval_ms = RETRY_MS };
     unsigned count = MIN(g_strv_length(hosts), KMR_LINKS_PER_NODE);
     int listeners[KMR_LINKS_PER_NODE];
@@ -155,7 +159,7 @@ static bool meet(struct kmr_ctl_tls_channel *channel, GStrv hosts,
 }
 
 int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
-                             const char *key,
+                             const char *key, unsigned meet_ms,
                              struct kmr_ctl_tls_channel **ret_channel,
                              char **ret_error)
 {
@@ -164,7 +168,7 @@ int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
 
     channel->server = server;
     channel->fd = -1;
-    if (!load_key(channel, key) || !meet(channel, hosts, port)) {
+    if (!load_key(channel, key) || !meet(channel, hosts, port, meet_ms)) {
         kmr_ctl_tls_channel_free(channel);
         return kmr_ctl_error_set(ret_error, -ETIMEDOUT,
                                  "no TLS connection on port %u of %s; check "
@@ -175,11 +179,11 @@ int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
     return 0;
 }
 
-int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, char *data,
-                             size_t bytes, char **ret_error)
+int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, bool sends,
+                             char *data, size_t bytes, char **ret_error)
 {
     while (bytes > 0) {
-        ssize_t done = channel->server
+        ssize_t done = sends
                            ? gnutls_record_send(channel->session, data, bytes)
                            : gnutls_record_recv(channel->session, data, bytes);
 

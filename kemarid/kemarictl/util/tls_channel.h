@@ -19,16 +19,17 @@ char *kmr_ctl_tls_channel_key(void);
 
 /*
  * Waits for the peer with `key`, or connects to it. Either side may come first.
- * `addresses` are those of the `server`, as a list for kmr_links_split().
+ * `addresses` are those of the `server`, as a list for kmr_links_split(). It
+ * gives up after `meet_ms`.
  */
 int kmr_ctl_tls_channel_open(bool server, const char *addresses, unsigned port,
-                             const char *key,
+                             const char *key, unsigned meet_ms,
                              struct kmr_ctl_tls_channel **ret_channel,
                              char **ret_error);
 
-/* Sends exactly `bytes` from the server, or receives them in the client. */
-int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, char *data,
-                             size_t bytes, char **ret_error);
+/* Sends or receives exactly `bytes`. */
+int kmr_ctl_tls_channel_pass(struct kmr_ctl_tls_channel *channel, bool sends,
+                             char *data, size_t bytes, char **ret_error);
 
 /* Closes a channel. NULL is allowed. */
 void kmr_ctl_tls_channel_free(struct kmr_ctl_tls_channel *channel);

@@ -1,0 +1,444 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Models the engine's cycle of checkpoints (docs/design/checkpoints.md).
+ *
+ * A checkpoint covers an epoch of the guest's work. The samples say how much
+ * memory changes in an epoch of any length, which gives the times to capture
+ * and to send it. Those times delay the output and slow the guest, and so
+ * determine the next epoch. The prediction is the state in which this settles.
+ */
+#include "kemarictl/estimate/cost_model.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+#include <glib.h>
+
+/* These are the engine's own rules. */
+#define LONE_FACTOR 2 /* group commit, in group-commit.c */
+#define CONCURRENT_FACTOR 16
+#define CONCURRENT_DIALOGS 3.5
+#define GROUP_WAIT_MAX_S 15e-3
+#define OVERLAP_MIN_S 500e-6 /* pipeline.c */
+#define STAGING_TRIGGER 8    /* overload.c */
+#define SMALL_PACKET_BYTES 1280
+#define BULK_BYTES_PER_S 1e6 /* filter-kemari.c */
+
+/*
+ * Those for KVM are the assumptions of tests/bench/native. The others are from
+ * its counters, or from the fitting workloads of tests/bench/estimate.py.
+ */
+#define KVM_FREEZE_S 300e-6
+#define TCG_FREEZE_S 150e-6
+#define KVM_FAULT_S 1.2e-6
+#define TCG_FAULT_S 1.2e-6
+#define EXAMINE_S 0.6e-6 /* for each dirty page */
+#define CAPTURE_BYTES_PER_S 3e9
+#define STREAM_BYTES_PER_S 1.25e9
+#define ACKNOWLEDGE_S 100e-6 /* beside the link's round trip */
+#define DEVICE_BYTES 700     /* the changed device state, and the framing */
+#define HOT_EPOCHS 6         /* for which a dirty page stays writable */
+
+#define SYNC_START_S 3
+#define SYNC_MEMORY_BYTES_PER_S 600e6
+#define SYNC_DISK_BYTES_PER_S 200e6
+
+#define UNCERTAINTY 2      /* The true costs are within this factor. */
+#define COMPRESSION_BEST 4 /* The samples do not show how well it works. */
+#define SPEED_MIN 0.5
+#define OUTLIERS 10 /* One sample in so many is ignored at each end. */
+#define ROUNDS 100
+#define TINY 1e-9
+
+/* ---- The changes of memory, by the length of an epoch ---- */
+
+struct curve {
+    size_t count;
+    double x[KMR_CTL_COST_POINTS], y[KMR_CTL_COST_POINTS];
+};
+
+/*
+ * A word that changes twice is sent once. So a longer epoch has no fewer
+ * changes, and no more for each second. Noise is corrected upward.
+ */
+static struct curve curve_of(const struct kmr_ctl_cost_sample *sample,
+                             bool bytes)
+{
+    struct curve curve = { 0 };
+
+    for (size_t i = 0; i < KMR_CTL_COST_POINTS; i++) {
+        const struct kmr_ctl_cost_point *point = &sample->points[i];
+
+        if (point->probes > 0 && point->interval_s > 0) {
+            curve.x[curve.count] = point->interval_s / point->probes;
+            curve.y[curve.count++] =
+                (bytes ? point->bytes : point->pages) / point->probes;
+        }
+    }
+    for (size_t i = curve.count; i > 1; i--) {
+        curve.y[i - 2] = fmax(curve.y[i - 2],
+                              curve.y[i - 1] * curve.x[i - 2] / curve.x[i - 1]);
+    }
+    for (size_t i = 1; i < curve.count; i++) {
+        curve.y[i] = fmax(curve.y[i], curve.y[i - 1]);
+    }
+    return curve;
+}
+
+static double value_at(const struct curve *curve, double x)
+{
+    double last_x = 0, last_y = 0;
+
+    for (size_t i = 0; i < curve->count; i++) {
+        if (x < curve->x[i]) {
+            return last_y + (curve->y[i] - last_y) * (x - last_x) /
+                                (curve->x[i] - last_x);
+        }
+        last_x = curve->x[i];
+        last_y = curve->y[i];
+    }
+    return last_y;
+}
+
+/* ---- One checkpoint ---- */
+
+struct guest {
+    const struct kmr_ctl_cost_setup *setup;
+    const struct kmr_ctl_cost_sample *sample;
+    struct curve pages, bytes;
+    double factor; /* All costs that were not measured are multiplied by it. */
+};
+
+struct checkpoint {
+    double bytes;
+    double faults_s, freeze_s;
+    double send_s; /* for which it occupies the link */
+    double trip_s; /* from the end of the freeze to the acknowledgment */
+};
+
+static double ratio(double dividend, double divisor)
+{
+    return divisor > 0 ? dividend / divisor : 0;
+}
+
+/* Returns the share of so many pages that has no shadow, and is sent whole. */
+static double cold_share(const struct guest *guest, double bytes)
+{
+    return fmax(0, 1 - guest->setup->shadow_bytes / fmax(bytes, 1));
+}
+
+static double memory_bytes(const struct guest *guest, double epoch_s)
+{
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
+    double cold =
+        cold_share(guest, sample->working_pages * KMR_CTL_COST_PAGE_BYTES);
+    /* A fresh page may be any page, or one that comes back now and then. */
+    double fresh_cold =
+        fmax(cold, cold_share(guest, sample->resident_bytes) / 2);
+    double cold_pages = cold * value_at(&guest->pages, epoch_s) +
+                        fresh_cold * sample->fresh_pages_per_s * epoch_s;
+
+    return (1 - cold) * value_at(&guest->bytes, epoch_s) +
+           (1 - fresh_cold) * sample->fresh_bytes_per_s * epoch_s +
+           cold_pages * KMR_CTL_COST_PAGE_BYTES;
+}
+
+static double stream_bytes(const struct guest *guest, double epoch_s)
+{
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
+    double memory = memory_bytes(guest, epoch_s);
+    double written =
+        guest->setup->replicated ? sample->written_bytes_per_s * epoch_s : 0;
+    bool bulk =
+        sample->sent_bytes_per_s > sample->packets_per_s * SMALL_PACKET_BYTES;
+    double packets = bulk ? fmin(sample->sent_bytes_per_s, BULK_BYTES_PER_S)
+                          : sample->sent_bytes_per_s;
+
+    /* The data of a write is sent only if its buffer has changed since. */
+    return DEVICE_BYTES + fmax(memory + written / 2, written) +
+           packets * epoch_s;
+}
+
+/* Returns how long the standby flushes, if its disk is like this host's. */
+static double flush_wait_s(const struct guest *guest, double epoch_s)
+{
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
+    double flushes = sample->flushes_per_s * epoch_s;
+    double each_s = ratio(sample->flush_load, sample->flushes_per_s) +
+                    ratio(sample->write_load, sample->writes_per_s);
+
+    return guest->setup->replicated ? fmin(flushes, sqrt(flushes)) * each_s : 0;
+}
+
+static struct checkpoint checkpoint_of(const struct guest *guest,
+                                       double epoch_s)
+{
+    const struct kmr_ctl_cost_setup *setup = guest->setup;
+    double hot_s = HOT_EPOCHS * epoch_s;
+    double dirty = value_at(&guest->pages, hot_s) +
+                   guest->sample->fresh_pages_per_s * hot_s;
+    double factor = guest->factor;
+    struct checkpoint checkpoint = {
+        .bytes = factor * stream_bytes(guest, epoch_s),
+        .faults_s = factor * dirty / HOT_EPOCHS *
+                    (setup->kvm ? KVM_FAULT_S : TCG_FAULT_S),
+    };
+
+    /* The vCPUs' threads compare the pages. */
+    checkpoint.freeze_s =
+        factor * (setup->kvm ? KVM_FREEZE_S : TCG_FREEZE_S) +
+        (factor * dirty * EXAMINE_S + checkpoint.bytes / CAPTURE_BYTES_PER_S) /
+            setup->vcpus;
+    checkpoint.send_s =
+        checkpoint.bytes / fmin(setup->link_bytes_per_s, STREAM_BYTES_PER_S);
+    checkpoint.trip_s = setup->round_trip_s + checkpoint.send_s +
+                        factor * (ACKNOWLEDGE_S + flush_wait_s(guest, epoch_s));
+    return checkpoint;
+}
+
+/* ---- The cycle ---- */
+
+struct cycle {
+    double epoch_s, speed;
+    double bytes_per_s, latency_s;
+    enum kmr_ctl_cost_cause limit;
+};
+
+/* Returns the least time between the end of a freeze and the next one. */
+static double spacing_s(const struct guest *guest,
+                        const struct checkpoint *checkpoint)
+{
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
+    double trip_s = checkpoint->trip_s, freeze_s = checkpoint->freeze_s;
+    bool overlaps = trip_s >= fmax(2 * freeze_s, OVERLAP_MIN_S);
+    double turn_s = overlaps ? trip_s / guest->setup->in_flight : trip_s;
+    /* The vCPUs idle when they have answered all clients. */
+    double group_s = sample->dialogs < CONCURRENT_DIALOGS
+                         ? LONE_FACTOR * freeze_s
+                         : fmin(CONCURRENT_FACTOR * freeze_s,
+                                ratio(sample->dialogs, sample->turns_per_s));
+
+    return fmax(fmax(turn_s, checkpoint->send_s),
+                fmax(sample->busy * fmin(group_s, GROUP_WAIT_MAX_S),
+                     guest->setup->period_s - freeze_s));
+}
+
+/* Returns how often a client, or a writer to a shared disk, waits. */
+static double waits_per_s(const struct guest *guest)
+{
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
+
+    return sample->turns_per_s / fmax(sample->dialogs, 1) +
+           (guest->setup->replicated
+                ? 0
+                : sample->writes_per_s / fmax(sample->write_load, 1));
+}
+
+static void limit_speed(struct cycle *cycle, double speed,
+                        enum kmr_ctl_cost_cause cause)
+{
+    if (speed < cycle->speed) {
+        cycle->speed = speed;
+        cycle->limit = cause;
+    }
+}
+
+/* Returns the cycle that follows from the epoch and the speed of `last`. */
+static struct cycle next_cycle(const struct guest *guest, struct cycle last)
+{
+    const struct kmr_ctl_cost_setup *setup = guest->setup;
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
+    struct checkpoint each = checkpoint_of(guest, last.epoch_s);
+    double space_s = spacing_s(guest, &each), least_s = each.freeze_s + space_s;
+    double outputs =
+        last.speed *
+        (sample->bursts_per_s + (setup->replicated ? 0 : sample->writes_per_s));
+    /* Without output, the buffer or the timer asks for a checkpoint. */
+    double full_s =
+        last.epoch_s * setup->staging_bytes / STAGING_TRIGGER / each.bytes;
+    double quiet_s = fmin(full_s / last.speed, setup->interval_s + each.trip_s);
+    /* The outputs are taken to be a Poisson process. */
+    double output_s = least_s + exp(-outputs * least_s) / fmax(outputs, TINY);
+    double cycle_s = fmax(least_s, fmin(quiet_s, output_s));
+    /* A client that waits does not get in its own way. */
+    double others =
+        fmax(outputs - last.speed * waits_per_s(guest), 1 / quiet_s);
+    double queued = setup->period_s > 0 ? 1 : 1 - exp(-others * least_s);
+    double queue_s = space_s * queued * (1 + queued) / 2;
+    /* While a reply is queued, the guest serves the other clients. */
+    double lost_s =
+        each.freeze_s + each.trip_s + queue_s / fmax(sample->dialogs, 1);
+    double load = sample->busy + each.faults_s / last.epoch_s *
+                                     ratio(sample->busy, sample->cpus);
+    struct cycle next = {
+        .speed = 1,
+        .bytes_per_s = each.bytes / cycle_s,
+        .latency_s = queue_s + each.freeze_s + each.trip_s,
+    };
+
+    limit_speed(&next, 1 / (1 + lost_s * waits_per_s(guest)),
+                each.send_s > lost_s / 2 ? KMR_CTL_COST_LINK
+                                         : KMR_CTL_COST_DIALOG);
+    limit_speed(&next, (1 - each.freeze_s / cycle_s) / fmax(load, TINY),
+                KMR_CTL_COST_MEMORY);
+    limit_speed(&next, full_s / cycle_s, KMR_CTL_COST_LINK);
+    next.epoch_s = cycle_s * next.speed;
+    return next;
+}
+
+static struct cycle settle(const struct kmr_ctl_cost_setup *setup,
+                           const struct kmr_ctl_cost_sample *sample,
+                           double factor)
+{
+    const struct guest guest = { setup, sample, curve_of(sample, false),
+                                 curve_of(sample, true), factor };
+    struct cycle cycle = { .epoch_s = 1e-3, .speed = 1 };
+
+    for (int i = 0; i < ROUNDS; i++) {
+        struct cycle next = next_cycle(&guest, cycle);
+
+        /* Half steps prevent an oscillation. */
+        next.epoch_s = sqrt(next.epoch_s * cycle.epoch_s);
+        next.speed = sqrt(next.speed * cycle.speed);
+        cycle = next;
+    }
+    return cycle;
+}
+
+/* ---- The prediction ---- */
+
+struct kmr_ctl_cost_sample kmr_ctl_cost_model_mean(
+    const struct kmr_ctl_cost_sample *samples, size_t count)
+{
+    struct kmr_ctl_cost_sample mean = { 0 };
+
+    for (size_t i = 0; i < count; i++) {
+#define X(name) mean.name += samples[i].name / (double)count;
+        KMR_CTL_COST_MEASURES(X)
+#undef X
+        for (size_t k = 0; k < KMR_CTL_COST_POINTS; k++) {
+            const struct kmr_ctl_cost_point *point = &samples[i].points[k];
+
+            mean.points[k].probes += point->probes;
+            mean.points[k].interval_s += point->interval_s;
+            mean.points[k].pages += point->pages;
+            mean.points[k].bytes += point->bytes;
+        }
+    }
+    return mean;
+}
+
+static int compare(const void *left, const void *right)
+{
+    double a = *(const double *)left, b = *(const double *)right;
+
+    return (a > b) - (a < b);
+}
+
+/* Widens `range` to the `values` of the samples, and sorts them. */
+static void cover(struct kmr_ctl_cost_range *range, double *values,
+                  size_t count)
+{
+    qsort(values, count, sizeof(*values), compare);
+    range->low = fmin(range->low, values[count / OUTLIERS]);
+    range->high = fmax(range->high, values[count - 1 - count / OUTLIERS]);
+}
+
+static struct kmr_ctl_cost_range around(double likely)
+{
+    return (struct kmr_ctl_cost_range){ likely / UNCERTAINTY, likely,
+                                        likely * UNCERTAINTY };
+}
+
+static struct kmr_ctl_cost_range first_copy_s(
+    const struct kmr_ctl_cost_setup *setup,
+    const struct kmr_ctl_cost_sample *mean)
+{
+    double rate = fmin(setup->link_bytes_per_s, setup->sync_bytes_per_s);
+    double disk_bytes = setup->replicated ? setup->disk_bytes : 0;
+    /* Pre-copy sends whole pages, and repeats those that change meanwhile. */
+    double memory_bytes = mean->resident_bytes +
+                          2 * mean->working_pages * KMR_CTL_COST_PAGE_BYTES;
+    struct kmr_ctl_cost_range range = around(
+        SYNC_START_S + memory_bytes / fmin(rate, SYNC_MEMORY_BYTES_PER_S) +
+        disk_bytes / fmin(rate, SYNC_DISK_BYTES_PER_S));
+
+    /* The disks' speed is a guess, and a host may be faster than the guess. */
+    range.low = fmin(range.low, 1 + (mean->resident_bytes + disk_bytes) / rate);
+    return range;
+}
+
+static void add_memory(const struct kmr_ctl_cost_setup *setup,
+                       const struct kmr_ctl_cost_sample *mean,
+                       struct kmr_ctl_cost *cost)
+{
+    double engine = setup->staging_bytes + setup->shadow_bytes;
+    double most = setup->memory_bytes + engine;
+
+    cost->primary_bytes =
+        (struct kmr_ctl_cost_range){ mean->resident_bytes,
+                                     mean->resident_bytes + engine, most };
+    /* A standby needs the shadows only after a takeover. */
+    cost->standby_bytes = (struct kmr_ctl_cost_range){
+        mean->resident_bytes, setup->memory_bytes + setup->staging_bytes, most
+    };
+}
+
+static void judge(const struct kmr_ctl_cost_setup *setup,
+                  struct kmr_ctl_cost *cost)
+{
+    if (cost->speed.likely < SPEED_MIN) {
+        cost->verdict = KMR_CTL_COST_UNSUITABLE;
+        return;
+    }
+    if (cost->speed.low >= SPEED_MIN) {
+        cost->cause = cost->bytes_per_s.high > setup->link_bytes_per_s
+                          ? KMR_CTL_COST_LINK
+                      : setup->link_measured ? KMR_CTL_COST_NONE
+                                             : KMR_CTL_COST_UNMEASURED;
+    }
+    cost->verdict = cost->cause == KMR_CTL_COST_NONE ? KMR_CTL_COST_SUITABLE
+                                                     : KMR_CTL_COST_DOUBTFUL;
+}
+
+struct kmr_ctl_cost kmr_ctl_cost_model_predict(
+    const struct kmr_ctl_cost_setup *setup,
+    const struct kmr_ctl_cost_sample *samples, size_t count)
+{
+    struct kmr_ctl_cost_sample mean = kmr_ctl_cost_model_mean(samples, count);
+    struct cycle likely = settle(setup, &mean, 1);
+    struct cycle worst = settle(setup, &mean, UNCERTAINTY);
+    struct cycle slowest = worst;
+    g_autofree double *rates = g_new(double, count);
+    g_autofree double *latencies = g_new(double, count);
+    g_autofree double *speeds = g_new(double, count);
+    struct kmr_ctl_cost cost = {
+        .bytes_per_s = around(likely.bytes_per_s),
+        .latency_s = around(likely.latency_s),
+        .speed = { fmin(worst.speed, likely.speed), likely.speed,
+                   fmax(settle(setup, &mean, 1.0 / UNCERTAINTY).speed,
+                        likely.speed) },
+        .first_copy_s = first_copy_s(setup, &mean),
+    };
+
+    for (size_t i = 0; i < count; i++) {
+        struct cycle usual = settle(setup, &samples[i], 1);
+        struct cycle bad = settle(setup, &samples[i], UNCERTAINTY);
+
+        rates[i] = usual.bytes_per_s;
+        latencies[i] = usual.latency_s;
+        speeds[i] = bad.speed;
+        slowest = bad.speed < slowest.speed ? bad : slowest;
+    }
+    cover(&cost.bytes_per_s, rates, count);
+    cover(&cost.latency_s, latencies, count);
+    cover(&cost.speed, speeds, count);
+    cost.latency_s.low = fmax(cost.latency_s.low, setup->round_trip_s);
+    if (setup->compressed) {
+        cost.bytes_per_s.low /= COMPRESSION_BEST;
+    }
+    add_memory(setup, &mean, &cost);
+    cost.cause = likely.speed < SPEED_MIN ? likely.limit : slowest.limit;
+    judge(setup, &cost);
+    return cost;
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_ESTIMATE_LINK_PROBE_H
+#define KMR_KEMARICTL_ESTIMATE_LINK_PROBE_H
+
+/* Measures the replication link from this node to another one. */
+
+#include <jansson.h>
+
+#include "common/info.h"
+
+struct kmr_ctl_link_probe {
+    double round_trip_s, bytes_per_s;
+};
+
+/* Measures the link to `peer` in a fraction of a second; see error.h. */
+int kmr_ctl_link_probe(const char *node, const struct kmr_info_member *peer,
+                       struct kmr_ctl_link_probe *ret_probe, char **ret_error);
+
+/* Runs a node's part of that; see node_task.c. */
+json_t *kmr_ctl_link_probe_node(const char *node, const json_t *request);
+
+#endif

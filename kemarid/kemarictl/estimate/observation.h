@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_ESTIMATE_OBSERVATION_H
+#define KMR_KEMARICTL_ESTIMATE_OBSERVATION_H
+
+/*
+ * Watches a running domain of this node's libvirt, and changes nothing. The
+ * functions block, and follow error.h.
+ */
+
+#include <libxml/tree.h>
+
+#include "common/proc.h"
+#include "kemarictl/estimate/cost_model.h"
+
+struct kmr_ctl_observation {
+    const char *vm;
+    xmlDoc *xml; /* The caller frees it, also after a failure. */
+    struct kmr_proc qemu;
+    double memory_bytes, vcpus;
+    double disk_bytes; /* the data of the writable disks */
+    bool kvm;
+};
+
+/* Fills in `observation`, whose `vm` is set. */
+int kmr_ctl_observation_begin(struct kmr_ctl_observation *observation,
+                              char **ret_error);
+
+/* Takes a sample that looks at up to `pages` of the guest's memory. */
+int kmr_ctl_observation_sample(const struct kmr_ctl_observation *observation,
+                               size_t pages,
+                               struct kmr_ctl_cost_sample *ret_sample,
+                               char **ret_error);
+
+#endif

@@ -1,0 +1,435 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * A count of dirty pages says little, because the engine sends only changed
+ * words, and because most traffic comes from a few pages that change all the
+ * time. So a sample has three steps:
+ *
+ * 1. Two scans find the hot pages: those whose hashes differ.
+ * 2. Probes read some hot pages twice, from 0.1 to 100 ms apart, and count the
+ *    changed words.
+ * 3. A last scan finds the fresh pages, which the probes have left out.
+ */
+#include "kemarictl/estimate/ram_sample.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/uio.h>
+
+#include <glib.h>
+
+#include "common/clock.h"
+#include "kemarictl/util/fd.h"
+
+#define PAGE ((size_t)KMR_CTL_COST_PAGE_BYTES)
+#define MIB (1u << 20)
+#define PRESENT (1ull << 63) /* in /proc/PID/pagemap */
+
+/* The format of a change is in the engine's changes.h and word-diff.h. */
+#define CHANGE_HEADER_BYTES 16
+#define LINE_BYTES 64
+#define LINE_MASK_BYTES 2
+
+#define BATCH_PAGES 64
+#define SPAN_PAGES 4096 /* that one read of the page map may cover */
+#define COPIES 1024 /* pages from which the size of a fresh change is known */
+#define FRESH_BYTES 512 /* if none of them was fresh */
+
+#define HOT_WINDOW_US 200000
+#define PROBE_FIRST_US 100
+#define PROBE_FACTOR 4
+#define PROBE_BUDGET_US 40000 /* for each interval */
+#define PROBE_US_PER_PAGE 2   /* Reading must not outlast the interval. */
+#define PROBE_PAGES_MAX 1024  /* IOV_MAX */
+
+#define BUFFER_BYTES ((COPIES + 2 * PROBE_PAGES_MAX) * PAGE)
+
+struct region {
+    uint64_t start, bytes;
+};
+
+struct page {
+    uint64_t address, hash;
+    bool present, changed, hot;
+};
+
+struct sampler {
+    pid_t pid;
+    int pagemap;
+    GArray *pages;  /* by address */
+    size_t stride;  /* Each one stands for so many. */
+    size_t spacing; /* Each page whose index is a multiple has a copy. */
+    char *copies, *before, *after;
+    size_t fresh_copies, fresh_bytes;
+};
+
+size_t kmr_ctl_ram_sample_change_bytes(const void *before, const void *after)
+{
+    const char *old = before, *new = after;
+    size_t bytes = 0;
+
+    for (size_t line = 0; line < PAGE; line += LINE_BYTES) {
+        if (memcmp(old + line, new + line, LINE_BYTES) == 0) {
+            continue;
+        }
+        bytes += LINE_MASK_BYTES;
+        for (size_t at = line; at < line + LINE_BYTES; at += sizeof(uint32_t)) {
+            if (memcmp(old + at, new + at, sizeof(uint32_t)) != 0) {
+                bytes += sizeof(uint32_t);
+            }
+        }
+    }
+    return bytes ? CHANGE_HEADER_BYTES + bytes : 0;
+}
+
+/* ---- Choosing the pages ---- */
+
+static int larger_first(const void *left, const void *right)
+{
+    const struct region *a = left, *b = right;
+
+    return (a->bytes < b->bytes) - (a->bytes > b->bytes);
+}
+
+/*
+ * The guest's memory is the largest data mappings that add up to its size. A
+ * query of QEMU would make libvirt mark the domain as tainted.
+ */
+static int find_regions(pid_t pid, uint64_t memory_bytes, GArray *regions)
+{
+    g_autofree char *path = g_strdup_printf("/proc/%d/maps", (int)pid);
+    g_autofree char *line = NULL;
+    FILE *maps = fopen(path, "re");
+    uint64_t left = memory_bytes;
+    size_t size = 0;
+    unsigned kept = 0;
+
+    if (!maps) {
+        return -errno;
+    }
+    while (getline(&line, &size, maps) > 0) {
+        char *rest;
+        struct region region = { .start = g_ascii_strtoull(line, &rest, 16) };
+
+        region.bytes = g_ascii_strtoull(rest + 1, &rest, 16) - region.start;
+        /* A read from a device that is passed through could have effects. */
+        if (g_str_has_prefix(rest, " rw-") && region.bytes % MIB == 0 &&
+            !strstr(rest, "vfio")) {
+            g_array_append_val(regions, region);
+        }
+    }
+    fclose(maps);
+    g_array_sort(regions, larger_first);
+    for (unsigned i = 0; i < regions->len; i++) {
+        struct region region = g_array_index(regions, struct region, i);
+
+        if (region.bytes <= left) {
+            left -= region.bytes;
+            g_array_index(regions, struct region, kept++) = region;
+        }
+    }
+    g_array_set_size(regions, kept);
+    return left < memory_bytes / 10 ? 0 : -ENXIO;
+}
+
+/* A fixed stride could coincide with one of the guest's. */
+static void choose_pages(struct sampler *sampler, const GArray *regions)
+{
+    uint64_t step = sampler->stride * PAGE;
+
+    for (unsigned i = 0; i < regions->len; i++) {
+        const struct region *region = &g_array_index(regions, struct region, i);
+
+        for (uint64_t at = 0; at + step <= region->bytes; at += step) {
+            struct page page = {
+                .address = region->start + at +
+                           g_random_int() % sampler->stride * PAGE,
+            };
+
+            g_array_append_val(sampler->pages, page);
+        }
+    }
+    sampler->spacing = sampler->pages->len / COPIES + 1;
+}
+
+/* ---- Scanning ---- */
+
+static struct page *page_at(const struct sampler *sampler, size_t index)
+{
+    return &g_array_index(sampler->pages, struct page, index);
+}
+
+static struct iovec vector_of(const struct page *page)
+{
+    return (struct iovec){ (void *)(uintptr_t)page->address, PAGE };
+}
+
+static int read_pages(const struct sampler *sampler, const struct iovec *remote,
+                      size_t count, char *buffer)
+{
+    const struct iovec local = { buffer, count * PAGE };
+    ssize_t done = process_vm_readv(sampler->pid, &local, 1, remote, count, 0);
+
+    return done < 0 ? -errno : (size_t)done == local.iov_len ? 0 : -EFAULT;
+}
+
+/* A page of zeroes has the hash 0, like one that was never used. */
+static uint64_t hash_of(const char *page)
+{
+    uint64_t lanes[4] = { 0 }, words[4];
+
+    for (size_t at = 0; at < PAGE; at += sizeof(words)) {
+        memcpy(words, page + at, sizeof(words));
+        for (size_t i = 0; i < G_N_ELEMENTS(lanes); i++) {
+            uint64_t mixed = (lanes[i] ^ words[i]) * 0x9e3779b97f4a7c15u;
+
+            lanes[i] = mixed << 31 | mixed >> 33;
+        }
+    }
+    return lanes[0] + 3 * lanes[1] + 5 * lanes[2] + 7 * lanes[3];
+}
+
+static void note_page(struct sampler *sampler, size_t index, const char *data)
+{
+    struct page *page = page_at(sampler, index);
+    uint64_t hash = hash_of(data);
+
+    page->changed = hash != page->hash;
+    page->hash = hash;
+    if (page->changed && index % sampler->spacing == 0) {
+        char *copy = sampler->copies + index / sampler->spacing * PAGE;
+
+        if (!page->hot) {
+            sampler->fresh_copies++;
+            sampler->fresh_bytes += kmr_ctl_ram_sample_change_bytes(copy, data);
+        }
+        memcpy(copy, data, PAGE);
+    }
+}
+
+/* Scans the next few pages. Returns their number, or -errno. */
+static int scan_batch(struct sampler *sampler, size_t first)
+{
+    uint64_t base = page_at(sampler, first)->address, entries[SPAN_PAGES];
+    struct iovec remote[BATCH_PAGES];
+    size_t end = first + 1, count = 0, bytes;
+    int err;
+
+    while (end < MIN(first + BATCH_PAGES, sampler->pages->len) &&
+           sampler->stride * BATCH_PAGES <= SPAN_PAGES &&
+           page_at(sampler, end)->address - base < SPAN_PAGES * PAGE) {
+        end++;
+    }
+    bytes = ((page_at(sampler, end - 1)->address - base) / PAGE + 1) *
+            sizeof(*entries);
+    if (pread(sampler->pagemap, entries, bytes,
+              (off_t)(base / PAGE * sizeof(*entries))) != (ssize_t)bytes) {
+        return -ESRCH;
+    }
+    for (size_t i = first; i < end; i++) {
+        struct page *page = page_at(sampler, i);
+
+        page->changed = false;
+        page->present = entries[(page->address - base) / PAGE] & PRESENT;
+        if (page->present) {
+            remote[count++] = vector_of(page);
+        }
+    }
+    if (count && (err = read_pages(sampler, remote, count, sampler->after))) {
+        return err;
+    }
+    for (size_t i = first, done = 0; i < end; i++) {
+        if (page_at(sampler, i)->present) {
+            note_page(sampler, i, sampler->after + done++ * PAGE);
+        }
+    }
+    return (int)(end - first);
+}
+
+/* Gets the time at which the average page was read. */
+static int scan(struct sampler *sampler, uint64_t *ret_time_us)
+{
+    uint64_t began_us = kmr_now_us();
+
+    sampler->fresh_copies = sampler->fresh_bytes = 0;
+    for (size_t i = 0; i < sampler->pages->len;) {
+        int count = scan_batch(sampler, i);
+
+        if (count < 0) {
+            return count;
+        }
+        i += (size_t)count;
+    }
+    *ret_time_us = (began_us + kmr_now_us()) / 2;
+    return 0;
+}
+
+/* ---- Probing ---- */
+
+static void sleep_until(uint64_t time_us)
+{
+    uint64_t now_us = kmr_now_us();
+
+    if (now_us < time_us) {
+        g_usleep(time_us - now_us);
+    }
+}
+
+/* Reads `count` pages twice. They stand for `weight` times as many. */
+static int probe(const struct sampler *sampler, const struct iovec *pages,
+                 size_t count, double weight, uint64_t interval_us,
+                 struct kmr_ctl_cost_sample *sample)
+{
+    struct kmr_ctl_cost_point *point = sample->points;
+    uint64_t began_us = kmr_now_us(), first_us, second_us;
+    int err = read_pages(sampler, pages, count, sampler->before);
+
+    first_us = (began_us + kmr_now_us()) / 2;
+    sleep_until(began_us + interval_us);
+    began_us = kmr_now_us();
+    if (err || (err = read_pages(sampler, pages, count, sampler->after))) {
+        return err;
+    }
+    second_us = (began_us + kmr_now_us()) / 2;
+    /* On a busy host, a probe can take much longer than was planned. */
+    for (uint64_t most_us = 2 * PROBE_FIRST_US;
+         second_us - first_us > most_us &&
+         point < &sample->points[KMR_CTL_COST_POINTS - 1];
+         most_us *= PROBE_FACTOR) {
+        point++;
+    }
+    point->probes++;
+    point->interval_s += (double)(second_us - first_us) / 1e6;
+    for (size_t at = 0; at < count * PAGE; at += PAGE) {
+        size_t bytes = kmr_ctl_ram_sample_change_bytes(sampler->before + at,
+                                                       sampler->after + at);
+
+        point->pages += bytes ? weight : 0;
+        point->bytes += (double)bytes * weight;
+    }
+    return 0;
+}
+
+/* Moves `count` random pages to the front. */
+static void draw(GArray *hot, size_t count)
+{
+    struct iovec *pages = (struct iovec *)hot->data;
+
+    for (size_t i = 0; i < count; i++) {
+        size_t other = i + g_random_int() % (hot->len - i);
+        struct iovec page = pages[other];
+
+        pages[other] = pages[i];
+        pages[i] = page;
+    }
+}
+
+static int probe_hot_pages(const struct sampler *sampler,
+                           struct kmr_ctl_cost_sample *sample)
+{
+    g_autoptr(GArray) hot = g_array_new(false, false, sizeof(struct iovec));
+    uint64_t interval_us = PROBE_FIRST_US;
+    int err = 0;
+
+    for (size_t i = 0; i < sampler->pages->len; i++) {
+        struct page *page = page_at(sampler, i);
+        struct iovec vector = vector_of(page);
+
+        page->hot = page->changed;
+        if (page->hot) {
+            g_array_append_val(hot, vector);
+        }
+    }
+    if (hot->len == 0) {
+        g_usleep(HOT_WINDOW_US);
+        return 0;
+    }
+    for (int i = 0; i < KMR_CTL_COST_POINTS; i++, interval_us *= PROBE_FACTOR) {
+        uint64_t end_us = kmr_now_us() + PROBE_BUDGET_US;
+        size_t count = MIN(MIN(interval_us / PROBE_US_PER_PAGE, hot->len),
+                           PROBE_PAGES_MAX);
+
+        while (!err && kmr_now_us() < end_us) {
+            draw(hot, count);
+            err = probe(sampler, (struct iovec *)hot->data, count,
+                        (double)(sampler->stride * hot->len) / (double)count,
+                        interval_us, sample);
+        }
+    }
+    return err;
+}
+
+/* ---- The sample ---- */
+
+static void add_totals(const struct sampler *sampler, double window_s,
+                       struct kmr_ctl_cost_sample *sample)
+{
+    double weight = (double)sampler->stride;
+
+    for (size_t i = 0; i < sampler->pages->len; i++) {
+        const struct page *page = page_at(sampler, i);
+
+        sample->resident_bytes += page->present ? weight * PAGE : 0;
+        sample->working_pages += page->hot || page->changed ? weight : 0;
+        sample->fresh_pages_per_s +=
+            page->changed && !page->hot ? weight / window_s : 0;
+    }
+    sample->fresh_bytes_per_s =
+        sample->fresh_pages_per_s *
+        (sampler->fresh_copies
+             ? (double)sampler->fresh_bytes / (double)sampler->fresh_copies
+             : FRESH_BYTES);
+}
+
+static int take_sample(struct sampler *sampler,
+                       struct kmr_ctl_cost_sample *sample)
+{
+    uint64_t began_us = kmr_now_us(), second_us, third_us;
+    int err = scan(sampler, &second_us);
+
+    sleep_until(began_us + HOT_WINDOW_US);
+    if (err || (err = scan(sampler, &second_us)) ||
+        (err = probe_hot_pages(sampler, sample)) ||
+        (err = scan(sampler, &third_us))) {
+        return err;
+    }
+    add_totals(sampler, (double)(third_us - second_us) / 1e6, sample);
+    return 0;
+}
+
+int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
+                       struct kmr_ctl_cost_sample *sample)
+{
+    g_autofree char *path = g_strdup_printf("/proc/%d/pagemap", (int)pid);
+    g_autoptr(GArray) regions =
+        g_array_new(false, false, sizeof(struct region));
+    g_autoptr(GArray) chosen = g_array_new(false, false, sizeof(struct page));
+    KMR_CTL_FD_AUTO int pagemap = open(path, O_RDONLY | O_CLOEXEC);
+    int err = pagemap < 0 ? -errno : find_regions(pid, memory_bytes, regions);
+    struct sampler sampler = {
+        .pid = pid,
+        .pagemap = pagemap,
+        .pages = chosen,
+        .stride = (memory_bytes / PAGE + pages - 1) / pages,
+    };
+
+    if (err) {
+        return err;
+    }
+    /* Page faults would distort the probes. */
+    sampler.copies = mmap(NULL, BUFFER_BYTES, PROT_READ | PROT_WRITE,
+                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+    if (sampler.copies == MAP_FAILED) {
+        return -errno;
+    }
+    /* The guest's secrets must not end up in a core file. */
+    madvise(sampler.copies, BUFFER_BYTES, MADV_DONTDUMP);
+    sampler.before = sampler.copies + COPIES * PAGE;
+    sampler.after = sampler.before + PROBE_PAGES_MAX * PAGE;
+    choose_pages(&sampler, regions);
+    err = take_sample(&sampler, sample);
+    munmap(sampler.copies, BUFFER_BYTES);
+    return err;
+}
