@@ -51,7 +51,7 @@ def ask(seconds):
     return times
 
 
-def boot(guest, options):
+def define(guest, unit, options):
     """Debian 12's osinfo-db knows only Debian 11. The disk has no loader."""
     pair.on("node1", "mkdir", "-p", disks.IMAGE_DIR)
     pair.on("node1", "qemu-img", "convert", "-O", "qcow2", f"{guest}/disk",
@@ -61,8 +61,12 @@ def boot(guest, options):
         f"--osinfo debian11 --virt-type qemu --disk {IMAGE} "
         "--network bridge=br-guest "
         f"--boot kernel={guest}/vmlinuz,initrd={guest}/initrd,"
-        f"kernel_args='{postgres.CMDLINE} quiet systemd.wants=nginx.service' "
+        f"kernel_args='{postgres.CMDLINE} quiet systemd.wants={unit}' "
         f"{shlex.join(options)} >/run/vm.xml; virsh define /run/vm.xml")
+
+
+def boot(guest, options):
+    define(guest, "nginx.service", options)
     # Without virtio-vga, virt-install chooses QXL, which has to become VGA.
     kemarictl("adopt vm0 --allow-guest-changes")
     kemarictl("unprotect vm0 --for=1h")
