@@ -95,6 +95,28 @@ static void partition_replication(struct sim *sim)
     sim_stream_links_changed(sim);
 }
 
+/* The guest shuts itself down and may stay off, or an operator kills it. */
+static void turn_guest_off(struct sim *sim, unsigned n)
+{
+    unsigned choice = sim_rng_below(sim, 4);
+
+    if (sim->node[n].qemu < 0 || !sim->node[n].kemarid) {
+        return;
+    }
+    sim->pcmk.disabled |= choice <= 1;
+    if (choice == 0) {
+        sim_daemon_event(sim, n, KMR_EVENT_DESTROY);
+    } else {
+        struct sim_inst *inst = &sim->insts[sim->node[n].qemu];
+
+        inst->powers_off |= inst->running;
+    }
+    /* The next fault often strikes before the guest has booted again. */
+    if (sim_rng_chance(sim, 50)) {
+        sim->faults.at_ms = sim->now_ms + 1 + sim_rng_below(sim, 2000);
+    }
+}
+
 /* Changes the health of node `n`, and tells every kemarid. */
 static void set_health(struct sim *sim, unsigned n, enum kmr_color color)
 {
@@ -183,6 +205,10 @@ void sim_faults_inject(struct sim *sim)
     }
     if (sim->faults.mistakes && sim_rng_chance(sim, 25)) {
         sim_mistakes_make(sim, n);
+        return;
+    }
+    if (sim->seed % 19 == 9 && sim_rng_chance(sim, 50)) {
+        turn_guest_off(sim, n);
         return;
     }
     if (sim->kind != SIM_PROMOTABLE && sim_rng_chance(sim, 8)) {

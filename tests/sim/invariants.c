@@ -166,6 +166,8 @@ static bool may_terminate(const struct sim *sim, unsigned n,
         return false;
     case KMR_END_POWEROFF:
         return event->type == KMR_EVENT_POWEROFF;
+    case KMR_END_FORCED:
+        return event->type == KMR_EVENT_DESTROY;
     case KMR_END_FAULT:
         return pair->fault.run == KMR_RUN_PANICKED &&
                pair->policy.panic == KMR_RECOVERY_STOP;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "agent.h"
+#include "core/guest_off.h"
 #include "core/ocf.h"
 #include "core/verdict.h"
 #include "daemon.h"
@@ -400,7 +401,7 @@ static void schedule(struct sim *sim, uint16_t partition)
     }
 }
 
-/* Models daemon/verdict_watch.c. */
+/* Models daemon/verdict_watch.c and off_watch.c. */
 static void watch_verdict(struct sim *sim, unsigned n)
 {
     const struct kmr_pair *pair = &sim->node[n].pair;
@@ -409,6 +410,11 @@ static void watch_verdict(struct sim *sim, unsigned n)
 
     if (kmr_verdict_is_needed(pair) &&
         kmr_verdict_to_event(pair, &verdict, &event)) {
+        sim_daemon_step(sim, n, &event);
+    }
+    if (kmr_guest_off_needs_verdict(pair) && verdict.end != KMR_END_NOWHERE) {
+        event = (struct kmr_event){ .type = KMR_EVENT_OFF_VERDICT,
+                                    .off_verdict.boot = !sim->pcmk.disabled };
         sim_daemon_step(sim, n, &event);
     }
 }

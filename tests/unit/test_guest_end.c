@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Tests that a guest outlives a demote and a stop for which nobody has asked,
- * and that Pacemaker gets results with which it can go on.
+ * and that Pacemaker gets results with which it can go on, also after the guest
+ * has gone off without those actions.
  */
 #include <string.h>
 
 #include "tests/sim/scenario.h"
+#include "core/guest_off.h"
 #include "core/ocf.h"
 #include "core/verdict.h"
 
@@ -160,6 +162,110 @@ static void test_late_handover_does_not_freeze_a_shutdown(void **state)
     assert_non_null(strstr(scenario_log(), "DEGRADED -> SHUTTING_DOWN"));
 }
 
+/* Lets time pass, in which node 0 must look promoted and healthy. */
+static void keep_role(unsigned ms)
+{
+    for (unsigned passed = 0; passed < ms; passed += 10) {
+        int code = kmr_ocf_monitor(scenario_pair(0), false, reason);
+
+        assert_true(code == KMR_OCF_RUNNING_PROMOTED ||
+                    code == KMR_OCF_DEGRADED_PROMOTED);
+        assert_int_equal(kmr_ocf_promotion_score(scenario_pair(0)),
+                         KMR_SCORE_OWNER);
+        scenario_run(10);
+    }
+}
+
+static void turn_off(enum kmr_event_type type)
+{
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(0, type);
+    keep_role(5000);
+    assert_int_equal(scenario_pair(1)->consensus.record.mode, KMR_MODE_DOWN);
+    assert_true(kmr_guest_off_needs_verdict(scenario_pair(0)));
+}
+
+static void give_verdict(bool boot)
+{
+    scenario_step(0, &(struct kmr_event){ .type = KMR_EVENT_OFF_VERDICT,
+                                          .off_verdict.boot = boot });
+}
+
+static void test_guest_boots_again_without_a_failure(void **state)
+{
+    (void)state;
+    turn_off(KMR_EVENT_POWEROFF);
+    give_verdict(true);
+    keep_role(60000);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_PROTECTED);
+}
+
+static void test_off_guest_waits_for_its_stop(void **state)
+{
+    (void)state;
+    turn_off(KMR_EVENT_DESTROY);
+    for (unsigned i = 0; i < 10; i++) {
+        give_verdict(false);
+        keep_role(KMR_OFF_MS - 1000);
+    }
+    scenario_event(0, KMR_EVENT_DEMOTE);
+    give_verdict(true); /* This one comes too late. */
+    scenario_run(5000);
+    assert_int_equal(kmr_ocf_demote(scenario_pair(0), reason), KMR_OCF_SUCCESS);
+    assert_null(strstr(scenario_log(), "BOOTING"));
+}
+
+static void assert_left_to_pacemaker(void)
+{
+    assert_int_equal(kmr_ocf_monitor(scenario_pair(0), false, reason),
+                     KMR_OCF_NOT_RUNNING);
+    assert_false(scenario_pair(0)->promote);
+}
+
+static void test_off_guest_fails_without_a_verdict(void **state)
+{
+    (void)state;
+    turn_off(KMR_EVENT_POWEROFF);
+    scenario_run(KMR_OFF_MS);
+    assert_left_to_pacemaker();
+}
+
+static void test_blocked_boot_fails_in_time(void **state)
+{
+    (void)state;
+    turn_off(KMR_EVENT_POWEROFF);
+    scenario_power_off(1);
+    scenario_power_off(2);
+    give_verdict(true);
+    scenario_run(KMR_OFF_MS + 1000);
+    assert_left_to_pacemaker();
+}
+
+static void test_crash_is_a_failure(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_kill_qemu(1);
+    scenario_kill_qemu(0);
+    scenario_run(5000);
+    assert_false(kmr_guest_off_needs_verdict(scenario_pair(0)));
+    assert_left_to_pacemaker();
+}
+
+static void test_force_ends_a_shutdown(void **state)
+{
+    (void)state;
+    begin_slow_shutdown();
+    scenario_event(1, KMR_EVENT_DESTROY);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
+    scenario_event(0, KMR_EVENT_DESTROY);
+    scenario_run(1000);
+    assert_int_equal(kmr_ocf_demote(scenario_pair(0), reason), KMR_OCF_SUCCESS);
+    assert_null(strstr(scenario_log(), "TAKING_OVER"));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -171,6 +277,12 @@ int main(void)
         cmocka_unit_test(test_guest_waits_to_leave),
         cmocka_unit_test(test_later_stop_limits_a_shutdown),
         cmocka_unit_test(test_late_handover_does_not_freeze_a_shutdown),
+        cmocka_unit_test(test_guest_boots_again_without_a_failure),
+        cmocka_unit_test(test_off_guest_waits_for_its_stop),
+        cmocka_unit_test(test_off_guest_fails_without_a_verdict),
+        cmocka_unit_test(test_blocked_boot_fails_in_time),
+        cmocka_unit_test(test_crash_is_a_failure),
+        cmocka_unit_test(test_force_ends_a_shutdown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

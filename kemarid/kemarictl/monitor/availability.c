@@ -127,6 +127,10 @@ static bool is_planned(const struct kmr_history_event *event)
 {
     enum kmr_end end = kmr_end_parse(event->object);
 
+    /* After the power button, the reason for pressing it counts. */
+    if (end == KMR_END_POWEROFF) {
+        return !IS(event->from, "SHUTTING_DOWN");
+    }
     return event->object[0]
                ? end >= KMR_END_DISABLED && end <= KMR_END_BY_HAND &&
                      end != KMR_END_NODE_SHUTDOWN
