@@ -63,6 +63,7 @@ kemarictl_SOURCES = \
 	%D%/vm/pending_edit.c %D%/vm/pending_edit.h \
 	%D%/vm/placeholder.c %D%/vm/placeholder.h \
 	%D%/vm/protection.c %D%/vm/protection.h \
+	%D%/vm/records.c %D%/vm/records.h \
 	%D%/vm/scheduler.c %D%/vm/scheduler.h \
 	%D%/vm/site_record.c %D%/vm/site_record.h \
 	%D%/vm/transfer.c %D%/vm/transfer.h \
@@ -75,21 +76,27 @@ kemarictl_SOURCES = \
 	%D%/define/check.c %D%/define/check.h \
 	%D%/define/checksum.c %D%/define/checksum.h \
 	%D%/define/convert.c %D%/define/convert.h \
+	%D%/define/create.c %D%/define/create.h \
 	%D%/define/define.c \
 	%D%/define/definition_conflict.c %D%/define/definition_conflict.h \
 	%D%/define/definition_pin.c %D%/define/definition_pin.h \
 	%D%/define/devices.c \
+	%D%/define/domain_input.c %D%/define/domain_input.h \
+	%D%/define/domrename.c \
 	%D%/define/edit_options.c %D%/define/edit_options.h \
 	%D%/define/file_copy.c %D%/define/file_copy.h \
 	%D%/define/file_copy_node.c %D%/define/file_copy_node.h \
 	%D%/define/guard.c %D%/define/guard.h \
 	%D%/define/host_memory.c %D%/define/host_memory.h \
+	%D%/define/image_users.c %D%/define/image_users.h \
 	%D%/define/import.c \
 	%D%/define/provision.c %D%/define/provision.h \
 	%D%/define/provision_lvm.c %D%/define/provision_lvm.h \
 	%D%/define/provision_node.c %D%/define/provision_node.h \
 	%D%/define/references.c %D%/define/references.h \
 	%D%/define/storage_mode.c %D%/define/storage_mode.h \
+	%D%/define/storage_removal.c %D%/define/storage_removal.h \
+	%D%/define/undefine.c \
 	%D%/monitor/diagnosis_text.c %D%/monitor/diagnosis_text.h \
 	%D%/monitor/availability.c %D%/monitor/availability.h \
 	%D%/monitor/availability_report.c %D%/monitor/availability_report.h \

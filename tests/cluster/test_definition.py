@@ -74,7 +74,7 @@ def test_edit_reaches_a_node_that_was_away(defined):
     assert "writable disks" in edit(guest, "s/vda/vdb/")
     assert_kemarictl("node1", f"define {guest.xml} --disks=shared", 1,
                      "kemarictl stop")
-    assert_kemarictl("node1", f"undefine {guest.name}", 1, "a resource uses")
+    assert_kemarictl("node1", f"undefine {guest.name}", 1, "is running")
     admin.run("systemctl start pacemaker", "node2")
     guest.write()
     assert pair.qemu_pid("node1", guest.name) == pid

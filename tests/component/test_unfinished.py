@@ -42,7 +42,7 @@ PIN = """<rsc_location id='kemari-transfer-vm0' rsc='vm0-clone'>
  operation='ne' value='node1'/></rule></rsc_location>"""
 OPERANDS = {"VM": "vm0", "FILE": "/run/vm0.xml", "DISK": "vdb", "DRIVE": "sda",
             "SIZE": "1G", "DIRECTORY": "/run", "IN": "/run", "OUT": "/run",
-            "NODE": "node1"}
+            "NODE": "node1", "NAME": "new"}
 # kemarid alone decides on the first seven. The next two change no single VM.
 # The last one has to stop a guest that another site has taken over.
 ALWAYS = {"handover", "takeover", "drill", "reset", "resync", "protect",
@@ -94,6 +94,12 @@ each_state = cases(
     promote_restoring=State("site promote vm0", SITE | {"site cancel"},
                             site("promoting"), RESTORING),
     demote=State("site demote vm0", SITE | {"site demote"}, site("demoting")),
+    create=State("start vm0", {"define", "start", "undefine", "cancel", "stop",
+                               "backup", "site setup"}, record(64, "start")),
+    undefine=State("undefine vm0", {"undefine", "cancel", "stop", "backup",
+                                    "site setup"}, record(128, "undefine")),
+    domrename=State("domrename vm0 new", {"domrename", "stop"},
+                    record(256, "domrename", " new")),
     attach=State("attach vm0 /run/vm0.xml",
                  {"attach", "detach", "cancel", "start", "stop", "backup",
                   "site setup", "force-boot", "discard"},

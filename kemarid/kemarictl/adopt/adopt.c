@@ -28,6 +28,7 @@
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/pair_status.h"
+#include "kemarictl/vm/records.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
 
@@ -239,9 +240,8 @@ static int accept_images(struct adoption *adoption, char **ret_error)
     struct kmr_ctl_vm *vm = adoption->vm;
     int err = kmr_ctl_vm_refresh(vm, ret_error);
 
-    if (err ||
-        (transfer->step == KMR_CTL_TRANSFER_TAKING && vm->generation > 0 &&
-         vm->replicated && (err = kmr_ctl_vm_choose_replica(vm, ret_error)))) {
+    if (err || (transfer->step == KMR_CTL_TRANSFER_TAKING &&
+                (err = kmr_ctl_records_accept_images(vm, ret_error)))) {
         return err;
     }
     return kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_BOOTING,

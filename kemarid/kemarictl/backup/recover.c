@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Makes a new VM from a backup alone: for a lost cluster, or for a trial beside
- * the original. No existing image is written. The definition is stored last, so
+ * the original, or a clone. No existing image is written. The definition is stored last, so
  * an incomplete VM cannot boot.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 
+#include "common/vm_id.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
@@ -21,13 +22,19 @@
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/records.h"
 
 #define IMAGES_DEFAULT "/var/lib/libvirt/images"
 #define CHARDEVS                                                    \
     "devices/*[self::serial or self::console or self::parallel or " \
     "self::channel]"
+#define NIC_IDENTITY                                    \
+    "devices/interface/*[self::mac or self::target] | " \
+    "devices/interface/source/@portid | "               \
+    "devices/interface/virtualport/parameters/@interfaceid"
 
 struct recovery {
+    char *vm;     /* the ID of the name in --as, or NULL */
     char *backup; /* its directory */
     struct kmr_ctl_definition *definition;
     struct kmr_ctl_provision provision;
@@ -63,15 +70,19 @@ static void eject_if_missing(xmlNode *disk)
 }
 
 /* A copy must share no address, socket or file with the original. */
-static void make_copy(xmlNode *root, const char *name)
+static void make_copy(xmlNode *root, bool keeps_nics)
 {
     g_autofree char *uuid = g_uuid_string_random();
+    g_autofree char *generation = g_uuid_string_random();
     xmlNode *chardev;
 
-    puts("  the copy has a new UUID, and no NIC");
-    xmlNodeSetContent(kmr_xml_child(root, "name"), BAD_CAST name);
+    puts(keeps_nics ? "  the copy has a new UUID and new MAC addresses; its "
+                      "guest keeps its host name and any static IP address"
+                    : "  the copy has a new UUID, and no NIC");
     xmlNodeSetContent(kmr_xml_ensure_child(root, "uuid"), BAD_CAST uuid);
-    kmr_xml_drop_all(root, "devices/interface | os/nvram/node() | "
+    xmlNodeSetContent(kmr_xml_child(root, "genid"), BAD_CAST generation);
+    kmr_xml_drop_all(root, keeps_nics ? NIC_IDENTITY : "devices/interface");
+    kmr_xml_drop_all(root, "os/nvram/node() | "
                            "os/nvram/@type | sysinfo//entry[@name='uuid'] | "
                            "devices/graphics//@socket | devices/*/log | "
                            "devices/channel[@type='unix']/source");
@@ -96,8 +107,15 @@ static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
         return err;
     }
     root = xmlDocGetRootElement(kmr_domxml_doc(dom));
-    if (kmr_ctl_command_value(op->args, "--as")) {
-        make_copy(root, op->vm.name);
+    /* The backups of a renamed VM have its former name. */
+    if (strcmp(kmr_domxml_name(dom), op->vm.name) != 0) {
+        g_autofree char *name = kmr_vm_id_name(op->vm.name);
+
+        xmlNodeSetContent(kmr_xml_child(root, "name"), NULL);
+        xmlNodeAddContent(kmr_xml_child(root, "name"), BAD_CAST name);
+    }
+    if (recovery->vm) {
+        make_copy(root, kmr_ctl_command_flag(op->args, "--new-macs"));
     }
     for (xmlNode *n = kmr_xml_find(root, "devices/disk"); n; n = n->next) {
         if (kmr_domxml_is_writable(n)) {
@@ -181,11 +199,22 @@ static int plan_images(struct recovery *recovery, char **ret_error)
 
 /* ---- The phases ---- */
 
-static int parse(struct kmr_ctl_operation *op, G_GNUC_UNUSED char **ret_error)
+static int parse(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *name = kmr_ctl_command_value(op->args, "--as");
+    struct recovery *recovery = op->state;
 
-    op->vm.name = name ? name : op->vm.name;
+    if (!name) {
+        return kmr_ctl_command_flag(op->args, "--new-macs")
+                   ? kmr_ctl_error_set(ret_error, -EINVAL,
+                                       "--new-macs needs --as")
+                   : 0;
+    }
+    if (!kmr_vm_id_is_domain_name(name)) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "libvirt does not allow the name %s", name);
+    }
+    op->vm.name = recovery->vm = kmr_vm_id(name);
     return 0;
 }
 
@@ -254,11 +283,9 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
     for (unsigned i = 0; !err && i < recovery->images->len; i++) {
         err = kmr_ctl_restore_image_replace(images[i], ret_error);
     }
-    /* An earlier VM of this name has left its ownership record. */
     if (err ||
         (err = kmr_ctl_definition_set(recovery->definition, ret_error)) ||
-        (vm->generation > 0 && vm->replicated &&
-         (err = kmr_ctl_vm_choose_replica(vm, ret_error)))) {
+        (err = kmr_ctl_records_accept_images(vm, ret_error))) {
         return err;
     }
     printf("%s is defined. To boot it, run: kemarictl start %s\n", vm->name,
@@ -274,11 +301,14 @@ static void clear(void *state)
     json_decref(recovery->provision.sizes);
     kmr_ctl_definition_free(recovery->definition);
     g_free(recovery->backup);
+    g_free(recovery->vm);
 }
 
 static const struct kmr_ctl_option options[] = {
     KMR_CTL_RESTORE_FROM_OPTION,
     { "--as", "NAME", "Make a copy with this name, and without NICs", false },
+    { "--new-macs", NULL, "Give that copy the NICs, with new addresses",
+      false },
     { "--images", "DIR", "Create the images in DIR on each host", false },
     { 0 },
 };

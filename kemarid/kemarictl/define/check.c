@@ -47,15 +47,16 @@ static GPtrArray *collect(const char *path, const char *text,
     return findings;
 }
 
-GPtrArray *kmr_ctl_check_collect(const char *path, enum kmr_ctl_storage storage)
+GPtrArray *kmr_ctl_check_collect(const char *path, const char *text,
+                                 enum kmr_ctl_storage storage)
 {
     GPtrArray *findings =
-        collect(path, NULL, storage == KMR_CTL_STORAGE_REPLICATED);
-    g_autofree char *xml = NULL, *error = NULL;
+        collect(path, text, storage == KMR_CTL_STORAGE_REPLICATED);
+    g_autofree char *xml = g_strdup(text), *error = NULL;
 
     if (storage == KMR_CTL_STORAGE_RESERVED &&
         kmr_finding_count_errors(findings) == 0 &&
-        g_file_get_contents(path, &xml, NULL, NULL) &&
+        (xml || g_file_get_contents(path, &xml, NULL, NULL)) &&
         kmr_ctl_reservation_run("show", xml, &error) != 0) {
         kmr_finding_add(findings, true, 0, "storage", error);
     }
@@ -145,7 +146,7 @@ static int check_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0];
     g_autoptr(GPtrArray) findings =
-        kmr_ctl_check_collect(path,
+        kmr_ctl_check_collect(path, NULL,
                               kmr_ctl_check_is_replicated(args)
                                   ? KMR_CTL_STORAGE_REPLICATED
                               : kmr_ctl_command_flag(args, "--disks=reserved")

@@ -15,9 +15,10 @@ bool kmr_ctl_check_is_replicated(const struct kmr_ctl_args *args);
 
 /*
  * Checks the domain XML at `path` with the settings of kemari.conf. Returns a
- * new list of findings (check/finding.h).
+ * new list of findings (check/finding.h). The optional `text` is the content of
+ * a file that cannot be read again.
  */
-GPtrArray *kmr_ctl_check_collect(const char *path,
+GPtrArray *kmr_ctl_check_collect(const char *path, const char *text,
                                  enum kmr_ctl_storage storage);
 
 /* Does the same for a domain XML in memory, but tests no reservation. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Implements `kemarictl define`, `edit`, `dumpxml` and `undefine`. Each changes
- * a definition in one step at most, so it may be killed at any time.
+ * Implements `kemarictl define`, `edit` and `dumpxml`. A definition changes in
+ * one step, so only `define --start` can be left unfinished (create.h).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -16,23 +16,27 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/define/check.h"
 #include "kemarictl/define/checksum.h"
+#include "kemarictl/define/create.h"
 #include "kemarictl/define/definition_conflict.h"
 #include "kemarictl/define/definition_pin.h"
+#include "kemarictl/define/domain_input.h"
 #include "kemarictl/define/edit_options.h"
 #include "kemarictl/define/host_memory.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/size.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/operation.h"
 #include "kemarictl/vm/pending_edit.h"
-#include "kemarictl/vm/virtual_domain.h"
 
 struct request {
     char *path;                        /* the file with the new XML */
+    struct kmr_ctl_domain_input input; /* its content */
     struct kmr_ctl_definition *new;    /* NULL if an edit has changed nothing */
     struct kmr_ctl_definition *edited; /* what `edit` began with */
+    bool starts;                       /* The VM is to boot. */
     bool done; /* The edited file is no longer needed. */
     bool has_editor;
 };
@@ -154,13 +158,22 @@ static int check_change(const struct kmr_ctl_vm *vm,
 
 /* ---- define ---- */
 
-static int check_file(const char *path, const struct kmr_ctl_definition *new,
-                      char **ret_error)
+/* A conversion has printed the findings, but has not tested a reservation. */
+static int check_file(const struct request *request, char **ret_error)
 {
-    g_autoptr(GPtrArray) findings = kmr_ctl_check_collect(path, new->storage);
+    const struct kmr_ctl_definition *new = request->new;
+    const char *path = request->input.source;
+    bool converted = request->starts || request->input.installs;
+    g_autoptr(GPtrArray) findings =
+        kmr_ctl_check_collect(path, converted ? new->xml : request->input.text,
+                              new->storage);
 
     for (unsigned i = 0; i < findings->len; i++) {
-        kmr_ctl_check_print_finding(path, findings->pdata[i]);
+        const struct kmr_finding *finding = findings->pdata[i];
+
+        if (finding->error || !converted) {
+            kmr_ctl_check_print_finding(path, finding);
+        }
     }
     if (kmr_finding_count_errors(findings) > 0) {
         return kmr_ctl_error_set(
@@ -261,7 +274,7 @@ static int check_old(struct kmr_ctl_operation *op, char **ret_error)
         return kmr_ctl_error_set(ret_error, err, "%s", error);
     }
     /* An unfinished operation allows only the repair of a lost definition. */
-    if (!err && vm->unfinished.kind) {
+    if (!err && vm->unfinished.kind && !op->resuming) {
         return kmr_ctl_operation_refuse(op, ret_error);
     }
     if (request->edited &&
@@ -270,6 +283,10 @@ static int check_old(struct kmr_ctl_operation *op, char **ret_error)
             ret_error, -ESTALE,
             "another command has changed %s meanwhile; edit it again",
             vm->name);
+    }
+    /* Another run of virt-install has chosen another UUID. */
+    if (op->resuming && kmr_ctl_create_is_new(op)) {
+        g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
     }
     return vm->has_resource
                ? 0
@@ -314,18 +331,18 @@ static int pin(struct kmr_ctl_definition *new,
 static int read_file(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct request *request = op->state;
-    struct kmr_domxml_error error = { 0 };
-    struct kmr_domxml *dom;
+    int err = kmr_ctl_domain_input_read(request->path, request->starts,
+                                        &request->input, ret_error);
+    const struct kmr_domxml *dom = request->input.dom;
 
-    if (kmr_domxml_read_file(request->path, &dom, &error) != 0) {
-        return kmr_ctl_error_set(ret_error, -EBADMSG, "%s", error.text);
+    if (err) {
+        return err;
     }
     request->new = g_new0(struct kmr_ctl_definition, 1);
     request->new->vm =
         g_strdup(op->vm.name ? op->vm.name : kmr_domxml_name(dom));
     request->new->xml = kmr_xml_dump(kmr_domxml_doc(dom), "UTF-8");
     op->vm.name = request->new->vm;
-    kmr_domxml_free(dom);
     return request->new->xml
                ? 0
                : kmr_ctl_error_set(ret_error, -ENOMEM, "out of memory");
@@ -333,8 +350,19 @@ static int read_file(struct kmr_ctl_operation *op, char **ret_error)
 
 static int parse_define(struct kmr_ctl_operation *op, char **ret_error)
 {
+    const char *size = kmr_ctl_command_value(op->args, "--size");
     struct request *request = op->state;
 
+    request->starts = kmr_ctl_command_flag(op->args, "--start");
+    if (size && !request->starts) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "--size needs --start");
+    }
+    if (size && kmr_ctl_size_parse(size) == 0) {
+        return kmr_ctl_error_set(
+            ret_error, -EINVAL,
+            "invalid size %s: give it with M, G or T, such as 20G", size);
+    }
+    op->record.kind = 0; /* See kmr_ctl_create_check(). */
     request->path = g_strdup(op->args->operands[0]);
     return read_file(op, ret_error);
 }
@@ -361,22 +389,32 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
     if (!new || (err = check_old(op, ret_error)) ||
         (err = choose_storage(op, new, ret_error)) ||
         (err = kmr_ctl_definition_validate(new, ret_error)) ||
+        ((request->starts || request->input.installs) &&
+         (err = kmr_ctl_create_convert(op, new, request->input.installs,
+                                       ret_error))) ||
         (err = pin(new, vm->definition, ret_error)) ||
         (vm->definition && (err = check_change(vm, new, ret_error))) ||
         (err = kmr_ctl_definition_conflict_check_edit(new, vm->definition,
                                                       ret_error)) ||
         (err = kmr_ctl_host_memory_check(vm, new, ret_error)) ||
         (err = check_cluster(new, vm->definition, ret_error)) ||
-        (err = check_file(request->path, new, ret_error)) ||
+        (err = check_file(request, ret_error)) ||
         (err = kmr_ctl_checksum_compare(new, request->edited, ret_error))) {
         return err;
     }
     printf("Plan: the definition of %s is %s, with %s disks.\n", vm->name,
            vm->definition ? "replaced" : "created",
            kmr_ctl_definition_storage_name(new->storage));
+    if (request->input.installs) {
+        puts("The guest boots from its installation medium only until its disk "
+             "has a system.");
+    }
+    request->done = op->dry_run;
+    if (request->starts) {
+        return kmr_ctl_create_check(op, new, ret_error);
+    }
     warn_of_record(vm, new->origin);
     warn_of_origin(vm, new);
-    request->done = op->dry_run;
     return 0;
 }
 
@@ -397,6 +435,11 @@ static int store(struct kmr_ctl_operation *op, char **ret_error)
         err = kmr_ctl_pending_edit_note(vm->name, vm->definition->xml,
                                         request->new->xml, &pending, ret_error);
     }
+    if (request->starts) {
+        err = err ? err : kmr_ctl_create_images(op, request->new, ret_error);
+        err = err ? err : kmr_ctl_definition_set(request->new, ret_error);
+        return err ? err : kmr_ctl_create_start(op, ret_error);
+    }
     if (request->new && !err &&
         !(err = kmr_ctl_definition_set(request->new, ret_error))) {
         print_next_step(request->new, &vm->resource, pending);
@@ -415,6 +458,7 @@ static void clear(void *state)
     } else if (request->edited && request->path) {
         fprintf(stderr, "Your version is kept in %s\n", request->path);
     }
+    kmr_ctl_domain_input_clear(&request->input);
     kmr_ctl_definition_free(request->new);
     kmr_ctl_definition_free(request->edited);
     g_free(request->path);
@@ -486,7 +530,7 @@ static int parse_edit(struct kmr_ctl_operation *op, char **ret_error)
     return 0;
 }
 
-/* ---- dumpxml and undefine ---- */
+/* ---- dumpxml ---- */
 
 static int dumpxml_main(const struct kmr_ctl_args *args)
 {
@@ -500,46 +544,14 @@ static int dumpxml_main(const struct kmr_ctl_args *args)
     return kmr_ctl_error_exit_status(error);
 }
 
-static int check_undefine(struct kmr_ctl_operation *op, char **ret_error)
-{
-    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
-    const struct kmr_ctl_vm *vm = &op->vm;
-
-    if (vm->has_resource && !vm->resource.config[0]) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "a resource uses the definition of %s; first "
-                                 "run: pcs resource delete %s",
-                                 vm->name, vm->resource.id);
-    }
-    if (kmr_ctl_definition_load(vm->name, &definition, NULL) == -ENOENT) {
-        return kmr_ctl_error_set(ret_error, -ENOENT, "%s is not defined",
-                                 vm->name);
-    }
-    /* The definition keeps other VMs from the guest's disks. */
-    if (!vm->has_resource && vm->primary[0]) {
-        return kmr_ctl_error_set(
-            ret_error, -EBUSY, "%s still runs on %s; see: kemarictl status %s",
-            vm->name, vm->primary, vm->name);
-    }
-    printf("Plan: the definition of %s is removed.\n", vm->name);
-    if (vm->has_site) {
-        puts("The record of its second site stays, and applies to a new "
-             "definition.");
-    }
-    return 0;
-}
-
-static int undefine(struct kmr_ctl_operation *op, char **ret_error)
-{
-    int err = kmr_ctl_virtual_domain_forget(op->vm.name, ret_error);
-
-    if (!err && !(err = kmr_ctl_definition_remove(op->vm.name, ret_error))) {
-        printf("%s is no longer defined. Its disks are kept.\n", op->vm.name);
-    }
-    return err;
-}
-
 static const struct kmr_ctl_option define_options[] = {
+    { "--start", NULL, "Also create its replicas, boot it and protect it",
+      false },
+    { "--size", "SIZE", "With --start, create its missing images", false },
+    { "--allow-guest-changes", NULL, "Allow changes that the guest can see",
+      false },
+    { "--allow-host-network", NULL, "Accept a network that ends at this host",
+      false },
     { "--disks", "MODE", "Storage mode: shared, replicated or reserved",
       false },
     { "--origin", "NODE", "Node whose replica has the data (default: this one)",
@@ -553,8 +565,13 @@ KMR_CTL_COMMAND(define) = {
     .options = define_options,
     .group = KMR_CTL_GROUP_SETUP,
     .summary = "Store a VM's domain XML for the whole cluster",
+    .details = "FILE may be - for the standard input, as from virt-install "
+               "--print-xml.",
     .unprivileged = true,
-    .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
+    .leaves = KMR_CTL_UNFINISHED_CREATE,
+    .finishes = KMR_CTL_UNFINISHED_CREATE,
+    .tolerates = KMR_CTL_UNFINISHED_ANY &
+                 ~(KMR_CTL_UNFINISHED_TRANSFER | KMR_CTL_UNFINISHED_REMOVE),
     .state_size = sizeof(struct request),
     .parse = parse_define,
     .check = check,
@@ -584,14 +601,4 @@ KMR_CTL_COMMAND(dumpxml) = {
     .summary = "Print the domain XML from which a VM boots",
     .unprivileged = true,
     .main = dumpxml_main,
-};
-
-KMR_CTL_COMMAND(undefine) = {
-    .name = "undefine",
-    .operands = "VM",
-    .group = KMR_CTL_GROUP_SETUP,
-    .summary = "Remove a VM's definition, and keep its disks",
-    .unprivileged = true,
-    .check = check_undefine,
-    .run = undefine,
 };

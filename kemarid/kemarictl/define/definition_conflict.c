@@ -11,6 +11,7 @@
 
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/xmltree.h"
+#include "kemarictl/disk/replica_images.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/vm_resource.h"
@@ -82,6 +83,19 @@ static GStrv list_used(const xmlNode *root, bool exclusive)
     return g_strsplit(text->str, "\n", -1);
 }
 
+/* A renamed VM keeps the file that libvirt derives from its former name. */
+static void spell_out_nvram(const struct kmr_domxml *dom)
+{
+    g_autofree char *path = kmr_ctl_replica_images_nvram(dom);
+    xmlNode *os = kmr_xml_find(xmlDocGetRootElement(kmr_domxml_doc(dom)),
+                               "os[not(nvram[source or normalize-space()] or "
+                               "loader/@stateless='yes')]");
+
+    if (path && os) {
+        xmlNodeAddContent(kmr_xml_ensure_child(os, "nvram"), BAD_CAST path);
+    }
+}
+
 struct kmr_domxml *kmr_ctl_definition_conflict_parse(
     const struct kmr_ctl_definition *definition)
 {
@@ -93,6 +107,7 @@ struct kmr_domxml *kmr_ctl_definition_conflict_parse(
 
         xmlNodeSetContent(kmr_xml_ensure_child(root, "uuid"),
                           BAD_CAST kmr_domxml_uuid(dom));
+        spell_out_nvram(dom);
     }
     return dom;
 }

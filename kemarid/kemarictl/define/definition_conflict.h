@@ -14,7 +14,8 @@
 
 /*
  * Returns the domain of a definition for kmr_domxml_free(), or NULL if it is
- * invalid. Its <uuid> is the one that libvirt gets, even if the XML has none.
+ * invalid. It has the <uuid> and the <nvram> that libvirt would use, even if
+ * the XML names none.
  */
 struct kmr_domxml *kmr_ctl_definition_conflict_parse(
     const struct kmr_ctl_definition *definition);

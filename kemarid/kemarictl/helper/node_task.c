@@ -12,6 +12,7 @@
 #include "kemarictl/define/file_copy_node.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
+#include "kemarictl/define/storage_removal.h"
 #include "kemarictl/doctor/survey.h"
 #include "kemarictl/estimate/link_probe.h"
 #include "kemarictl/helper/prepare_tpm.h"
@@ -28,6 +29,7 @@
 #include "kemarictl/vm/nodes.h"
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/nvram_copy.h"
+#include "kemarictl/vm/records.h"
 
 #define VIRSH_TIMEOUT_MS 55000u /* kemarid kills a task after a minute. */
 
@@ -136,9 +138,11 @@ static const struct {
     { "qualify", kmr_ctl_qualify_node },
     { "qualify-forget", kmr_ctl_qualify_forget },
     { "read-tpm", kmr_ctl_prepare_tpm_node },
+    { "records", kmr_ctl_records_node },
     { "reset", reset },
     { "resync", resync },
     { "select-emulator", select_emulator },
+    { "storage", kmr_ctl_storage_removal_node },
     { "streams", kmr_ctl_streams_node },
     { "survey", kmr_ctl_survey_node },
     { "virsh", virsh },

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "kemarictl/define/create.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
@@ -64,6 +65,9 @@ static int start(struct kmr_ctl_operation *op, char **ret_error)
     struct kmr_ctl_vm *vm = &op->vm;
     int err = kmr_ctl_precondition_establish(ret_error);
 
+    if (!err && op->resuming) {
+        err = kmr_ctl_create_replicas(vm, ret_error);
+    }
     err = err ? err : kmr_ctl_vm_resource_create(vm->name, ret_error);
     err = err ? err : complete_constraints(ret_error);
     err = err ? err : kmr_ctl_vm_clear_failures(vm, ret_error);
@@ -84,6 +88,7 @@ KMR_CTL_COMMAND(start) = {
     .summary = "Boot a VM",
     .details = "A defined VM gets a Pacemaker resource, if it has none.",
     .needs = KMR_CTL_NEEDS_DEFINITION,
+    .finishes = KMR_CTL_UNFINISHED_CREATE,
     .tolerates = KMR_CTL_UNFINISHED_DEVICE,
     .check = check_start,
     .run = start,
@@ -136,7 +141,8 @@ KMR_CTL_COMMAND(stop) = {
     .summary = "Shut a VM down, and keep it off",
     .needs = KMR_CTL_NEEDS_RESOURCE,
     /* A transfer may have the guest's only memory in a paused QEMU. */
-    .tolerates = KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER,
+    .tolerates = (KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER) |
+                 KMR_CTL_UNFINISHED_RENAME,
     .check = check_stop,
     .run = stop,
 };

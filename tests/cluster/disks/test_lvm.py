@@ -212,3 +212,25 @@ def test_full_thin_pool():
     guest.output(PEER, "resync")
     guest.write()
     guest.assert_identical()
+
+
+def test_volume_is_removed_unless_it_has_a_snapshot():
+    def storage(**request):
+        return kemarictl(f"node-task {NODE}",
+                         {"task": "storage", "request": request})
+
+    def survey():
+        return storage(vm="old", hosts={NODE: True})
+
+    assert "created" in provision("old", 8)
+    live_path(PEER, "/run/old.xml").write_text(domain("old"))
+    admin.run("kemarictl define /run/old.xml --disks=replicated", PEER)
+    shell("modprobe dm-snapshot; lvcreate -s -L 4m -n snap vg/old; "
+          "lvcreate -an -Zn -L 4m -n old.kemari-grow vg")
+    assert list(survey()["errors"]) == ["/dev/vg/old has the snapshot snap"]
+    shell("lvremove -y vg/snap")
+    found = survey()
+    assert found["files"]["/dev/vg/old"] and not found["errors"]
+    for _ in range(2):
+        assert not storage(surveys={NODE: found})["errors"]
+        assert "old" not in shell("lvs")

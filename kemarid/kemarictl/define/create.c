@@ -1,0 +1,304 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Takes a new definition to a protected VM. See create.h. */
+#include "kemarictl/define/create.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "hypervisor/domxml_disks.h"
+#include "hypervisor/domxml_tpm.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/define/convert.h"
+#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/define/provision.h"
+#include "kemarictl/define/provision_node.h"
+#include "kemarictl/disk/chain.h"
+#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/doctor/precondition.h"
+#include "kemarictl/util/size.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/records.h"
+
+#define SCAN_TIMEOUT_MS 2000u
+
+bool kmr_ctl_create_is_new(const struct kmr_ctl_operation *op)
+{
+    const struct kmr_ctl_vm *vm = &op->vm;
+
+    return !vm->resource.enabled && !vm->resource.active && !vm->primary[0] &&
+           (op->resuming || !vm->definition || vm->generation == 0);
+}
+
+static bool is_here(const struct kmr_ctl_operation *op,
+                    const struct kmr_ctl_definition *new)
+{
+    return !new->origin || strcmp(new->origin, op->vm.node) == 0;
+}
+
+/* kemarid creates the TPM state image. */
+static bool is_missing(const xmlNode *disk, char ret_path[PATH_MAX])
+{
+    return !kmr_domxml_tpm_is_image(disk) &&
+           kmr_ctl_replica_images_source_path(disk, ret_path) &&
+           access(ret_path, F_OK) != 0 && errno == ENOENT;
+}
+
+/* ---- The devices ---- */
+
+static bool is_empty(const xmlNode *disk)
+{
+    char path[PATH_MAX], why[KMR_IMAGE_WHY_MAX];
+    struct kmr_image image;
+
+    return is_missing(disk, path) ||
+           (kmr_ctl_replica_images_source_path(disk, path) &&
+            kmr_image_inspect(path, kmr_ctl_chain_format(disk), SCAN_TIMEOUT_MS,
+                              &image, why) == 0 &&
+            image.data == KMR_IMAGE_EMPTY && !image.has_backing);
+}
+
+static bool has_data(xmlDoc *doc)
+{
+    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
+
+    for (xmlNode *n = xmlFirstElementChild(devices); n;
+         n = xmlNextElementSibling(n)) {
+        if (kmr_domxml_is_writable(n) && !is_empty(n)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int kmr_ctl_create_convert(const struct kmr_ctl_operation *op,
+                           struct kmr_ctl_definition *new, bool installs,
+                           char **ret_error)
+{
+    g_autoptr(xmlDoc) doc = kmr_xml_parse(new->xml, strlen(new->xml));
+    bool allowed = installs ||
+                   kmr_ctl_command_flag(op->args, "--allow-guest-changes") ||
+                   (is_here(op, new) && !has_data(doc));
+    struct kmr_ctl_conversion conversion =
+        kmr_ctl_convert(doc, new->storage == KMR_CTL_STORAGE_REPLICATED,
+                        allowed);
+    char *xml = kmr_ctl_convert_report(&conversion, allowed, op->args);
+
+    kmr_ctl_convert_clear(&conversion);
+    if (!xml) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "%s cannot be protected; fix the errors above",
+                                 new->vm);
+    }
+    g_free(new->xml);
+    new->xml = xml;
+    return 0;
+}
+
+/* ---- This node's images ---- */
+
+static int refuse_missing(const struct kmr_ctl_operation *op,
+                          const struct kmr_ctl_definition *new,
+                          const char *path, char **ret_error)
+{
+    return kmr_ctl_error_set(
+        ret_error, -ENOENT, "%s lacks %s; %s", op->vm.node, path,
+        new->origin && !g_str_has_prefix(path, "/dev/")
+            ? "to create it, add --size, such as --size=20G. If another node "
+              "has the data, add --origin=NODE"
+            : "create it first");
+}
+
+/*
+ * Adds the images that --size creates to `sizes`, and gets the domain without
+ * them, to g_free().
+ */
+static int list_missing(const struct kmr_ctl_operation *op,
+                        const struct kmr_ctl_definition *new, json_t *sizes,
+                        char **ret_xml, char **ret_error)
+{
+    const char *size = kmr_ctl_command_value(op->args, "--size");
+    g_autoptr(xmlDoc) doc = kmr_xml_parse(new->xml, strlen(new->xml));
+    xmlNode *devices = kmr_xml_child(xmlDocGetRootElement(doc), "devices");
+    char path[PATH_MAX], target[64];
+
+    for (xmlNode *n = xmlFirstElementChild(devices), *next; n; n = next) {
+        next = xmlNextElementSibling(n);
+        if (!kmr_domxml_is_writable(n) || !is_missing(n, path)) {
+            continue;
+        }
+        if (!size || !new->origin || g_str_has_prefix(path, "/dev/")) {
+            return refuse_missing(op, new, path, ret_error);
+        }
+        kmr_xml_prop(kmr_xml_child(n, "target"), "dev", target, sizeof(target));
+        kmr_ctl_provision_add_size(sizes, target, kmr_ctl_size_parse(size), 0);
+        kmr_xml_drop(n);
+    }
+    *ret_xml = kmr_xml_dump(doc, "UTF-8");
+    return 0;
+}
+
+/* Without a source, this node gets its images as any other host does. */
+static int provide_here(const struct kmr_ctl_operation *op,
+                        const struct kmr_ctl_definition *new, json_t *sizes,
+                        bool apply, char **ret_error)
+{
+    const char *node = op->vm.node;
+    json_auto_t *request =
+        json_pack("{s:s, s:{s:b}, s:O, s:b, s:b, s:b}", "xml", new->xml,
+                  "hosts", node, true, "sizes", sizes, "replicated", true,
+                  "copies", true, "apply", apply);
+    json_auto_t *result =
+        json_object_size(sizes) ? kmr_ctl_provision_node(node, request) : NULL;
+    const json_t *line = json_array_get(json_object_get(result, "errors"), 0);
+    size_t i;
+
+    if (line) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "%s: %s", node,
+                                 json_string_value(line));
+    }
+    json_array_foreach(json_object_get(result, "actions"), i, line) {
+        printf("  %s: %s\n", node, json_string_value(line));
+    }
+    return 0;
+}
+
+int kmr_ctl_create_images(const struct kmr_ctl_operation *op,
+                          const struct kmr_ctl_definition *new,
+                          char **ret_error)
+{
+    json_auto_t *sizes = json_object();
+    g_autofree char *rest = NULL;
+    int err = kmr_ctl_create_is_new(op) && is_here(op, new)
+                  ? list_missing(op, new, sizes, &rest, ret_error)
+                  : 0;
+
+    return err ? err : provide_here(op, new, sizes, true, ret_error);
+}
+
+/* ---- The plan ---- */
+
+static struct kmr_ctl_provision provision_of(
+    const struct kmr_ctl_definition *definition, const char *node)
+{
+    return (struct kmr_ctl_provision){
+        .xml = definition->xml,
+        .source = definition->origin ? definition->origin : node,
+        .replicated = definition->storage == KMR_CTL_STORAGE_REPLICATED,
+    };
+}
+
+static int measure_here(const struct kmr_ctl_operation *op,
+                        const struct kmr_ctl_definition *new,
+                        struct kmr_ctl_provision *provision, char **ret_error)
+{
+    g_autofree char *rest = NULL, *measured = NULL;
+    int err;
+
+    provision->sizes = json_object();
+    if ((err = list_missing(op, new, provision->sizes, &rest, ret_error)) ||
+        (err = provide_here(op, new, provision->sizes, false, ret_error)) ||
+        !provision->replicated ||
+        (err = kmr_ctl_provision_measure(rest, &measured, ret_error))) {
+        return err;
+    }
+    json_object_update_new(provision->sizes, json_loads(measured, 0, NULL));
+    return 0;
+}
+
+static int check_hosts(const struct kmr_ctl_operation *op,
+                       const struct kmr_ctl_definition *new, char **ret_error)
+{
+    struct kmr_ctl_provision provision = provision_of(new, op->vm.node);
+    struct kmr_ctl_local_domain domain;
+    int err = kmr_ctl_local_domain_get(new->vm, &domain, ret_error);
+
+    if (!err && (domain.persistent || domain.state != KMR_CTL_RUN_OFF)) {
+        return kmr_ctl_error_set(ret_error, -EEXIST,
+                                 "libvirt already has a domain %s; choose "
+                                 "another name, or run: kemarictl adopt %s",
+                                 new->vm, new->vm);
+    }
+    if (!err) {
+        err = is_here(op, new)
+                  ? measure_here(op, new, &provision, ret_error)
+                  : kmr_ctl_provision_ask_sizes(&provision, ret_error);
+    }
+    err = err ? err : kmr_ctl_provision(&provision, ret_error);
+    json_decref(provision.sizes);
+    return err;
+}
+
+int kmr_ctl_create_check(struct kmr_ctl_operation *op,
+                         const struct kmr_ctl_definition *new, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    if (vm->unfinished.kind && !op->resuming) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    if (vm->has_site || vm->resource.config[0]) {
+        return kmr_ctl_error_set(ret_error, -EINVAL,
+                                 "%s has %s; define it without --start",
+                                 vm->name,
+                                 vm->has_site ? "a second site"
+                                              : "a resource with a file");
+    }
+    if ((vm->has_resource &&
+         (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_RESOURCE, ret_error))) ||
+        (err = kmr_ctl_precondition_require(
+             vm->has_resource ? KMR_CTL_OCCASION_START
+                              : KMR_CTL_OCCASION_FIRST_START,
+             vm->name, new->storage == KMR_CTL_STORAGE_SHARED, ret_error))) {
+        return err;
+    }
+    if (!kmr_ctl_create_is_new(op)) {
+        return 0;
+    }
+    op->record.kind = KMR_CTL_UNFINISHED_CREATE;
+    g_snprintf(op->record.finish, sizeof(op->record.finish),
+               "kemarictl start %s", vm->name);
+    return check_hosts(op, new, ret_error);
+}
+
+/* ---- The start ---- */
+
+int kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_provision provision = provision_of(vm->definition, vm->node);
+    int err = 0;
+
+    /* The guest may have booted by now, and its hosts are complete. */
+    if (vm->resource.enabled) {
+        return 0;
+    }
+    provision.apply = true;
+    if (provision.replicated) {
+        err = kmr_ctl_provision_ask_sizes(&provision, ret_error);
+    }
+    err = err ? err : kmr_ctl_provision(&provision, ret_error);
+    json_decref(provision.sizes);
+    return err || g_strcmp0(vm->definition->origin, vm->node) != 0
+               ? err
+               : kmr_ctl_records_accept_images(vm, ret_error);
+}
+
+int kmr_ctl_create_start(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    op->unfinished = op->await_protection = true;
+    if ((err = kmr_ctl_vm_load(vm, ret_error)) ||
+        (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error)) ||
+        (op->record.kind && (err = kmr_ctl_create_replicas(vm, ret_error))) ||
+        (err = kmr_ctl_precondition_establish(ret_error)) ||
+        (err = kmr_ctl_vm_resource_create(vm->name, ret_error)) ||
+        (err = kmr_ctl_vm_clear_failures(vm, ret_error)) ||
+        (err = kmr_ctl_operation_boot(op, ret_error))) {
+        return err;
+    }
+    printf("%s runs on %s\n", vm->name, vm->primary);
+    return kmr_ctl_vm_load(vm, ret_error);
+}

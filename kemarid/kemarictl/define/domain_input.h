@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_DEFINE_DOMAIN_INPUT_H
+#define KMR_KEMARICTL_DEFINE_DOMAIN_INPUT_H
+
+/*
+ * Reads the domain XML that a user gives to `define`.
+ *
+ * For an installation, virt-install prints two domains. It would run the first
+ * until the guest reboots, and the second from then on. A protected guest keeps
+ * its QEMU across a reboot, so they are merged: the second one gets the medium,
+ * and tries it after the disk, which does not boot until it has a system.
+ */
+
+#include <stdbool.h>
+
+#include "hypervisor/domxml.h"
+
+struct kmr_ctl_domain_input {
+    const char *source; /* the file's name, for messages */
+    char *text;         /* the user's own, unless it was merged */
+    struct kmr_domxml *dom;
+    bool installs; /* The guest has yet to be installed. */
+};
+
+/*
+ * Reads `path` once, so it may be a pipe, or "-" for the standard input. With
+ * `boots`, the first of those two domains is also understood by itself. Follows
+ * error.h, and needs a zeroed `input`.
+ */
+int kmr_ctl_domain_input_read(const char *path, bool boots,
+                              struct kmr_ctl_domain_input *input,
+                              char **ret_error);
+
+/* Frees the members of `input`. */
+void kmr_ctl_domain_input_clear(struct kmr_ctl_domain_input *input);
+
+#endif

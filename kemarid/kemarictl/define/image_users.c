@@ -1,0 +1,305 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Searches this node for the users of a VM's images. See image_users.h. */
+#include "kemarictl/define/image_users.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/file.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/define/definition_conflict.h"
+#include "kemarictl/define/guard.h"
+#include "kemarictl/disk/backup_store.h"
+#include "kemarictl/disk/replica_images.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/vm_resource.h"
+
+#define VIRSH_TIMEOUT_MS 20000u
+#define POOL_DIR "/run/libvirt/storage"
+#define USED_FILES                                                \
+    "(.//source/@file | .//source/@dev | os/nvram | os/kernel | " \
+    "os/initrd | os/loader)"
+
+struct search {
+    const struct kmr_domxml *dom;
+    json_t *ours;        /* the paths of the images, by identity */
+    json_t *seen;        /* the identities of the other files so far */
+    json_t *directories; /* in which overlays are likely */
+    json_t *obstacles;
+};
+
+G_GNUC_PRINTF(2, 3)
+static void object(struct search *search, const char *format, ...)
+{
+    g_autofree char *text = NULL, *valid = NULL;
+    va_list args;
+
+    va_start(args, format);
+    text = g_strdup_vprintf(format, args);
+    va_end(args);
+    valid = g_utf8_make_valid(text, -1);
+    json_object_set_new(search->obstacles, valid, json_true());
+}
+
+/* Returns a text to g_free(), or NULL unless `path` can be an image. */
+static char *identity(const char *path)
+{
+    struct stat status;
+
+    if (stat(path, &status) != 0 ||
+        !(S_ISREG(status.st_mode) || S_ISBLK(status.st_mode))) {
+        return NULL;
+    }
+    return S_ISBLK(status.st_mode)
+               ? g_strdup_printf("%ju", (uintmax_t)status.st_rdev)
+               : g_strdup_printf("%ju:%ju", (uintmax_t)status.st_dev,
+                                 (uintmax_t)status.st_ino);
+}
+
+/* Returns the backing image that the header of `path` names, or NULL. */
+static char *backing_of(struct search *search, const char *path)
+{
+    g_autofree char *directory = g_path_get_dirname(path);
+    struct kmr_qcow2 header;
+    int err = kmr_image_qcow2_header(path, &header);
+
+    if (err == -ETIMEDOUT || err == -EIO) {
+        object(search, "cannot tell whether %s is an overlay: %s", path,
+               strerror(-err));
+    }
+    if (err || !header.backing[0]) {
+        return NULL;
+    }
+    return header.backing[0] == '/'
+               ? g_strdup(header.backing)
+               : g_build_filename(directory, header.backing, NULL);
+}
+
+/*
+ * Follows the backing chain of `start`. A domain's XML need not list that.
+ * Without a `user`, the file was merely found, and may be one of the images.
+ */
+static void follow(struct search *search, const char *start, const char *user)
+{
+    g_autofree char *path = g_strdup(start), *by = g_strdup(user);
+
+    while (path) {
+        g_autofree char *id = identity(path);
+        const char *ours = id ? kmr_ctl_json_str(search->ours, id) : "";
+        char *backing;
+
+        if (*ours && by) {
+            object(search, "%s is used by %s", ours, by);
+        }
+        if (!id || *ours || json_object_get(search->seen, id)) {
+            return;
+        }
+        json_object_set_new(search->seen, id, json_true());
+        backing = backing_of(search, path);
+        g_free(by);
+        by = g_strconcat("the overlay ", path, NULL);
+        g_free(path);
+        path = backing;
+    }
+}
+
+static void follow_domain(struct search *search, const xmlNode *root,
+                          const char *kind, const char *name)
+{
+    g_autofree char *user = g_strdup_printf("the %s %s", kind, name);
+    const xmlNode *file;
+
+    for (int i = 1; (file = kmr_xml_findf(root, USED_FILES "[%d]", i)); i++) {
+        g_autofree char *path = kmr_xml_text(file);
+
+        follow(search, path, user);
+    }
+}
+
+/* ---- The VMs of the cluster ---- */
+
+static void search_vm(struct search *search, const char *vm)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition = NULL;
+    g_autofree char *error = NULL;
+    struct kmr_domxml *dom;
+
+    if (strcmp(vm, kmr_domxml_name(search->dom)) == 0) {
+        return;
+    }
+    /* A node that cannot run a VM need not have its `config` file. */
+    if (kmr_ctl_definition_get(vm, &definition, &error) != 0) {
+        struct kmr_ctl_vm_resource resource = { 0 };
+
+        kmr_ctl_vm_resource_find(vm, &resource, NULL);
+        if (!resource.config[0] || access(resource.config, F_OK) == 0) {
+            object(search, "cannot tell which images %s uses: %s", vm, error);
+        }
+    } else if ((dom = kmr_ctl_definition_conflict_parse(definition))) {
+        follow_domain(search, xmlDocGetRootElement(kmr_domxml_doc(dom)), "VM",
+                      vm);
+        kmr_domxml_free(dom);
+    }
+}
+
+static void search_cluster(struct search *search)
+{
+    g_autofree char *error = NULL;
+    g_autoptr(xmlDoc) doc = NULL;
+    g_auto(GStrv) vms = NULL;
+
+    kmr_ctl_cib_share_queries();
+    if (kmr_ctl_definition_list(&vms, &error) != 0 ||
+        kmr_ctl_cib_query(KMR_CTL_CIB_RESOURCES
+                          "//" KMR_CTL_CIB_VM
+                          "[*/nvpair[@name='config']/@value!='']",
+                          &doc, &error) != 0) {
+        object(search, "%s", error);
+        return;
+    }
+    for (char **vm = vms; *vm; vm++) {
+        search_vm(search, *vm);
+    }
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
+         n = xmlNextElementSibling(n)) {
+        struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(n);
+        g_autofree char *vm = kmr_ctl_vm_resource_vm(&resource);
+
+        search_vm(search, vm);
+    }
+}
+
+/* ---- libvirt ---- */
+
+static void search_domain(struct search *search, const char *uuid,
+                          const char *option)
+{
+    g_autofree char *xml = NULL, *error = NULL, *name = NULL;
+    g_autoptr(xmlDoc) doc = NULL;
+    xmlNode *root;
+
+    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", uuid, option), NULL,
+                              VIRSH_TIMEOUT_MS, &xml, &error) != 0) {
+        object(search, "%s", error);
+        return;
+    }
+    doc = kmr_xml_parse(xml, strlen(xml));
+    root = xmlDocGetRootElement(doc);
+    name = kmr_xml_text(kmr_xml_child(root, "name"));
+    kmr_ctl_guard_resolve_volumes(root);
+    /* The UUID leads to the TPM's state. */
+    if (strcmp(uuid, kmr_domxml_uuid(search->dom)) == 0) {
+        object(search, "the libvirt domain %s has the VM's UUID", name);
+    }
+    follow_domain(search, root, "libvirt domain", name);
+}
+
+static void search_domains(struct search *search, const char *filter,
+                           const char *option)
+{
+    g_autofree char *out = NULL, *error = NULL;
+    g_auto(GStrv) uuids = NULL;
+
+    if (kmr_ctl_program_virsh(KMR_ARGV("list", "--uuid", filter), NULL,
+                              VIRSH_TIMEOUT_MS, &out, &error) != 0) {
+        object(search, "%s", error);
+        return;
+    }
+    uuids = g_strsplit_set(out, " \n", -1);
+    for (char **uuid = uuids; *uuid; uuid++) {
+        if (**uuid) {
+            search_domain(search, *uuid, option);
+        }
+    }
+}
+
+/* ---- Overlays that no domain uses now, such as templates ---- */
+
+static void add_pools(struct search *search)
+{
+    g_auto(GStrv) pools = kmr_file_list(POOL_DIR);
+
+    for (char **pool = pools; *pool; pool++) {
+        g_autofree char *file = g_build_filename(POOL_DIR, *pool, NULL);
+        g_autoptr(xmlDoc) doc =
+            g_str_has_suffix(file, ".xml") ? kmr_xml_read_file(file) : NULL;
+        g_autofree char *directory = kmr_xml_text(
+            kmr_xml_find(xmlDocGetRootElement(doc),
+                         "pool[@type='dir' or @type='fs' or @type='netfs']"
+                         "/target/path"));
+
+        if (directory) {
+            json_object_set_new(search->directories, directory, json_true());
+        }
+    }
+}
+
+static void search_directories(struct search *search)
+{
+    const char *directory;
+    json_t *unused;
+
+    add_pools(search);
+    json_object_foreach(search->directories, directory, unused) {
+        g_auto(GStrv) names = kmr_file_list("%s", directory);
+
+        for (char **name = names; *name; name++) {
+            g_autofree char *path = g_build_filename(directory, *name, NULL);
+
+            follow(search, path, NULL);
+        }
+    }
+}
+
+/* ---- The images themselves ---- */
+
+static bool has_entry(const char *directory, const char *name)
+{
+    g_autofree char *path = g_build_filename(directory, name, NULL);
+
+    return access(path, F_OK) == 0;
+}
+
+static void add_image(struct search *search, const char *path)
+{
+    g_autofree char *id = identity(path), *parent = g_path_get_dirname(path);
+    char why[KMR_IMAGE_WHY_MAX];
+    struct kmr_image image;
+
+    if (!id) {
+        return;
+    }
+    json_object_set_new(search->ours, id, json_string(path));
+    if (!g_str_has_prefix(path, "/dev/")) {
+        json_object_set_new(search->directories, parent, json_true());
+    }
+    if (has_entry(parent, "SHA256SUMS") &&
+        has_entry(parent, KMR_CTL_BACKUP_DOMAIN)) {
+        object(search, "%s is part of a backup", path);
+    }
+    if (kmr_image_inspect(path, "raw", 0, &image, why) == 0 && image.in_use) {
+        object(search, "%s is used by a process", path);
+    }
+}
+
+void kmr_ctl_image_users_find(const struct kmr_domxml *dom, json_t *files,
+                              json_t *obstacles)
+{
+    json_auto_t *ours = json_object(), *seen = json_object(),
+                *directories = json_object();
+    struct search search = { dom, ours, seen, directories, obstacles };
+    const char *path;
+    json_t *unused;
+
+    json_object_foreach(files, path, unused) {
+        add_image(&search, path);
+    }
+    search_cluster(&search);
+    /* A running domain may have other disks than at its next boot. */
+    search_domains(&search, NULL, NULL);
+    search_domains(&search, "--all", "--inactive");
+    search_directories(&search);
+}

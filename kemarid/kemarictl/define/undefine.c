@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/*
+ * Removes a stopped VM. Whatever an interruption leaves must not boot from the
+ * wrong data. So the images go while the ownership record still says which are
+ * stale, and the definition goes last, because it names them.
+ */
+#include <errno.h>
+#include <stdio.h>
+
+#include "hypervisor/xmltree.h"
+#include "kemarictl/disk/reservation.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/nodes.h"
+#include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/records.h"
+#include "kemarictl/vm/virtual_domain.h"
+
+#define REMOVE_STORAGE "--remove-all-storage"
+
+struct removal {
+    bool only_definition; /* The resource stays, with its `config` file. */
+    char *obstacle;       /* why the nodes keep their records, or NULL */
+    json_t *surveys;      /* by node (storage_removal.h), or NULL */
+};
+
+/* ---- The storage ---- */
+
+/* Runs the task on all nodes, and fails with the obstacles that they name. */
+static int ask_nodes(json_t *request, const char *failure, json_t **ret_results,
+                     char **ret_error)
+{
+    g_autoptr(GString) errors = g_string_new(NULL);
+    json_auto_t *results = NULL;
+    int err = kmr_ctl_nodes_run("storage", request, &results, ret_error);
+    const char *node, *line;
+    json_t *result, *unused;
+
+    json_object_foreach(results, node, result) {
+        json_object_foreach(json_object_get(result, "errors"), line, unused) {
+            g_string_append_printf(errors, "\n%s: %s", node, line);
+        }
+    }
+    if (errors->len > 0) {
+        return kmr_ctl_error_set(ret_error, -EBUSY, "%s:%s", failure,
+                                 errors->str);
+    }
+    if (ret_results) {
+        *ret_results = json_incref(results);
+    }
+    return err;
+}
+
+static int survey_storage(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct removal *removal = op->state;
+    json_auto_t *hosts = NULL, *request = NULL;
+    int err;
+
+    if (removal->obstacle) {
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "the images of %s cannot be deleted, because "
+                                 "%s",
+                                 op->vm.name, removal->obstacle);
+    }
+    /* An interrupted command has deleted the images before the definition. */
+    if (op->resuming && !op->vm.definition) {
+        return 0;
+    }
+    if ((err = kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_DEFINITION,
+                                  ret_error)) ||
+        (err = kmr_ctl_nodes_hosts(op->vm.name, &hosts, ret_error))) {
+        return err;
+    }
+    request = json_pack("{s:s, s:O}", "vm", op->vm.name, "hosts", hosts);
+    return ask_nodes(request, "nothing was removed", &removal->surveys,
+                     ret_error);
+}
+
+static void preview_storage(struct kmr_ctl_operation *op)
+{
+    const struct removal *removal = op->state;
+    json_auto_t *kept = json_object();
+    const char *key;
+    json_t *value;
+
+    json_object_foreach(removal->surveys, key, value) {
+        const char *path;
+        json_t *exists;
+
+        json_object_update(kept, json_object_get(value, "kept"));
+        json_object_foreach(json_object_get(value, "files"), path, exists) {
+            if (json_is_true(exists)) {
+                kmr_ctl_operation_loses(op, "  %s: %s is deleted", key, path);
+            }
+        }
+    }
+    json_object_foreach(kept, key, value) {
+        printf("  %s\n", key);
+    }
+    puts("Its backups, base images and other read-only files are kept.");
+}
+
+static int delete_storage(const struct removal *removal, char **ret_error)
+{
+    json_auto_t *request = json_pack("{s:O?}", "surveys", removal->surveys);
+
+    return removal->surveys ? ask_nodes(request, "not all images were deleted",
+                                        NULL, ret_error)
+                            : 0;
+}
+
+/* ---- The plan ---- */
+
+static int check_stopped(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    if (vm->has_resource && vm->has_site) {
+        return kmr_ctl_error_set(ret_error, -EBUSY,
+                                 "%s has a second site; first see \"Removing "
+                                 "the second site\" in the manual",
+                                 vm->name);
+    }
+    /* The definition keeps other VMs from the guest's disks. */
+    if (!vm->has_resource && vm->primary[0]) {
+        return kmr_ctl_error_set(
+            ret_error, -EBUSY, "%s still runs on %s; see: kemarictl status %s",
+            vm->name, vm->primary, vm->name);
+    }
+    return vm->has_resource ? kmr_ctl_vm_require_stopped(vm, ret_error) : 0;
+}
+
+static int print_constraints(const struct kmr_ctl_vm_resource *resource,
+                             char **ret_error)
+{
+    g_autofree char *path = g_strdup_printf(
+        "/cib/configuration/constraints/*[(@rsc|@with-rsc|@first|@then)"
+        "[.='%s' or .='%s']]",
+        resource->id, resource->clone);
+    g_autoptr(xmlDoc) doc = NULL;
+    int err = kmr_ctl_cib_query(path, &doc, ret_error);
+
+    printf("  the resource %s is removed\n",
+           resource->clone[0] ? resource->clone : resource->id);
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
+         n = xmlNextElementSibling(n)) {
+        g_autofree char *id = kmr_xml_text(kmr_xml_find(n, "@id"));
+
+        printf("  the constraint %s is removed\n", id);
+    }
+    return err;
+}
+
+static void print_kept_replicas(const struct kmr_ctl_vm *vm)
+{
+    puts("Its images, UEFI variables and TPM state are kept.");
+    for (unsigned i = 0; vm->generation > 0 && i < vm->replica_count; i++) {
+        printf("  the images on %s are %s\n", vm->replicas[i].node,
+               vm->replicas[i].current ? "current" : "stale");
+    }
+}
+
+static int check(struct kmr_ctl_operation *op, char **ret_error)
+{
+    KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *stored = NULL;
+    bool storage = kmr_ctl_command_flag(op->args, REMOVE_STORAGE);
+    struct removal *removal = op->state;
+    struct kmr_ctl_vm *vm = &op->vm;
+    bool defined = kmr_ctl_definition_load(vm->name, &stored, NULL) != -ENOENT;
+    int err;
+
+    if (!defined && !vm->has_resource && !vm->pair->present && !op->resuming &&
+        !kmr_ctl_records_has_history(vm->name)) {
+        return kmr_ctl_error_set(ret_error, -ENOENT, "%s is not defined",
+                                 vm->name);
+    }
+    removal->only_definition = defined && vm->resource.config[0] && !storage;
+    if (removal->only_definition) {
+        printf("Plan: the definition of %s is removed. Its resource stays, "
+               "because that uses %s.\n",
+               vm->name, vm->resource.config);
+        return 0;
+    }
+    if (vm->has_site) {
+        removal->obstacle = g_strdup("it has the record of a second site, "
+                                     "which applies to a new definition");
+    } else {
+        kmr_ctl_records_check_nodes(&removal->obstacle);
+    }
+    if ((err = check_stopped(vm, ret_error)) ||
+        (storage && (err = survey_storage(op, ret_error)))) {
+        return err;
+    }
+    printf("Plan: %s is removed from the cluster.\n", vm->name);
+    if (vm->has_resource &&
+        (err = print_constraints(&vm->resource, ret_error))) {
+        return err;
+    }
+    if (removal->obstacle) {
+        printf("The nodes keep its records, because %s.\n", removal->obstacle);
+    }
+    if (storage) {
+        preview_storage(op);
+    } else {
+        print_kept_replicas(vm);
+    }
+    return 0;
+}
+
+/* ---- The removal ---- */
+
+/* The storage would refuse the lower generations of a new ownership record. */
+static int release_disks(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    return vm->definition && vm->generation > 0 &&
+                   vm->definition->storage == KMR_CTL_STORAGE_RESERVED
+               ? kmr_ctl_reservation_run("release", vm->definition->xml,
+                                         ret_error)
+               : 0;
+}
+
+static int remove_vm(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct removal *removal = op->state;
+    const struct kmr_ctl_vm *vm = &op->vm;
+    int err;
+
+    if ((err = delete_storage(removal, ret_error)) ||
+        (err = kmr_ctl_vm_resource_delete(vm->name, ret_error))) {
+        return err;
+    }
+    if (removal->obstacle || release_disks(vm, &removal->obstacle) != 0) {
+        return 0;
+    }
+    /* Until it forgets the VM, kemarid replaces a missing TPM state image. */
+    err = kmr_ctl_records_forget(vm, ret_error);
+    return err ? err : delete_storage(removal, ret_error);
+}
+
+static int run(struct kmr_ctl_operation *op, char **ret_error)
+{
+    const struct removal *removal = op->state;
+    const char *vm = op->vm.name;
+    int err;
+
+    op->unfinished = true;
+    if ((!removal->only_definition && (err = remove_vm(op, ret_error))) ||
+        (err = kmr_ctl_virtual_domain_forget(vm, ret_error)) ||
+        (err = kmr_ctl_definition_remove(vm, ret_error))) {
+        return err;
+    }
+    printf("%s is no longer defined. %s\n", vm,
+           kmr_ctl_command_flag(op->args, REMOVE_STORAGE)
+               ? "Its images are deleted."
+               : "Its disks are kept.");
+    if (removal->obstacle) {
+        printf("Its records stay on the nodes: %s. To remove them later, run: "
+               "kemarictl undefine %s\n",
+               removal->obstacle, vm);
+    }
+    return 0;
+}
+
+static void clear(void *state)
+{
+    struct removal *removal = state;
+
+    g_free(removal->obstacle);
+    json_decref(removal->surveys);
+}
+
+static const struct kmr_ctl_option options[] = {
+    { REMOVE_STORAGE, NULL, "Also delete its images on all hosts", false },
+    { 0 },
+};
+
+KMR_CTL_COMMAND(undefine) = {
+    .name = "undefine",
+    .operands = "VM",
+    .options = options,
+    .group = KMR_CTL_GROUP_SETUP,
+    .summary = "Remove a stopped VM, with its resource and its records",
+    .unprivileged = true,
+    .destructive = true,
+    .leaves = KMR_CTL_UNFINISHED_REMOVE,
+    .finishes = KMR_CTL_UNFINISHED_REMOVE | KMR_CTL_UNFINISHED_CREATE,
+    .state_size = sizeof(struct removal),
+    .check = check,
+    .run = run,
+    .clear = clear,
+};

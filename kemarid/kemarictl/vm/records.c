@@ -1,0 +1,369 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Removes or renames the nodes' records of a VM. See records.h. */
+#include "kemarictl/vm/records.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sysexits.h>
+#include <unistd.h>
+
+#include "common/file.h"
+#include "core/text.h"
+#include "hypervisor/domxml.h"
+#include "hypervisor/xmltree.h"
+#include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
+#include "kemarictl/util/program.h"
+#include "kemarictl/util/settings.h"
+#include "kemarictl/util/wait.h"
+#include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/client.h"
+#include "kemarictl/vm/local_domain.h"
+#include "kemarictl/vm/nodes.h"
+
+#define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
+#define STATE STATE_DIR "/"
+#define RUN KMR_CTL_RUN_DIR "/"
+#define SETTLE_TIMEOUT_MS 60000u
+
+/* ---- One node's part ---- */
+
+enum {
+    HISTORY = 1 << 0,  /* It describes the images. */
+    FOLLOWS = 1 << 1,  /* It gets the VM's new name. */
+    RESOURCE = 1 << 2, /* It is named after the resource. */
+};
+
+/* A pattern would also match the files of a VM whose name is longer. */
+static const struct file {
+    const char *prefix, *suffix;
+    unsigned flags;
+} files[] = {
+    { STATE, ".state", 0 },
+    { STATE, ".state.bad", 0 },
+    { STATE, ".state.foreign", 0 },
+    { STATE ".", ".state.reserve", 0 },
+    { STATE, ".replica", HISTORY | FOLLOWS },
+    { STATE, ".mismatches", HISTORY | FOLLOWS },
+    { STATE, ".bitmap", FOLLOWS },
+    { STATE, ".nvram", FOLLOWS },
+    { STATE, ".nvram.old", FOLLOWS },
+    { STATE, ".nvram.part", 0 },
+    { STATE, ".undo", 0 },
+    { KMR_DOMXML_CACHE_DIR, ".xml", 0 },
+    { RUN, ".pid", 0 },
+    { RUN, ".disks", 0 },
+    { RUN, ".moves", 0 },
+    { RUN, ".preview", 0 },
+    { RUN, ".backup.lock", 0 },
+    { RUN, ".replica.lock", 0 },
+    { RUN, ".name", RESOURCE },
+    { RUN, ".parameters", RESOURCE },
+    { RUN, ".completed", RESOURCE },
+};
+
+static char *path_of(const struct file *file, const char *name)
+{
+    return g_strconcat(file->prefix, name, file->suffix, NULL);
+}
+
+/* Deletes each file that has all the flags `with`, and none of `without`. */
+static int delete_files(const char *name, unsigned with, unsigned without,
+                        char **ret_error)
+{
+    for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
+        g_autofree char *path = path_of(&files[i], name);
+
+        if ((files[i].flags & (with | without)) == with && unlink(path) != 0 &&
+            errno != ENOENT) {
+            return kmr_ctl_error_file("delete", path, -errno, ret_error);
+        }
+    }
+    kmr_file_sync(STATE_DIR);
+    return 0;
+}
+
+bool kmr_ctl_records_has_history(const char *vm)
+{
+    g_autofree char *path = g_strconcat(STATE, vm, ".replica", NULL);
+
+    return access(path, F_OK) == 0;
+}
+
+/* Returns true if a disk that the history describes may still exist. */
+static bool has_images(const char *vm)
+{
+    g_autofree char *file = g_strconcat(STATE, vm, ".replica", NULL);
+    json_auto_t *history = json_load_file(file, 0, NULL);
+    const char *name;
+    json_t *image;
+
+    json_object_foreach(json_object_get(history, "images"), name, image) {
+        const char *path = kmr_ctl_json_str(image, "path");
+
+        if (kmr_ctl_json_is(image, "kind", "disk") &&
+            (access(path, F_OK) == 0 || errno != ENOENT)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Sends "undefine VM" to kemarid, and notes in `result` if that knew the VM. */
+static int tell(const char *vm, const char *first, const char *second,
+                json_t *result, char **ret_error)
+{
+    json_auto_t *reply = NULL;
+    int err = kmr_ctl_client_call(KMR_ARGV("undefine", vm, first, second),
+                                  KMR_CTL_CLIENT_WAIT_MS, &reply, ret_error);
+
+    json_object_update(result, reply);
+    return err;
+}
+
+static int forget_here(const char *vm, const char *resource, json_t *result,
+                       char **ret_error)
+{
+    bool keep = has_images(vm);
+    int err = tell(vm, keep ? NULL : "--history", NULL, result, ret_error);
+
+    if (!err && kmr_text_is_name(resource)) {
+        err = delete_files(resource, RESOURCE, 0, ret_error);
+    }
+    return err ? err
+               : delete_files(vm, 0, RESOURCE | (keep ? HISTORY : 0),
+                              ret_error);
+}
+
+/* kemarid inspects the replica when it gets the record, so the files lead. */
+static int rename_here(const char *vm, const char *to, const char *resource,
+                       char **ret_error)
+{
+    g_autofree char *copy = g_strconcat("copy=", to, NULL);
+    g_autofree char *id = g_strconcat("resource=", resource, NULL);
+
+    if (!kmr_text_is_name(to)) {
+        return kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM name");
+    }
+    for (size_t i = 0; i < G_N_ELEMENTS(files); i++) {
+        g_autofree char *old = path_of(&files[i], vm);
+        g_autofree char *new = path_of(&files[i], to);
+
+        if ((files[i].flags & FOLLOWS) && rename(old, new) != 0 &&
+            errno != ENOENT) {
+            return kmr_ctl_error_file("rename", old, -errno, ret_error);
+        }
+    }
+    kmr_file_sync(STATE_DIR);
+    return tell(vm, copy, id, NULL, ret_error);
+}
+
+static int check_unused_here(const char *vm, json_t *result, char **ret_error)
+{
+    struct kmr_ctl_local_domain domain = { 0 };
+    int err = tell(vm, "--dry-run", NULL, result, ret_error);
+
+    if (err > 0 || kmr_ctl_json_bool(result, "known") ||
+        kmr_ctl_records_has_history(vm)) {
+        g_clear_pointer(ret_error, g_free);
+        return kmr_ctl_error_set(ret_error, -EEXIST,
+                                 "an earlier VM %s has left records; delete "
+                                 "its images, and run: kemarictl undefine %s",
+                                 vm, vm);
+    }
+    if (!err && !kmr_ctl_settings()->vote_only) {
+        err = kmr_ctl_local_domain_get(vm, &domain, ret_error);
+    }
+    return !domain.persistent && domain.state == KMR_CTL_RUN_OFF
+               ? err
+               : kmr_ctl_error_set(ret_error, -EEXIST,
+                                   "libvirt has a domain %s", vm);
+}
+
+json_t *kmr_ctl_records_node(G_GNUC_UNUSED const char *node,
+                             const json_t *request)
+{
+    const char *vm = kmr_ctl_json_str(request, "vm");
+    const char *resource = kmr_ctl_json_str(request, "resource");
+    g_autofree char *error = NULL;
+    json_t *result = json_object();
+    int err;
+
+    if (!kmr_text_is_name(vm)) {
+        err = kmr_ctl_error_set(&error, -EINVAL, "invalid VM name");
+    } else if (kmr_ctl_json_is(request, "op", "forget")) {
+        err = forget_here(vm, resource, result, &error);
+    } else if (kmr_ctl_json_is(request, "op", "rename")) {
+        err =
+            rename_here(vm, kmr_ctl_json_str(request, "to"), resource, &error);
+    } else if (kmr_ctl_json_is(request, "op", "unused")) {
+        err = check_unused_here(vm, result, &error);
+    } else {
+        err = tell(vm, "--dry-run", NULL, result, &error);
+    }
+    json_object_update_new(result, json_pack("{s:i, s:s*}", "code", err,
+                                             "error", err ? error : NULL));
+    return result;
+}
+
+/* ---- All nodes ---- */
+
+int kmr_ctl_records_check_nodes(char **ret_error)
+{
+    KMR_INFO_AUTO struct kmr_info_status *status = NULL;
+    g_autoptr(xmlDoc) doc = NULL;
+    char node[KMR_NODE_MAX];
+    int err;
+
+    if (geteuid() != 0) {
+        return kmr_ctl_error_set(ret_error, -EPERM,
+                                 "only root can reach the other nodes");
+    }
+    if ((err = kmr_ctl_client_get_status(NULL, &status, ret_error)) ||
+        (err = kmr_ctl_cib_query(
+             "/cib/configuration/nodes/node[not(@type='remote')]", &doc,
+             ret_error))) {
+        return err;
+    }
+    for (xmlNode *n = xmlFirstElementChild(xmlDocGetRootElement(doc)); n;
+         n = xmlNextElementSibling(n)) {
+        kmr_xml_prop(n, "uname", node, sizeof(node));
+        if (!kmr_info_contains(status->nodes, node)) {
+            return kmr_ctl_error_set(ret_error, -EHOSTDOWN,
+                                     "%s or its kemarid is offline", node);
+        }
+    }
+    return kmr_ctl_client_may_have_0_2()
+               ? kmr_ctl_error_set(ret_error, -EPROTO,
+                                   "a node still runs Kemari 0.2")
+               : 0;
+}
+
+/*
+ * Runs `op` on all nodes, and again while one is busy. With `until_unknown`,
+ * also while one has known the VM.
+ */
+static int run(const char *op, json_t *request, bool until_unknown,
+               char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
+    g_autofree char *busy = NULL;
+
+    json_object_set_new(request, "op", json_string(op));
+    while (kmr_ctl_wait_next(&wait)) {
+        json_auto_t *results = NULL;
+        int err = kmr_ctl_nodes_run("records", request, &results, ret_error);
+        const char *node;
+        json_t *result;
+
+        g_clear_pointer(&busy, g_free);
+        json_object_foreach(results, node, result) {
+            int code = (int)kmr_ctl_json_int(result, "code");
+
+            if (code != 0 && code != EX_TEMPFAIL) {
+                return kmr_ctl_error_set(ret_error, -EIO, "%s: %s", node,
+                                         kmr_ctl_json_str(result, "error"));
+            }
+            if (!busy && (code != 0 || (until_unknown &&
+                                        kmr_ctl_json_bool(result, "known")))) {
+                busy = g_strdup(node);
+            }
+        }
+        if (!busy) {
+            return err;
+        }
+    }
+    return kmr_ctl_error_set(ret_error, -EBUSY,
+                             "kemarid on %s still works on the VM; see there: "
+                             "kemarictl status %s",
+                             busy, kmr_ctl_json_str(request, "vm"));
+}
+
+int kmr_ctl_records_check_unused(const char *vm, char **ret_error)
+{
+    json_auto_t *request = json_pack("{s:s}", "vm", vm);
+
+    return run("unused", request, false, ret_error);
+}
+
+/* Returns the ID that the resource had, or NULL if another has it by now. */
+static const char *former_id(const struct kmr_ctl_vm *vm)
+{
+    const char *id = vm->resource.id[0]      ? vm->resource.id
+                     : vm->pair->resource[0] ? vm->pair->resource
+                                             : vm->name;
+    g_autofree char *used =
+        g_strdup_printf("configuration/resources//*[@id='%s']", id);
+
+    return kmr_text_is_name(id) && kmr_ctl_cib_test(used, NULL) == 0 ? id
+                                                                     : NULL;
+}
+
+/*
+ * Pacemaker keeps the history of a deleted clone, and 2.1.5 keeps a deleted
+ * attribute with an empty value. Neither does harm, so a failure is ignored.
+ */
+static void clear_status(const char *vm, const char *id)
+{
+    g_autofree char *history =
+        g_strdup_printf("status//lrm_resource[@id='%s']", id ? id : "");
+    g_autoptr(GString) path = g_string_new("/cib/status//nvpair[@value=''][");
+
+    if (id && kmr_ctl_cib_test(history, NULL) > 0) {
+        kmr_ctl_program_run(KMR_ARGV("crm_resource", "--refresh", "--resource",
+                                     id),
+                            NULL, SETTLE_TIMEOUT_MS, NULL, NULL);
+    }
+    if (id) {
+        g_string_append_printf(path,
+                               "@name='master-%s' or "
+                               "starts-with(@name, 'fail-count-%s#') or "
+                               "starts-with(@name, 'last-failure-%s#') or ",
+                               id, id, id);
+    }
+    g_string_append_printf(path, "starts-with(@name, 'kemari-%s-')]", vm);
+    kmr_ctl_cib_delete(path->str, NULL);
+}
+
+/*
+ * A node is at rest only if its peers have reported that they are, and one that
+ * has forgotten the VM reports nothing. So all are asked first. A kemarid that
+ * restarts meanwhile may learn the VM again, so all are asked last, too.
+ */
+int kmr_ctl_records_forget(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    const char *id = former_id(vm);
+    json_auto_t *request =
+        json_pack("{s:s, s:s*}", "vm", vm->name, "resource", id);
+    int err = run("check", request, false, ret_error);
+
+    if (!err) {
+        clear_status(vm->name, id);
+        err = run("forget", request, true, ret_error);
+    }
+    return err;
+}
+
+int kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
+                           const char *resource, char **ret_error)
+{
+    json_auto_t *request = json_pack("{s:s, s:s, s:s}", "vm", vm->name, "to",
+                                     to, "resource", resource);
+    int err = run("check", request, false, ret_error);
+
+    err = err ? err : run("rename", request, false, ret_error);
+    return err ? err : kmr_ctl_records_forget(vm, ret_error);
+}
+
+int kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    int err;
+
+    if (vm->generation > 0 || !kmr_ctl_records_has_history(vm->name)) {
+        return vm->generation > 0 && vm->replicated
+                   ? kmr_ctl_vm_choose_replica(vm, ret_error)
+                   : 0;
+    }
+    err = tell(vm->name, "--dry-run", "--history", NULL, ret_error);
+    return err ? err : delete_files(vm->name, HISTORY, 0, ret_error);
+}

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+#ifndef KMR_KEMARICTL_VM_RECORDS_H
+#define KMR_KEMARICTL_VM_RECORDS_H
+
+/*
+ * Removes or renames what the nodes keep about a stopped VM outside the CIB's
+ * configuration: kemarid's memory, its files, and Pacemaker's status.
+ *
+ * A replica's history lasts as long as its images. Without the ownership record
+ * it alone keeps a stale replica from booting, if the VM is defined again.
+ *
+ * The functions block, follow error.h, and may be repeated. The caller holds
+ * the VM's lock.
+ */
+
+#include <stdbool.h>
+
+#include <jansson.h>
+
+#include "kemarictl/vm/vm.h"
+
+/*
+ * Fails unless every node can take part. One that is left out would bring the
+ * ownership record back, without the voters that could change it.
+ */
+int kmr_ctl_records_check_nodes(char **ret_error);
+
+/* Returns true if this node has the history of a replica of `vm`. */
+bool kmr_ctl_records_has_history(const char *vm);
+
+/* Fails if any node has a record or a libvirt domain with the name `vm`. */
+int kmr_ctl_records_check_unused(const char *vm, char **ret_error);
+
+/* Makes all nodes forget `vm`, whose resource was deleted or renamed. */
+int kmr_ctl_records_forget(const struct kmr_ctl_vm *vm, char **ret_error);
+
+/*
+ * Gives the records of `vm` to the VM `to`, which must be unable to start, and
+ * forgets `vm`. `resource` is the new ID of its resource, or "".
+ */
+int kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
+                           const char *resource, char **ret_error);
+
+/*
+ * Lets this node's images boot as a new VM, whatever an earlier one of that
+ * name has left. The caller has found no data on the other hosts.
+ */
+int kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm,
+                                  char **ret_error);
+
+/* Runs the task "records" on this node. */
+json_t *kmr_ctl_records_node(const char *node, const json_t *request);
+
+#endif
