@@ -177,13 +177,19 @@ static void search_cluster(struct search *search)
 static void search_domain(struct search *search, const char *uuid,
                           const char *option)
 {
+    /* An operand would be taken for a VM's ID. */
+    g_autofree char *domain = g_strconcat("--domain=", uuid, NULL);
     g_autofree char *xml = NULL, *error = NULL, *name = NULL;
     g_autoptr(xmlDoc) doc = NULL;
     xmlNode *root;
 
-    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", uuid, option), NULL,
+    if (kmr_ctl_program_virsh(KMR_ARGV("dumpxml", domain, option), NULL,
                               VIRSH_TIMEOUT_MS, &xml, &error) != 0) {
-        object(search, "%s", error);
+        /* A transient domain may have ended meanwhile. */
+        if (kmr_ctl_program_virsh_lists(KMR_ARGV("list", "--all", "--uuid"),
+                                        uuid, NULL) != 0) {
+            object(search, "%s", error);
+        }
         return;
     }
     doc = kmr_xml_parse(xml, strlen(xml));
