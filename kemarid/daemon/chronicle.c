@@ -287,6 +287,7 @@ static void update_will(struct kmr_daemon *daemon)
 
     for (const GList *link = daemon->chronicle->commands.head; link;
          link = link->next) {
+        /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it misses the unlink. */
         describe_failure(link->data, "its host was lost", &entry);
         entry.time_us++;
         kmr_history_line_append(will, &entry);

@@ -253,7 +253,7 @@ def test_availability_begins_in_any_earlier_state(node):
         for name in ("protected", "unprotected", "down", "stopped", "hostless")}
 
 
-@cases("fault", full=("full",), hung=("hung",))
+@cases("fault", full="full", hung="hung")
 def test_broken_disk(cluster, fault):
     first, second, _ = cluster
     write_failovers(first, [1])
@@ -404,7 +404,7 @@ def test_backup_that_fails_or_dies(node, workdir):
     assert killed["text"] == "failed: it was interrupted; systemd ran it"
 
 
-@cases("blackout", one_host=(False,), all_hosts=(True,))
+@cases("blackout", one_host=False, all_hosts=True)
 def test_backup_whose_host_dies(cluster, workdir, blackout):
     first, second, _ = cluster
     mailbox, linger = workdir / "mailbox", workdir / "linger.so"
@@ -441,6 +441,23 @@ def test_backup_whose_host_dies(cluster, workdir, blackout):
 
 
 # ---- Memory ----
+
+def test_long_day_is_in_memory_only_once(node):
+    def peak_bytes():
+        status = Path(f"/proc/{node.pid()}/status").read_text()
+        return int(re.search(r"VmHWM:\s+(\d+)", status)[1]) << 10
+
+    node.boot()
+    wait_for("the first save", lambda: stored(node), TIMEOUT)
+    before, now_us = peak_bytes(), time.time_ns() // 1000
+    daemons.write_history(node.history, (
+        (now_us - count, "vm0", "node1", "DEGRADED", "INVITING", "x" * 200)
+        for count in range(14000)))
+    node.run("kemarictl", "events", "--verbose")
+    node.record("vm1", "DEGRADED", "INVITING")
+    wait_for("the save", lambda: b"\tvm1\t" in stored(node), TIMEOUT)
+    assert peak_bytes() - before < 2.5 * len(stored(node))
+
 
 def test_memory_levels_off(cluster, workdir, runs, record_property):
     """Each round has a fault, 100 events, queries and notifications."""

@@ -456,6 +456,8 @@ static void test_power_loss_is_dated_by_the_last_sign(void **state)
     (void)state;
     expect_periods(BOOT FAILED("18") TIMEOUT REBOOTED,
                    RAN "held 19, unprotected 20.2, protected 27");
+    expect_periods(BOOT FAILED("19") CRASH TAKES_OVER REBOOTED,
+                   RAN "held 20, unprotected 20.2, protected 27");
     expect_periods(FAILED("1") "2 node1 BOOTING -> DEGRADED (x)\n" REBOOTED,
                    "unprotected 2, down 2");
     /* Its second failure does not shorten the outage. */

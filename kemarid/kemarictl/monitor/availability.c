@@ -84,11 +84,16 @@ static void enter(struct guest *guest, enum kmr_period_state state,
 static void refine_start(struct guest *guest,
                          const struct kmr_history_event *event)
 {
-    if (guest->estimated && event->silent_ms != 0) {
+    bool detects =
+        event->silent_ms != 0 ||
+        (!IS(event->from, "ADOPTING") &&
+         (IS(event->to, "PRIMARY_LOST") || IS(event->to, "HOLDING")));
+
+    if (guest->estimated && detects) {
         set_start(guest, MAX(guest->period->start_us, guest->walk->onset_us));
     }
-    guest->estimated &= event->silent_ms == 0 && !IS(event->to, "booted") &&
-                        !IS(event->to, "BOOTING");
+    guest->estimated &=
+        !detects && !IS(event->to, "booted") && !IS(event->to, "BOOTING");
 }
 
 static void set_owner(struct guest *guest, const char *node)

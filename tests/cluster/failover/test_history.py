@@ -7,7 +7,7 @@ from signal import SIGSTOP
 
 import pytest
 
-from kmrtest.lab import base, cluster, configure, faults, pair
+from kmrtest.lab import base, cluster, configure, faults, net, pair
 from kmrtest.wait import wait_for
 
 MAILBOX = f"{base.SHARED}/mailbox"
@@ -72,6 +72,7 @@ def lose_notifying_primary(vm, when):
     pair.wait_protected()
     _, standby = pair.sides()
     pair.shell(sender, f"kill -0 {pid}")
+    net.silence(sender)  # A real power cut closes no connection.
     faults.power_off(sender)
     vm.assert_recovers(on=standby)
     assert takeover_s(standby) >= HEARTBEAT_S
