@@ -63,6 +63,13 @@ static json_t *forward(const char *node, const json_t *request)
     return result_of(code, out, error);
 }
 
+static json_t *destroy(const char *node, const json_t *request)
+{
+    return kmr_ctl_json_is(request, "node", node)
+               ? relay("destroy", request, NULL)
+               : json_object();
+}
+
 static json_t *measure(const char *node, const json_t *request)
 {
     g_autofree char *sizes = NULL, *error = NULL;
@@ -130,6 +137,7 @@ static const struct {
     { "copy", kmr_ctl_file_copy_node },
     { "forward", forward },
     { "link", kmr_ctl_link_probe_node },
+    { "destroy", destroy },
     { "measure", measure },
     { "move-disk", move_disk },
     { "nvram", kmr_ctl_nvram_copy_node },

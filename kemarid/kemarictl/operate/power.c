@@ -5,11 +5,14 @@
 
 #include "kemarictl/define/create.h"
 #include "kemarictl/doctor/precondition.h"
+#include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/operation.h"
+
+#define FORCE_TIMEOUT_MS 600000u
 
 static int check_cluster(const struct kmr_ctl_vm *vm, char **ret_error)
 {
@@ -94,14 +97,51 @@ KMR_CTL_COMMAND(start) = {
     .run = start,
 };
 
+static bool is_forced(const struct kmr_ctl_operation *op)
+{
+    return kmr_ctl_command_flag(op->args, "--force");
+}
+
+/* The command that waits for the guest's shutdown has the lock. */
+static int parse_stop(struct kmr_ctl_operation *op, char **ret_error)
+{
+    (void)ret_error;
+    if (is_forced(op)) {
+        op->locking = KMR_CTL_LOCK_NONE;
+    }
+    return 0;
+}
+
+/* Does the runner's checks, which it omits without the lock. */
+static int load_unlocked(struct kmr_ctl_operation *op, char **ret_error)
+{
+    struct kmr_ctl_vm *vm = &op->vm;
+    int err = kmr_ctl_vm_load(vm, ret_error);
+
+    if (err) {
+        return err;
+    }
+    if ((vm->unfinished.running && vm->resource.enabled) ||
+        (vm->unfinished.kind & ~op->args->command->tolerates)) {
+        return kmr_ctl_operation_refuse(op, ret_error);
+    }
+    return vm->status->quorate
+               ? 0
+               : kmr_ctl_error_set(ret_error, -ENOLINK,
+                                   "this node has no quorum; start more nodes, "
+                                   "and try again");
+}
+
 static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
 {
     const struct kmr_ctl_vm *vm = &op->vm;
     g_autofree char *victims = NULL;
-    unsigned shutdown_s =
-        vm->primary[0] ? kmr_ctl_boot_time_shutdown_s(vm->name, &vm->resource)
-                       : 0;
+    int err = is_forced(op) ? load_unlocked(op, ret_error) : 0;
 
+    if (err || (err = kmr_ctl_vm_require(&op->vm, KMR_CTL_NEEDS_RESOURCE,
+                                         ret_error))) {
+        return err;
+    }
     if (vm->resource.enabled &&
         kmr_ctl_consequences_check_stop(vm->resource.id, &victims) == -EBUSY) {
         return kmr_ctl_error_set(
@@ -110,22 +150,58 @@ static int check_stop(struct kmr_ctl_operation *op, char **ret_error)
             "resource disable %s --wait%s",
             vm->name, vm->resource.id, victims);
     }
+    if (is_forced(op) && vm->primary[0]) {
+        printf("Plan: %s is killed on %s, loses its unsaved data, and stays "
+               "off.\n",
+               vm->name, vm->primary);
+        return 0;
+    }
     printf("Plan: %s %s.\n", vm->name,
            vm->resource.active ? "shuts down, and stays off" : "stays off");
-    if (shutdown_s) {
-        printf("It is killed if it still runs after %u s.\n", shutdown_s);
-    } else if (vm->primary[0]) {
-        printf("It is killed if it still runs after three quarters of the "
-               "resource's %s timeout, or after shutdown_ms if that is "
-               "shorter.\n",
-               vm->resource.clone[0] ? "demote" : "stop");
+    if (vm->primary[0]) {
+        printf("It is killed if it still runs after %u s, or at once by: "
+               "kemarictl stop %s --force\n",
+               kmr_ctl_boot_time_shutdown_s(vm->name, &vm->resource), vm->name);
     }
     return 0;
 }
 
+/*
+ * Pacemaker may be busy for minutes, so kemarid kills the guest. Until the
+ * resource has stopped, a takeover or an earlier promote can bring it back.
+ */
+static int force_off(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = FORCE_TIMEOUT_MS };
+    int err = kmr_ctl_vm_resource_enable(vm->name, false, ret_error);
+
+    while (
+        !err && kmr_ctl_wait_next(&wait) &&
+        !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error))) {
+        g_autofree char *refusal = NULL;
+
+        /* Without the lock, another command may enable the resource again. */
+        if (vm->resource.enabled) {
+            return kmr_ctl_error_set(ret_error, -EBUSY,
+                                     "%s was started again meanwhile",
+                                     vm->name);
+        }
+        if (kmr_ctl_vm_refresh(vm, NULL) == 0 && vm->primary[0] &&
+            !vm->pair->stale) {
+            kmr_ctl_vm_ask_primary(vm, "destroy", &refusal);
+            kmr_ctl_wait_progress(&wait, "%s: %s", vm->name,
+                                  refusal ? refusal : "forced off");
+        } else if (!vm->resource.active || !vm->resource.managed) {
+            break;
+        }
+    }
+    return err ? err : kmr_ctl_vm_wait_stopped(vm, ret_error);
+}
+
 static int stop(struct kmr_ctl_operation *op, char **ret_error)
 {
-    int err = kmr_ctl_vm_stop(&op->vm, ret_error);
+    int err = is_forced(op) ? force_off(&op->vm, ret_error)
+                            : kmr_ctl_vm_stop(&op->vm, ret_error);
 
     if (!err) {
         printf("%s is stopped\n", op->vm.name);
@@ -133,16 +209,23 @@ static int stop(struct kmr_ctl_operation *op, char **ret_error)
     return err;
 }
 
+static const struct kmr_ctl_option stop_options[] = {
+    { "--force", NULL, "Kill the guest at once; it loses its unsaved data",
+      false },
+    { 0 },
+};
+
 KMR_CTL_COMMAND(stop) = {
     .name = "stop",
     .alias = "shutdown",
     .operands = "VM",
+    .options = stop_options,
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Shut a VM down, and keep it off",
-    .needs = KMR_CTL_NEEDS_RESOURCE,
     /* A transfer may have the guest's only memory in a paused QEMU. */
     .tolerates = (KMR_CTL_UNFINISHED_ANY & ~KMR_CTL_UNFINISHED_TRANSFER) |
                  KMR_CTL_UNFINISHED_RENAME,
+    .parse = parse_stop,
     .check = check_stop,
     .run = stop,
 };

@@ -9,11 +9,13 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/vm/cib.h"
+#include "kemarictl/vm/cib_rule.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/vm_resource.h"
 
 #define MARGIN_S 60u        /* for the claim, and for the images' inspection */
 #define TIMEOUT_MAX_S 3600u /* The agent accepts no more. */
+#define TIMEOUT_DEFAULT "20s" /* Pacemaker's */
 
 static uint32_t memory_mib(const char *vm, const char *xml)
 {
@@ -28,13 +30,11 @@ static uint32_t memory_mib(const char *vm, const char *xml)
 }
 
 /* Returns UINT64_MAX for a notation that only Pacemaker understands. */
-static uint64_t get_timeout_s(const xmlNode *op)
+static uint64_t parse_s(const char *text)
 {
-    char text[32] = "", *unit;
-    uint64_t count;
+    char *unit;
+    uint64_t count = g_ascii_strtoull(text, &unit, 10);
 
-    kmr_xml_prop(op, "timeout", text, sizeof(text));
-    count = g_ascii_strtoull(text, &unit, 10);
     return g_str_has_prefix(unit, "ms")    ? count / 1000
            : *unit == 'm'                  ? count * 60
            : *unit == 's' || *unit == '\0' ? count
@@ -66,7 +66,7 @@ static int raise_timeout(const char *vm, unsigned timeout_s, char **ret_error)
     action = resource.clone[0] ? "promote" : "start";
     op = find_op(&cib, resource.id, action);
     /* Without an <op>, the administrator's op_defaults apply. */
-    if (!op || get_timeout_s(op) >= timeout_s) {
+    if (!op || parse_s(kmr_ctl_cib_prop(op, "timeout")) >= timeout_s) {
         return 0;
     }
     printf("Raising the %s timeout of %s to %u s, for its memory's size\n",
@@ -107,6 +107,24 @@ int kmr_ctl_boot_time_prepare(const char *vm, const char *xml, char **ret_error)
     return allow(vm, xml, false, NULL, ret_error);
 }
 
+/* Returns the timeout that applies to `op`, which may be NULL. */
+static const char *timeout_of(const struct kmr_ctl_cib *cib, const xmlNode *op)
+{
+    const char *const choices[] = {
+        kmr_ctl_cib_prop(op, "timeout"),
+        kmr_ctl_cib_value(op, "meta_attributes", "timeout", NULL),
+        kmr_ctl_cib_value(kmr_xml_child(cib->config, "op_defaults"),
+                          "meta_attributes", "timeout", NULL),
+    };
+
+    for (size_t i = 0; i < G_N_ELEMENTS(choices); i++) {
+        if (choices[i][0]) {
+            return choices[i];
+        }
+    }
+    return TIMEOUT_DEFAULT;
+}
+
 unsigned kmr_ctl_boot_time_shutdown_s(
     const char *vm, const struct kmr_ctl_vm_resource *resource)
 {
@@ -117,9 +135,7 @@ unsigned kmr_ctl_boot_time_shutdown_s(
                             : NULL;
     uint32_t max_ms =
         kmr_config_for_vm(kmr_ctl_settings(), vm, 0).timeouts.shutdown_ms;
-    uint64_t timeout_s = op ? get_timeout_s(op) : 0;
+    uint64_t timeout_s = MIN(parse_s(timeout_of(&cib, op)), TIMEOUT_MAX_S);
 
-    return timeout_s > TIMEOUT_MAX_S
-               ? 0
-               : MIN((unsigned)timeout_s * 3 / 4, max_ms / 1000);
+    return MAX(MIN((unsigned)timeout_s * 3 / 4, max_ms / 1000), 1);
 }

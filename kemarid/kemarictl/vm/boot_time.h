@@ -26,7 +26,7 @@ int kmr_ctl_boot_time_prepare(const char *vm, const char *xml,
 
 /*
  * Returns the time that kemarid gives the guest to power off, by this node's
- * settings, or 0 if the resource does not state its timeout.
+ * settings. If the action's timeout is not understood, that is the upper limit.
  */
 unsigned kmr_ctl_boot_time_shutdown_s(
     const char *vm, const struct kmr_ctl_vm_resource *resource);

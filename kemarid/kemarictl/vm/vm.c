@@ -389,15 +389,13 @@ static bool is_closed(const struct kmr_ctl_vm *vm)
     return !vm->primary[0] && !vm->unmanaged[0];
 }
 
-int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
+int kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm, char **ret_error)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = STUCK_TIMEOUT_MS };
-    int err;
+    int err = kmr_ctl_vm_resource_wait(vm->name, false, RESOURCE_TIMEOUT_MS,
+                                       ret_error);
 
-    printf("%s: shutting down\n", vm->name);
-    if ((err = kmr_ctl_vm_resource_enable(vm->name, false, ret_error)) ||
-        (err = kmr_ctl_vm_resource_wait(vm->name, false, RESOURCE_TIMEOUT_MS,
-                                        ret_error))) {
+    if (err) {
         return err;
     }
     while (kmr_ctl_wait_next(&wait)) {
@@ -414,6 +412,15 @@ int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
     return kmr_ctl_error_set(
         ret_error, -ETIMEDOUT,
         "a QEMU may still use the disks; see: kemarictl status %s", vm->name);
+}
+
+int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    int err;
+
+    printf("%s: shutting down\n", vm->name);
+    err = kmr_ctl_vm_resource_enable(vm->name, false, ret_error);
+    return err ? err : kmr_ctl_vm_wait_stopped(vm, ret_error);
 }
 
 int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,

@@ -110,12 +110,13 @@ int kmr_ctl_vm_clear_failures(const struct kmr_ctl_vm *vm, char **ret_error);
 /* Enables the resource, and waits until the guest runs. Prints the progress. */
 int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error);
 
-/* Disables the resource, and waits until no QEMU has the disks open. */
+/* Waits until the resource has stopped, and no QEMU has the disks open. */
+int kmr_ctl_vm_wait_stopped(struct kmr_ctl_vm *vm, char **ret_error);
+
+/* Disables the resource, and then waits for that. */
 int kmr_ctl_vm_stop(struct kmr_ctl_vm *vm, char **ret_error);
 
-/*
- * Sends `request`, "reset" or "resync", to the kemarid of the primary's node.
- */
+/* Sends `request`, such as "reset", to the kemarid of the primary's node. */
 int kmr_ctl_vm_ask_primary(const struct kmr_ctl_vm *vm, const char *request,
                            char **ret_error);
 
