@@ -92,6 +92,16 @@ def test_restart_after_qemu_is_killed(node):
     assert_served(start_client())
 
 
+def test_reboot_and_forced_stop_are_no_failures(node):
+    other, old = pair.others(node)[0], instance()
+    pair.shell(other, "crm_resource --cleanup")
+    pair.assert_kemarictl(other, "reboot vm0", 0, f"runs on {node}")
+    assert instance() not in (None, old)
+    assert_served(start_client())
+    pair.assert_kemarictl(other, "stop vm0 --force", 0, "forced off")
+    assert not instance() and not pair.failed_actions()
+
+
 @pytest.mark.parametrize("kemarid", ["running", "restarted"])
 def test_hung_qemu_is_critical(node, kemarid):
     other = pair.others(node)[0]

@@ -29,6 +29,8 @@ done
 mount -t ext4 /dev/vda /mnt
 mkdir /sbin
 ln -s /busybox /sbin/hwclock  # qemu-ga sets no time without it.
+printf '#!/busybox sh\\nsync; poweroff -f\\n' >/sbin/shutdown
+chmod +x /sbin/shutdown
 until [ -e /dev/vport?p1 ]; do sleep 0.1; done
 exec /usr/sbin/qemu-ga --statedir=/ --path /dev/vport?p1
 """
@@ -118,6 +120,14 @@ def test_early_thaw_is_reported(guest):
     done = intercept(node, f"backup agent {base.SHARED}", "virsh",
                      "backup-begin", "virsh domfsthaw agent")
     assert done.returncode == 0 and "crash-consistent" in done.stderr
+
+
+def test_reboot_asks_the_agent(guest):
+    """This guest ignores its power button."""
+    primary, standby = guest.wait_protected()
+    pair.assert_kemarictl(standby, "reboot agent", 0, f"runs on {primary}")
+    wait_thawed(primary, 120)
+    assert not pair.failed_actions()
 
 
 def test_takeover_thaws(guest):

@@ -145,7 +145,7 @@ def test_force_reboot_keeps_the_standby(vm, page):
 
 
 @pytest.mark.parametrize("action", ["reboot", "off"])
-def test_pacemaker_boots_the_guest_again(vm, page, action):
+def test_guest_boots_again(vm, page, action):
     """The next client finds all that the last one has written."""
     page.open_vm(vm.primary)
     vm.verify()
@@ -154,7 +154,7 @@ def test_pacemaker_boots_the_guest_again(vm, page, action):
     admin.assert_never_entered(vm.since_us, "TAKING_OVER")
     vm.start_client()
     assert not disks.difference(vm.client, pair.sides())
-    admin.run("crm_resource --cleanup")
+    assert not pair.failed_actions()
     pacemaker.settle()
 
 

@@ -79,14 +79,14 @@ def test_guest_panics(vm):
 
 
 def test_guest_powers_off(vm):
-    """The standby does not resume the guest. Pacemaker starts it again."""
+    """The standby does not resume the guest. kemarid boots it again."""
     vm.verify()
     admin.run("virsh shutdown vm0", vm.primary)
     admin.wait_for_phase(vm.since_us, "KILLING")
     admin.wait_for_phase(vm.since_us, "BOOTING")
     pair.wait_protected()
     admin.assert_never_entered(vm.since_us, "TAKING_OVER")
-    admin.run("crm_resource --cleanup")
+    assert not pair.failed_actions()
     vm.start_client()
 
 
