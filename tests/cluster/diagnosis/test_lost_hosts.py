@@ -73,6 +73,15 @@ def test_forced_quorum_while_one_host_stays_off(site):
     site.guest.write()
     faults.repair()
 
+    def third_replica():
+        vm, = screen.json("overview")["pairs"]
+        return next((each for each in vm["replicated_disks"]["replicas"]
+                     if each["node"] == site.third), None)
+
+    # An earlier test may have left data there, which is then kept, too.
+    if wait_for("the third replica", third_replica, 60, 0.5)["kept"]:
+        follow_other(screen, "replica-kept")
+
 
 def test_host_of_an_unprotected_guest_is_lost(site):
     site.guest.kemarictl(site.primary, "unprotect", "--for=1h")
