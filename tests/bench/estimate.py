@@ -58,6 +58,8 @@ def clients(count: int, port: int, request: Callable[[], bytes], end: bytes,
         with selectors.DefaultSelector() as waiting:
             for link in links:
                 link.sendall(greeting + request())
+            for link in links:  # The servers may take a while to start.
+                link.recv(1, socket.MSG_PEEK)
                 waiting.register(link, selectors.EVENT_READ, link)
             deadline = time.monotonic() + seconds
             while (left := deadline - time.monotonic()) > 0:
@@ -96,9 +98,10 @@ def upload(seconds: float) -> float:
 
 
 def pgbench(seconds: float) -> float:
+    """A shorter run could end during the logins."""
     return float(workloads.transactions(subprocess.check_output(
         postgres.command("pgbench", "-n", "-M", "prepared", "-c", "8", "-T",
-                         str(round(seconds))), text=True))["rate"])
+                         str(max(6, round(seconds)))), text=True))["rate"])
 
 
 def redis_set() -> bytes:

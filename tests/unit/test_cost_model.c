@@ -128,6 +128,17 @@ static void test_distance_and_period_add_latency(void **state)
                     12, 27);
 }
 
+static void test_busy_host_raises_the_costs(void **state)
+{
+    struct kmr_ctl_cost_sample sample = serving(1, 400);
+
+    (void)state;
+    assert_int_equal(predict(server, sample).verdict, KMR_CTL_COST_SUITABLE);
+    sample.stretch = 5;
+    sample.wakeup_s = 0.002;
+    assert_int_equal(predict(server, sample).verdict, KMR_CTL_COST_UNSUITABLE);
+}
+
 static void test_slow_link_throttles(void **state)
 {
     struct kmr_ctl_cost_setup setup = server;
@@ -233,6 +244,7 @@ int main(void)
         cmocka_unit_test(test_pages_without_a_shadow_are_sent_whole),
         cmocka_unit_test(test_one_client_suffers_and_many_do_not),
         cmocka_unit_test(test_distance_and_period_add_latency),
+        cmocka_unit_test(test_busy_host_raises_the_costs),
         cmocka_unit_test(test_slow_link_throttles),
         cmocka_unit_test(test_only_shared_disks_hold_writes),
         cmocka_unit_test(test_busy_phase_is_not_averaged_away),

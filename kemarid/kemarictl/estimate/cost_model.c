@@ -30,14 +30,17 @@
  */
 #define KVM_FREEZE_S 300e-6
 #define TCG_FREEZE_S 150e-6
-#define KVM_FAULT_S 1.2e-6
-#define TCG_FAULT_S 1.2e-6
+#define FAULT_S 1.2e-6
 #define EXAMINE_S 0.6e-6 /* for each dirty page */
 #define CAPTURE_BYTES_PER_S 3e9
 #define STREAM_BYTES_PER_S 1.25e9
 #define ACKNOWLEDGE_S 100e-6 /* beside the link's round trip */
 #define DEVICE_BYTES 700     /* the changed device state, and the framing */
 #define HOT_EPOCHS 6         /* for which a dirty page stays writable */
+
+#define WAKEUPS \
+    2 /* of the primary's threads, for a checkpoint and its commit */
+#define TCP_WINDOW_BYTES 1e6
 
 #define SYNC_START_S 3
 #define SYNC_MEMORY_BYTES_PER_S 600e6
@@ -111,9 +114,10 @@ struct guest {
 
 struct checkpoint {
     double bytes;
-    double faults_s, freeze_s;
-    double send_s; /* for which it occupies the link */
-    double trip_s; /* from the end of the freeze to the acknowledgment */
+    double freeze_s;
+    double taken_s; /* from the running vCPUs, mostly by write faults */
+    double send_s;  /* for which it occupies the link */
+    double trip_s;  /* from the end of the freeze to the acknowledgment */
 };
 
 static double ratio(double dividend, double divisor)
@@ -174,25 +178,31 @@ static struct checkpoint checkpoint_of(const struct guest *guest,
                                        double epoch_s)
 {
     const struct kmr_ctl_cost_setup *setup = guest->setup;
+    const struct kmr_ctl_cost_sample *sample = guest->sample;
     double hot_s = HOT_EPOCHS * epoch_s;
-    double dirty = value_at(&guest->pages, hot_s) +
-                   guest->sample->fresh_pages_per_s * hot_s;
-    double factor = guest->factor;
+    double dirty =
+        value_at(&guest->pages, hot_s) + sample->fresh_pages_per_s * hot_s;
+    double factor = guest->factor, stretch = fmax(sample->stretch, 1);
+    double bytes = factor * stream_bytes(guest, epoch_s);
+    /* The vCPUs' threads compare the pages, once they have got a core. */
+    double compare_s =
+        stretch * (factor * dirty * EXAMINE_S + bytes / CAPTURE_BYTES_PER_S) /
+        setup->vcpus;
+    double encrypt_s = stretch * bytes / STREAM_BYTES_PER_S;
     struct checkpoint checkpoint = {
-        .bytes = factor * stream_bytes(guest, epoch_s),
-        .faults_s = factor * dirty / HOT_EPOCHS *
-                    (setup->kvm ? KVM_FAULT_S : TCG_FAULT_S),
+        .bytes = bytes,
+        /* A host without an idle core takes the stream's time from the VM. */
+        .taken_s = factor * stretch * dirty / HOT_EPOCHS * FAULT_S +
+                   encrypt_s * (1 - 1 / stretch),
+        .freeze_s =
+            compare_s + factor * ((setup->kvm ? KVM_FREEZE_S : TCG_FREEZE_S) +
+                                  sample->busy * sample->wakeup_s),
+        .send_s = fmax(bytes / setup->link_bytes_per_s, encrypt_s),
     };
 
-    /* The vCPUs' threads compare the pages. */
-    checkpoint.freeze_s =
-        factor * (setup->kvm ? KVM_FREEZE_S : TCG_FREEZE_S) +
-        (factor * dirty * EXAMINE_S + checkpoint.bytes / CAPTURE_BYTES_PER_S) /
-            setup->vcpus;
-    checkpoint.send_s =
-        checkpoint.bytes / fmin(setup->link_bytes_per_s, STREAM_BYTES_PER_S);
     checkpoint.trip_s = setup->round_trip_s + checkpoint.send_s +
-                        factor * (ACKNOWLEDGE_S + flush_wait_s(guest, epoch_s));
+                        factor * (ACKNOWLEDGE_S + WAKEUPS * sample->wakeup_s +
+                                  flush_wait_s(guest, epoch_s));
     return checkpoint;
 }
 
@@ -268,7 +278,7 @@ static struct cycle next_cycle(const struct guest *guest, struct cycle last)
     /* While a reply is queued, the guest serves the other clients. */
     double lost_s =
         each.freeze_s + each.trip_s + queue_s / fmax(sample->dialogs, 1);
-    double load = sample->busy + each.faults_s / last.epoch_s *
+    double load = sample->busy + each.taken_s / last.epoch_s *
                                      ratio(sample->busy, sample->cpus);
     struct cycle next = {
         .speed = 1,
@@ -279,6 +289,12 @@ static struct cycle next_cycle(const struct guest *guest, struct cycle last)
     limit_speed(&next, 1 / (1 + lost_s * waits_per_s(guest)),
                 each.send_s > lost_s / 2 ? KMR_CTL_COST_LINK
                                          : KMR_CTL_COST_DIALOG);
+    /* A bulk transfer waits for its acknowledgments once in each window. */
+    limit_speed(&next,
+                1 / (1 + next.latency_s / TCP_WINDOW_BYTES *
+                             (sample->sent_bytes_per_s +
+                              sample->received_bytes_per_s)),
+                KMR_CTL_COST_LINK);
     limit_speed(&next, (1 - each.freeze_s / cycle_s) / fmax(load, TINY),
                 KMR_CTL_COST_MEMORY);
     limit_speed(&next, full_s / cycle_s, KMR_CTL_COST_LINK);

@@ -28,6 +28,9 @@ struct kmr_ctl_cost_point {
  * number of those. `write_load` and `flush_load` are the mean numbers of disk
  * requests in flight. `busy` is the load of the busiest vCPU, from 0 to 1, and
  * `cpus` that of all.
+ *
+ * On this host, a computation takes `stretch` times its CPU time, and a thread
+ * that wakes up waits `wakeup_s` for a core.
  */
 #define KMR_CTL_COST_MEASURES(X) \
     X(resident_bytes)            \
@@ -39,13 +42,16 @@ struct kmr_ctl_cost_point {
     X(dialogs)                   \
     X(packets_per_s)             \
     X(sent_bytes_per_s)          \
+    X(received_bytes_per_s)      \
     X(writes_per_s)              \
     X(written_bytes_per_s)       \
     X(write_load)                \
     X(flushes_per_s)             \
     X(flush_load)                \
     X(busy)                      \
-    X(cpus)
+    X(cpus)                      \
+    X(stretch)                   \
+    X(wakeup_s)
 
 /* What the guest did in about a second. */
 struct kmr_ctl_cost_sample {

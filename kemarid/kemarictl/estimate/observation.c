@@ -98,6 +98,7 @@ static void add_rates(const struct counters both[2],
     for (unsigned i = 0; i < count_of(both, "net.count"); i++) {
         sample->packets_per_s += rate_of(both, "net", i, "tx.pkts");
         sample->sent_bytes_per_s += rate_of(both, "net", i, "tx.bytes");
+        sample->received_bytes_per_s += rate_of(both, "net", i, "rx.bytes");
     }
     for (unsigned i = 0; i < count_of(both, "block.count"); i++) {
         sample->writes_per_s += rate_of(both, "block", i, "wr.reqs");

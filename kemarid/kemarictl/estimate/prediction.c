@@ -14,6 +14,7 @@
 #define PERCENT 1e-2
 #define GIB 1073741824.0
 #define MINUTES_FROM_S 300
+#define BUSY_STRETCH 1.5
 #define IDLE_CPUS 0.05
 #define IDLE_PACKETS_PER_S 10
 
@@ -122,6 +123,9 @@ void kmr_ctl_prediction_print(const struct kmr_ctl_prediction *prediction)
     print_range("standby memory", cost->standby_bytes, GIB, "GiB", "");
     print_range("first copy", cost->first_copy_s, minutes ? 60 : 1,
                 minutes ? "min" : "s", "");
+    if (prediction->mean.stretch > BUSY_STRETCH) {
+        puts("This host has no idle core, which raises the costs.");
+    }
     if (prediction->mean.cpus < IDLE_CPUS &&
         prediction->mean.packets_per_s < IDLE_PACKETS_PER_S) {
         puts("The guest was idle. Repeat this at its busiest time.");

@@ -8,6 +8,9 @@
  * 2. Probes read some hot pages twice, from 0.1 to 100 ms apart, and count the
  *    changed words.
  * 3. A last scan finds the fresh pages, which the probes have left out.
+ *
+ * The scans and the probes wait for a core as the engine's threads would, and
+ * so also measure the host's load.
  */
 #include "kemarictl/estimate/ram_sample.h"
 
@@ -42,6 +45,7 @@
 #define PROBE_FACTOR 4
 #define PROBE_BUDGET_US 40000 /* for each interval */
 #define PROBE_US_PER_PAGE 2   /* Reading must not outlast the interval. */
+#define TIMER_US 100          /* An idle host ends a sleep at most so late. */
 #define PROBE_PAGES_MAX 1024  /* IOV_MAX */
 
 #define BUFFER_BYTES ((COPIES + 2 * PROBE_PAGES_MAX) * PAGE)
@@ -63,6 +67,7 @@ struct sampler {
     size_t spacing; /* Each page whose index is a multiple has a copy. */
     char *copies, *before, *after;
     size_t fresh_copies, fresh_bytes;
+    uint64_t scan_us, scan_cpu_us, sleeps, late_us;
 };
 
 size_t kmr_ctl_ram_sample_change_bytes(const void *before, const void *after)
@@ -252,6 +257,7 @@ static int scan_batch(struct sampler *sampler, size_t first)
 static int scan(struct sampler *sampler, uint64_t *ret_time_us)
 {
     uint64_t began_us = kmr_now_us();
+    uint64_t cpu_us = kmr_clock_us(CLOCK_THREAD_CPUTIME_ID);
 
     sampler->fresh_copies = sampler->fresh_bytes = 0;
     for (size_t i = 0; i < sampler->pages->len;) {
@@ -262,23 +268,27 @@ static int scan(struct sampler *sampler, uint64_t *ret_time_us)
         }
         i += (size_t)count;
     }
+    sampler->scan_cpu_us += kmr_clock_us(CLOCK_THREAD_CPUTIME_ID) - cpu_us;
+    sampler->scan_us += kmr_now_us() - began_us;
     *ret_time_us = (began_us + kmr_now_us()) / 2;
     return 0;
 }
 
 /* ---- Probing ---- */
 
-static void sleep_until(uint64_t time_us)
+static void sleep_until(struct sampler *sampler, uint64_t time_us)
 {
     uint64_t now_us = kmr_now_us();
 
     if (now_us < time_us) {
         g_usleep(time_us - now_us);
+        sampler->sleeps++;
+        sampler->late_us += MAX(kmr_now_us() - time_us, TIMER_US) - TIMER_US;
     }
 }
 
 /* Reads `count` pages twice. They stand for `weight` times as many. */
-static int probe(const struct sampler *sampler, const struct iovec *pages,
+static int probe(struct sampler *sampler, const struct iovec *pages,
                  size_t count, double weight, uint64_t interval_us,
                  struct kmr_ctl_cost_sample *sample)
 {
@@ -287,7 +297,7 @@ static int probe(const struct sampler *sampler, const struct iovec *pages,
     int err = read_pages(sampler, pages, count, sampler->before);
 
     first_us = (began_us + kmr_now_us()) / 2;
-    sleep_until(began_us + interval_us);
+    sleep_until(sampler, began_us + interval_us);
     began_us = kmr_now_us();
     if (err || (err = read_pages(sampler, pages, count, sampler->after))) {
         return err;
@@ -326,7 +336,7 @@ static void draw(GArray *hot, size_t count)
     }
 }
 
-static int probe_hot_pages(const struct sampler *sampler,
+static int probe_hot_pages(struct sampler *sampler,
                            struct kmr_ctl_cost_sample *sample)
 {
     g_autoptr(GArray) hot = g_array_new(false, false, sizeof(struct iovec));
@@ -343,7 +353,7 @@ static int probe_hot_pages(const struct sampler *sampler,
         }
     }
     if (hot->len == 0) {
-        g_usleep(HOT_WINDOW_US);
+        sleep_until(sampler, kmr_now_us() + HOT_WINDOW_US);
         return 0;
     }
     for (int i = 0; i < KMR_CTL_COST_POINTS; i++, interval_us *= PROBE_FACTOR) {
@@ -376,6 +386,10 @@ static void add_totals(const struct sampler *sampler, double window_s,
         sample->fresh_pages_per_s +=
             page->changed && !page->hot ? weight / window_s : 0;
     }
+    sample->stretch =
+        (double)sampler->scan_us / (double)MAX(sampler->scan_cpu_us, 1);
+    sample->wakeup_s =
+        (double)sampler->late_us / 1e6 / (double)MAX(sampler->sleeps, 1);
     sample->fresh_bytes_per_s =
         sample->fresh_pages_per_s *
         (sampler->fresh_copies
@@ -389,7 +403,7 @@ static int take_sample(struct sampler *sampler,
     uint64_t began_us = kmr_now_us(), second_us, third_us;
     int err = scan(sampler, &second_us);
 
-    sleep_until(began_us + HOT_WINDOW_US);
+    sleep_until(sampler, began_us + HOT_WINDOW_US);
     if (err || (err = scan(sampler, &second_us)) ||
         (err = probe_hot_pages(sampler, sample)) ||
         (err = scan(sampler, &third_us))) {

@@ -15,8 +15,9 @@
 
 /*
  * Looks at up to `pages` random pages of a guest with `memory_bytes`, for about
- * half a second, and sets the members of `sample` that concern memory. Returns
- * 0, -ENXIO if the process has no such memory, or another -errno.
+ * half a second, and sets the members of `sample` that concern memory and the
+ * host's load. Returns 0, -ENXIO if the process has no such memory, or another
+ * -errno.
  */
 int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
                        struct kmr_ctl_cost_sample *sample);
