@@ -427,7 +427,9 @@ static void bad_overrides(void **state)
 
     (void)state;
     assert_rejected("[overload db]\nstaging_mib = 1\n", ":2: bad value");
-    assert_rejected("[overload a b]\npolicy = wait\n", "'a b' is not a valid");
+    assert_rejected("[overload a/b]\npolicy = wait\n", "'a/b' is not a valid");
+    assert_int_equal(read_text("[overload Windows 10]\npolicy = wait\n"), 0);
+    assert_string_equal(config.overrides[0].vm, "Windows_10.b31d8319");
     assert_rejected("[replication db]\ntls = no\n", "move it to [replication]");
     assert_rejected("[timeouts db]\nheartbeat_ms = 90\n", "cannot be set for");
     for (unsigned i = 0; i <= KMR_CONFIG_OVERRIDES_MAX; i++) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Tests the parsing and derivation of domain XML, and the matching of disks. */
+#include "common/vm_id.h"
 #include "loop_help.h"
 
 #include <errno.h>
@@ -106,6 +107,37 @@ static void test_accessors(void **state)
                         "11b34898-238f-54e3-b7e8-5314a2d3fa06");
     assert_null(kmr_domxml_emulator(dom));
     kmr_domxml_free(dom);
+}
+
+#define NAME_32 "abcdefghabcdefghabcdefghabcdefgh"
+
+/* Stored data has these IDs, so they must never change. */
+static void test_ids(void **state)
+{
+    static const char *const cases[][2] = {
+        { "101-web", "101-web" },
+        { "Windows 10", "Windows_10.b31d8319" },
+        { " web ", "web.5a3ec7c4" },
+        { "-web.example", "web_example.86faa0b5" },
+        { "\xe4\xbc\x9a", "vm.5ba1e3c0" },
+        { NAME_32 NAME_32, NAME_32 NAME_32 },
+        { NAME_32 NAME_32 "x", NAME_32 ".29d9ea95" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        g_autofree char *xml =
+            g_strconcat("<domain type='kvm'><name>", cases[i][0],
+                        "</name><memory>1</memory></domain>", NULL);
+        struct kmr_domxml *dom = parse(xml);
+        g_autofree char *name = kmr_vm_id_name(cases[i][1]);
+
+        assert_string_equal(kmr_domxml_name(dom), cases[i][1]);
+        assert_string_equal(kmr_domxml_domain_name(dom), cases[i][0]);
+        assert_string_equal(name, cases[i][0]);
+        assert_true(kmr_vm_id_is(cases[i][1], cases[i][1]));
+        kmr_domxml_free(dom);
+    }
 }
 
 /* Memory units are parsed as libvirt parses them. */
@@ -604,6 +636,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_accessors),
+        cmocka_unit_test(test_ids),
         cmocka_unit_test(test_memory),
         cmocka_unit_test(test_derive),
         cmocka_unit_test(test_itco_keeps_its_action),

@@ -34,6 +34,7 @@
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/domain.h"
 #include "storage/image.h"
 
 #define VIRSH_TIMEOUT_MS 60000u
@@ -164,7 +165,7 @@ static int clear_earlier_job(const char *vm, char **ret_error)
             ret_error, -EBUSY,
             "another program's backup of %s is running; if that program has "
             "died, run: virsh domjobabort %s",
-            vm, vm);
+            vm, kmr_ctl_domain_word(vm));
     }
     forget_checkpoints(vm);
     return 0;

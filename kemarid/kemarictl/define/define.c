@@ -22,6 +22,7 @@
 #include "kemarictl/define/domain_input.h"
 #include "kemarictl/define/edit_options.h"
 #include "kemarictl/define/host_memory.h"
+#include "kemarictl/define/references.h"
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/program.h"
@@ -399,6 +400,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         (err = kmr_ctl_host_memory_check(vm, new, ret_error)) ||
         (err = check_cluster(new, vm->definition, ret_error)) ||
         (err = check_file(request, ret_error)) ||
+        (err = kmr_ctl_references_check(new, vm->definition, ret_error)) ||
         (err = kmr_ctl_checksum_compare(new, request->edited, ret_error))) {
         return err;
     }

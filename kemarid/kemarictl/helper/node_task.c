@@ -12,6 +12,7 @@
 #include "kemarictl/define/file_copy_node.h"
 #include "kemarictl/define/provision.h"
 #include "kemarictl/define/provision_node.h"
+#include "kemarictl/define/references.h"
 #include "kemarictl/define/storage_removal.h"
 #include "kemarictl/doctor/survey.h"
 #include "kemarictl/estimate/link_probe.h"
@@ -147,6 +148,7 @@ static const struct {
     { "qualify-forget", kmr_ctl_qualify_forget },
     { "read-tpm", kmr_ctl_prepare_tpm_node },
     { "records", kmr_ctl_records_node },
+    { "references", kmr_ctl_references_node },
     { "reset", reset },
     { "resync", resync },
     { "select-emulator", select_emulator },
