@@ -132,7 +132,7 @@ static struct kmr_wait explain_no_majority(const struct kmr_pair *pair,
     peer = kmr_pair_peer(pair, missing);
     append(text, "no majority without ", missing);
     /*
-     * The remedy depends on the missing node:
+     * The kind depends on the missing node:
      * - It is in corosync (`up`), so only its kemarid is missing.
      * - It is one of two voters and fenced, but may have decided something
      *   alone before this kemarid started. Only force-boot overrides that.

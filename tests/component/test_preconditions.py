@@ -442,7 +442,7 @@ def lose(*numbers, corosync=False):
     change_status(change)
 
 
-def test_wait_has_one_reason_and_one_remedy(cluster):
+def test_wait_has_one_reason_and_one_action(cluster):
     cluster()
     set_status(**DOWN | waits("choice"))
     assert kemarictl("overview").count("waits to X") == 1

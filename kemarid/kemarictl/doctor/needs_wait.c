@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Finds the remedy for a wait of kemarid, unless an earlier row has one. */
+/* Finds the advice for a wait of kemarid, unless an earlier row has one. */
 #include "kemarictl/doctor/needs_wait.h"
 
 #include "kemarictl/doctor/needs_guest.h"
