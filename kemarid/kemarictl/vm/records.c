@@ -10,6 +10,7 @@
 #include "common/file.h"
 #include "core/text.h"
 #include "hypervisor/domxml.h"
+#include "hypervisor/domxml_tpm.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
@@ -90,7 +91,10 @@ bool kmr_ctl_records_has_history(const char *vm)
     return access(path, F_OK) == 0;
 }
 
-/* Returns true if a disk that the history describes may still exist. */
+/*
+ * Returns true if a disk that the history describes may still exist. The TPM
+ * state image does not count, because kemarid replaces a deleted one.
+ */
 static bool has_images(const char *vm)
 {
     g_autofree char *file = g_strconcat(STATE, vm, ".replica", NULL);
@@ -102,6 +106,7 @@ static bool has_images(const char *vm)
         const char *path = kmr_ctl_json_str(image, "path");
 
         if (kmr_ctl_json_is(image, "kind", "disk") &&
+            strcmp(name, KMR_DOMXML_TPM_TARGET) != 0 &&
             (access(path, F_OK) == 0 || errno != ENOENT)) {
             return true;
         }

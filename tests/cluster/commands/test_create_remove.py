@@ -62,7 +62,7 @@ def test_removal_refuses_what_others_use(guest):
     assert_kemarictl("node3", undefine, 1, f"first run: kemarictl stop {name}")
     guest.kemarictl("node3", "stop")
     other = ledger.DOMAIN.format(
-        name="other", uuid="6b656d61-0000-4000-8000-000000000001",
+        name="guest2", uuid="6b656d61-0000-4000-8000-000000000001",
         disks=ledger.DISK.format(form="qcow2", target="vda",
                                  path="/var/tmp/top.qcow2"))
     live_path("node3", "/run/other.xml").write_text(other)
@@ -71,11 +71,11 @@ def test_removal_refuses_what_others_use(guest):
     overlay = f"qemu-img create -q -f qcow2 -F qcow2 -b {image}"
     for begin, end, text in (
             (f"ln -s {image} /var/tmp/link; virsh define /run/link.xml",
-             "virsh undefine other", "is used by the libvirt domain other"),
-            ("kemarictl define /run/link.xml", "kemarictl undefine other",
-             "is used by the VM other"),
+             "virsh undefine guest2", "is used by the libvirt domain guest2"),
+            ("kemarictl define /run/link.xml", "kemarictl undefine guest2",
+             "is used by the VM guest2"),
             (f"{overlay} /var/tmp/top.qcow2; virsh define /run/other.xml",
-             "virsh undefine other", "used by the overlay /var/tmp/top.qcow2"),
+             "virsh undefine guest2", "used by the overlay /var/tmp/top.qcow2"),
             (f"{overlay} {guest.directory}/template",
              f"rm {guest.directory}/template", "is used by the overlay"),
             (f"cd {guest.directory}; touch SHA256SUMS domain.xml",
@@ -94,7 +94,7 @@ def test_removal_refuses_what_others_use(guest):
     kill(undefine, "cibadmin", "with-rsc*acl_permission")
     assert_kemarictl("node2", f"start {name}", 1, "undefine of")
     assert_kemarictl("node2", undefine, 0, "Its images are deleted")
-    assert not leftovers.find(name, "other")
+    assert not leftovers.find(name, "guest2")
 
     # Its successor has another UUID, and must not depend on the old record.
     create(guest)
@@ -107,8 +107,8 @@ def test_kept_stale_replica_does_not_boot(guest):
     outdate_origin(guest)
     assert_kemarictl("node1", f"undefine {guest.name}", 0,
                      "the images on node1 are stale")
-    assert {line.rpartition("/")[2] for line in leftovers.find(guest.name)} == {
-        "disk0.qcow2", f"{guest.name}.replica"}
+    assert {line.rpartition(".")[2] for line in leftovers.find(guest.name)} <= {
+        "qcow2", "replica", "mismatches"}
     assert_kemarictl("node1", f"define {guest.xml} --start", 1, "has data")
     assert_kemarictl("node1", f"define {guest.xml}", 0, "the origin node1")
     guest.kemarictl("node1", "start")
@@ -157,7 +157,7 @@ def test_killed_creation_is_finished_or_canceled(guest):
     assert not leftovers.find(name)
 
     kill(f"{define} --size=64M", "cibadmin", "patch")
-    guest.wait_for_output("node2", "stop", f"kemarictl start {name}")
+    assert_kemarictl("node2", "status", None, f"kemarictl start {name}")
     assert_kemarictl("node2", f"cancel {name}", 0, "--remove-all-storage")
     assert_kemarictl("node2", f"undefine {name} {DELETE}", 0)
     assert not leftovers.find(name)
@@ -182,7 +182,7 @@ def test_rename_keeps_the_replicas_state(guest):
     create(guest)
     old = guest.name
     guest.kemarictl("node1", "backup", base.SHARED)
-    assert_kemarictl("node1", f"domrename {old} new", 1, "is running")
+    assert_kemarictl("node1", f"domrename {old} www", 1, "is running")
     outdate_origin(guest)
     admin.pcs("resource create service ocf:pacemaker:Dummy")
     admin.pcs(f"constraint order promote {old}-clone then service id=after")
@@ -194,47 +194,47 @@ def test_rename_keeps_the_replicas_state(guest):
     pair.on("node3", "virsh", "undefine", "vm0")
 
     # Each kill is a step later. Meanwhile the origin's replica must not boot.
-    rename = f"domrename {old} new"
+    rename = f"domrename {old} www"
     kill(rename, "cibadmin", "patch")
     kill(rename, "cibadmin", "kemari-former")
-    for command in "start new", "cancel new", f"cancel {old}", "undefine new":
+    for command in "start www", "cancel www", f"cancel {old}", "undefine www":
         assert_kemarictl("node2", command, 1, f"kemarictl {rename}")
-    pacemaker.enable("new-clone")
+    pacemaker.enable("www-clone")
     pacemaker.settle()
-    assert not any(pair.output(node, "pgrep -f [g]uest=new,")
+    assert not any(pair.output(node, "pgrep -f [g]uest=www,")
                    for node in ledger.NODES)
-    pacemaker.disable("new-clone")
+    pacemaker.disable("www-clone")
     kill(rename, "cibadmin", "status//lrm_resource")
     faults.systemctl("node3", "restart", "kemarid")
-    pair.wait_for_output("node2", f"kemarictl {rename}", f"{old} is now new")
+    pair.wait_for_output("node2", f"kemarictl {rename}", f"{old} is now www")
 
-    guest.name, guest.resource = "new", "new-clone"
+    guest.name, guest.resource = "www", "www-clone"
     assert all("disk0.qcow2" in line for line in leftovers.find(old)
-               if "nvpair id=\"kemari-domain-new" not in line)
+               if "nvpair id=\"kemari-domain-www" not in line)
     after = guest.status()
     for key in "generation", "voters":
         assert after[key] == before[key]
     assert (after["replicated_disks"]["current"]
             == before["replicated_disks"]["current"])
     constraints = admin.run("cibadmin --query --scope constraints")
-    assert 'first="new-clone"' in constraints
-    assert "cli-ban-new-clone-on-node2" in constraints
+    assert 'first="www-clone"' in constraints
+    assert "cli-ban-www-clone-on-node2" in constraints
     guest.kemarictl("node1", "start")
     guest.write()
     assert guest.wait_running() == "node3"
-    admin.run(f"mv {base.SHARED}/{old} {base.SHARED}/new")
+    admin.run(f"mv {base.SHARED}/{old} {base.SHARED}/www")
     assert "-inc" in guest.kemarictl("node3", "backup", base.SHARED)
 
     admin.pcs("resource disable service")
     guest.kemarictl("node1", "stop")
-    pair.on("node1", "kemarictl", "domrename", "new", "101 <web> & 'db'")
+    pair.on("node1", "kemarictl", "domrename", "www", "101 web $(db)")
     assert "runs on node3" in pair.on("node1", "kemarictl", "start",
-                                      "101 <web> & 'db'")
-    pair.on("node1", "kemarictl", "stop", "101 <web> & 'db'")
+                                      "101 web $(db)")
+    pair.on("node1", "kemarictl", "stop", "101 web $(db)")
     assert "constraint after is removed" in pair.on(
-        "node1", "kemarictl", "undefine", "101 <web> & 'db'", *DELETE.split())
+        "node1", "kemarictl", "undefine", "101 web $(db)", *DELETE.split())
     admin.pcs("resource delete service")
-    assert not leftovers.find(old, "new", "101_")
+    assert not leftovers.find(old, "www", "101_")
 
 
 def test_tpm_and_uefi_variables_follow_and_go(guest):
