@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Backups are listed and read without a cluster, and not read by root."""
 
+import base64
 import hashlib
 import json
+import os
 import re
 import struct
 import subprocess
+import uuid
 from pathlib import Path
 
 import pytest
@@ -127,6 +130,41 @@ def test_backups_of_a_release_are_listed_and_read(stored):
         "/run/raw")
     assert backup("--run", "md5sum <vda").split()[0] == hashlib.md5(
         Path("/run/raw").read_bytes()).hexdigest()
+
+
+def forward(*arguments):
+    """Runs the tasks of a forwarded backup. Returns its status and output."""
+    def task(**request):
+        return json.loads(kemarictl("node-task", "node1", input=json.dumps({
+            "task": "forward", "request": request | identity})))
+
+    identity = {"node": "node1", "id": str(uuid.uuid4())}
+    assert task(args=["vm0", str(DIRECTORY), *arguments])["code"] == 0
+    output, reply = {"stdout": b"", "stderr": b""}, {}
+    while "status" not in reply:
+        reply = json.loads(task(**{
+            name: len(data) for name, data in output.items()})["out"])
+        for name in output:
+            output[name] += base64.b64decode(reply[name])
+    assert not os.listdir("/run/kemari")
+    assert task()["error"] == "it was killed"
+    return reply["status"], output["stdout"], output["stderr"]
+
+
+def test_forwarded_command_keeps_its_words_output_and_status(store,
+                                                             monkeypatch):
+    Path("/run/kemari").mkdir(exist_ok=True)
+    monkeypatch.setenv("PATH", str(build.directory()), prepend=os.pathsep)
+    assert forward("--run", r"head -c 40000 /dev/zero; printf '\366' >&2; "
+                   "exit 5") == (5, bytes(40000), b"\366")
+
+    # Below a unit, systemd would put a variable's value into a label.
+    Path("/run/systemd/system").mkdir(parents=True)
+    Path("/run/systemd-run").write_text('#!/bin/sh\necho "$@"\n')
+    Path("/run/systemd-run").chmod(0o755)
+    monkeypatch.setenv("PATH", "/run", prepend=os.pathsep)
+    monkeypatch.setenv("INVOCATION_ID", "1")
+    assert forward("--label=${HOME}")[1].endswith(b" --label=$${HOME}\n")
 
 
 @cases("options, text",

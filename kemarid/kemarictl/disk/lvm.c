@@ -13,6 +13,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/util/unit.h"
 #include "storage/shareddisk.h"
 
 #define TIMEOUT_MS 30000u
@@ -20,13 +21,6 @@
 #define BLANK_MARK "%016" PRIx64 ".blank"
 #define DRAFT_SUFFIX ".kemari-new"
 #define RESERVATION "/dev/%s/%s.kemari-grow"
-
-/*
- * kemarid's unit forbids its children to write to devices and to /etc/lvm.
- * Below a unit, LVM therefore runs as a transient service.
- */
-#define OUTSIDE_OF_UNIT \
-    KMR_ARGV("systemd-run", "--quiet", "--pipe", "--wait", "--collect", "--")
 
 static void append(GStrvBuilder *builder, const char *const *words)
 {
@@ -43,14 +37,11 @@ static int lvm(const char *const *args, char **ret_out, char **ret_error)
     const char *rest;
     int status;
 
-    if (g_getenv("INVOCATION_ID") && access("/run/systemd/system", F_OK) == 0) {
-        append(builder, OUTSIDE_OF_UNIT);
-    }
     /* The locale would change the decimal point. */
     append(builder,
            KMR_ARGV("env", "LC_ALL=C", "LVM_SUPPRESS_FD_WARNINGS=1", "lvm"));
     append(builder, args);
-    argv = g_strv_builder_end(builder);
+    argv = kmr_ctl_unit_leave(builder);
     status = kmr_ctl_program_run((const char *const *)argv, NULL, TIMEOUT_MS,
                                  ret_out, &error);
     if (status == 0) {

@@ -43,12 +43,11 @@ static int run(const char *path, const json_t *args)
     GPid pid;
     int status;
 
-    kmr_ctl_unit_leave(builder);
     g_strv_builder_add_many(builder, "kemarictl", "backup", NULL);
     for (size_t i = 0; json_is_string(json_array_get(args, i)); i++) {
         g_strv_builder_add(builder, json_string_value(json_array_get(args, i)));
     }
-    argv = g_strv_builder_end(builder);
+    argv = kmr_ctl_unit_leave(builder);
     if (!g_spawn_async_with_fds("/", argv, NULL,
                                 G_SPAWN_SEARCH_PATH | G_SPAWN_DO_NOT_REAP_CHILD,
                                 NULL, NULL, &pid, -1, out, log, &error)) {
