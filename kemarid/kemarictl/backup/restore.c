@@ -156,11 +156,23 @@ int kmr_ctl_restore_match(const struct kmr_ctl_vm *vm,
 
 /* ---- The plan ---- */
 
-static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm)
+/* The interrupted attempt has kept the disks, and may have changed them. */
+static bool is_kept(const struct kmr_ctl_vm *vm,
+                    const struct kmr_ctl_restore *restore)
 {
-    const struct kmr_ctl_replica *own = kmr_ctl_vm_replica(vm, vm->node);
+    return restore->earlier && vm->resource.restoring[0];
+}
 
-    return own ? *own : (struct kmr_ctl_replica){ 0 };
+static struct kmr_ctl_replica own_replica(const struct kmr_ctl_vm *vm,
+                                          const struct kmr_ctl_restore *restore)
+{
+    const struct kmr_ctl_replica *found = kmr_ctl_vm_replica(vm, vm->node);
+    struct kmr_ctl_replica own = found ? *found : (struct kmr_ctl_replica){ 0 };
+
+    /* Its changes are that attempt's, and lose nothing that the others have. */
+    own.intact |= is_kept(vm, restore) && !own.unusable &&
+                  strcmp(vm->resource.restoring, vm->node) == 0;
+    return own;
 }
 
 /* The local copy of a disk that is not restored replaces all its replicas. */
@@ -304,13 +316,6 @@ int kmr_ctl_restore_verify(const char *store, const char *name,
                : 0;
 }
 
-/* The interrupted attempt has kept the disks, and may have changed them. */
-static bool is_kept(const struct kmr_ctl_vm *vm,
-                    const struct kmr_ctl_restore *restore)
-{
-    return restore->earlier && vm->resource.restoring[0];
-}
-
 /*
  * An undo point can be booted, so it must be a state that the guest has had.
  * It cannot mark a lost sector. Any other data is kept as whole images.
@@ -344,7 +349,7 @@ int kmr_ctl_restore_plan(struct kmr_ctl_operation *op,
 
     restore->images =
         g_ptr_array_new_with_free_func(kmr_ctl_restore_image_free);
-    restore->own = own_replica(&op->vm);
+    restore->own = own_replica(&op->vm, restore);
     op->needs_node = op->vm.definition->storage == KMR_CTL_STORAGE_REPLICATED;
     if ((err = read_vm(&op->vm, &restore->dom, ret_error)) ||
         (err = kmr_ctl_restore_replicas_check_node(&op->vm, ret_error)) ||
@@ -466,7 +471,7 @@ static int stop_and_keep(struct kmr_ctl_vm *vm, struct kmr_ctl_restore *restore,
     g_autofree char *obstacle = NULL;
     int err = kmr_ctl_vm_stop(vm, ret_error);
 
-    restore->own = own_replica(vm);
+    restore->own = own_replica(vm, restore);
     err = err ? err : check_again(vm, restore, ret_error);
     if (!err && restore->rolls_back) {
         /* Damage is a reason for a restore, so it must not prevent one. */
