@@ -196,9 +196,9 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
             "No chain is removed, because the unfinished restore may need it.");
         request->keep = 0;
     } else if (!err && keep) {
-        printf(
-            "Then all chains but the newest %s are removed, except what a label or a newer undo point needs.\n",
-            keep);
+        printf("Then all chains but the newest %s are removed, except what "
+               "a label or a newer undo point needs.\n",
+               keep);
     }
     return err;
 }
