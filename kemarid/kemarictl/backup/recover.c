@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * Makes a new VM from a backup alone: for a lost cluster, or for a trial beside
- * the original, or a clone. No existing image is written. The definition is stored last, so
- * an incomplete VM cannot boot.
+ * Makes a new VM from a backup alone: for a lost cluster, or as a trial or a
+ * clone beside the original. No existing image is written. The definition is
+ * stored last, so an incomplete VM cannot boot.
  */
 #include <errno.h>
 #include <stdio.h>

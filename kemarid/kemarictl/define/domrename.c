@@ -4,8 +4,8 @@
  *
  * Under the new name, a boot without the records would take the origin's
  * replica for current. So the operation is recorded under both names, and the
- * renamed resource is banned until every node has followed. There is no way
- * back but forward, because the nodes do not move in step.
+ * renamed resource is banned until every node has followed. It can only be
+ * finished, because some nodes may have given up the old name.
  */
 #include <errno.h>
 #include <stdio.h>
