@@ -27,6 +27,7 @@
 #include "kemarictl/define/storage_mode.h"
 #include "kemarictl/disk/reservation.h"
 #include "kemarictl/doctor/precondition.h"
+#include "kemarictl/estimate/estimate.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
@@ -353,6 +354,9 @@ int kmr_ctl_adopt_plan(const struct kmr_ctl_operation *op,
         printf("The clone replaces the VirtualDomain resource %s, and gets its "
                "constraints.\n",
                replaced);
+    }
+    if (transfer->running) {
+        kmr_ctl_estimate_briefly(vm, transfer->replicated);
     }
     return announce_method(op, plan, transfer->running, reason, ret_error);
 }
