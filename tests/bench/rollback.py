@@ -16,6 +16,7 @@ from kmrtest.wait import wait_for
 
 FIRST_MIB = 32  # The boot sector and the ledger come before the data.
 TIMEOUT_S = 1800
+DEVICE = "/machine/peripheral/virtio-disk0/virtio-backend"
 
 
 def deploy(data_mib: int) -> ledger.LedgerVM:
@@ -42,8 +43,12 @@ def measure(data_mib: int, changed_mib: int) -> backups.Cost:
     made = cluster.in_node("node1", "kemarictl", "backup", guest.name,
                            base.SHARED, timeout=TIMEOUT_S)
     assert made.returncode == 0, made.stderr
-    for mib in random.Random(1).sample(range(data_mib), changed_mib):
-        backups.fill(guest, 7, FIRST_MIB + mib, 1)
+    *others, last = random.Random(1).sample(
+        range(FIRST_MIB, FIRST_MIB + data_mib), changed_mib)
+    pair.on("node1", "virsh", "; ".join(
+        f"qemu-monitor-command --hmp {guest.name} 'qemu-io -d {DEVICE} "
+        f"\"aio_write -q -P 7 {mib}M 1M\"'" for mib in others))
+    backups.fill(guest, 7, last, 1)
     cost = backups.measure_restore(guest, "node1")
     image, = backups.outside(base.SHARED).glob("vm0/*-full/vda.qcow2")
     base.run(["qemu-img", "compare", "-U", image, guest.file("node2")],

@@ -9,7 +9,7 @@
  * A disk is rolled back: the blocks that differ are kept in an undo point
  * (backup_store.h), and then overwritten.
  *
- * An image that is missing or damaged cannot be compared, and is made anew. A
+ * An image that is missing or damaged cannot be compared, and is recreated. A
  * replica's file is then unpacked beside the old one, and renamed later. Any
  * other disk is saved to a file, and then overwritten. A shared file must keep
  * its inode: NFS clients cache names, so after a rename another node could boot

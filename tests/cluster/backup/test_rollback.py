@@ -162,7 +162,7 @@ def test_interrupted_rollback_boots_no_mixture(guest):
         "full", "undo", "undo", "undo"]
 
 
-def test_damaged_image_is_made_anew(guest):
+def test_damaged_image_is_recreated(guest):
     """Its data can still be read, but a write would destroy more of it."""
     guest.directory = f"{SHARED}/images-{guest.name}"
     guest.define()
