@@ -257,7 +257,8 @@ KMR_CTL_COMMAND(site_sync) = {
     .summary = "Send a copy to the other site, or check the one from there",
     .main = sync_main,
     .needs = KMR_CTL_NEEDS_SITE,
-    .tolerates = KMR_CTL_UNFINISHED_ANY, /* A marker prevents only a copy. */
+    /* A marker prevents only a copy. */
+    .tolerates = KMR_CTL_UNFINISHED_ANY | KMR_CTL_UNFINISHED_RENAME,
     .state_size = sizeof(struct kmr_ctl_site),
     .selects = is_in_charge,
     .check = check_sync,
