@@ -148,8 +148,7 @@ char *kmr_live_domain_status_file(const char *vm)
     return g_strdup_printf(STATUS_FILE, name);
 }
 
-/* Unlike `virsh domdisplay`, this gives VNC's port, and not its offset. */
-static char *locate_display(const xmlNode *domain)
+char *kmr_live_domain_display(const xmlNode *domain)
 {
     const xmlNode *server =
         kmr_xml_find(domain, "devices/graphics[@type='vnc' or @type='spice']"
@@ -212,7 +211,7 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
                           "devices/disk[not(readonly)][@type!='network' or "
                           "source/host[@transport!='tcp']]"),
         .reboots = kmr_xml_child(xmlDocGetRootElement(doc), "fakereboot"),
-        .display = locate_display(domain),
+        .display = kmr_live_domain_display(domain),
         .files = list_sources(domain, "@file"),
         .volumes = list_sources(domain, "not(@file)"),
         .file = file,

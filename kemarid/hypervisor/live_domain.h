@@ -11,6 +11,8 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
+#include <libxml/tree.h>
+
 #include "common/proc.h"
 #include "core/network.h"
 
@@ -48,6 +50,12 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm);
 
 /* Frees the members, and zeroes them. */
 void kmr_live_domain_clear(struct kmr_live_domain *live);
+
+/*
+ * Returns the `display` of a live <domain>, to g_free(). Unlike `virsh
+ * domdisplay`, it has VNC's port, and not the offset from 5900.
+ */
+char *kmr_live_domain_display(const xmlNode *domain);
 
 /* Returns the NIC that has the device `tap`, or NULL. */
 const struct kmr_live_nic *kmr_live_domain_nic(

@@ -14,6 +14,7 @@
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_roms.h"
+#include "hypervisor/live_domain.h"
 #include "hypervisor/xmltree.h"
 
 #define HEAD                                                                   \
@@ -631,6 +632,37 @@ static void test_domain_overrules_dirty_ring(void **state)
     }
 }
 
+static void assert_display(const char *graphics, const char *expected)
+{
+    g_autofree char *xml =
+        g_strconcat("<domain><devices>", graphics, "</devices></domain>", NULL);
+    g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
+    g_autofree char *uri = kmr_live_domain_display(xmlDocGetRootElement(doc));
+
+    assert_string_equal(uri ? uri : "none", expected);
+}
+
+static void test_display(void **state)
+{
+    g_autofree char *here =
+        g_strconcat("vnc://", g_get_host_name(), ":5900", NULL);
+
+    (void)state;
+    assert_display("", "none");
+    assert_display("<graphics type='vnc' port='-1'><listen type='none'/>"
+                   "</graphics>",
+                   "none");
+    assert_display("<graphics type='vnc' port='5900'>"
+                   "<listen address='0.0.0.0'/></graphics>",
+                   here);
+    assert_display("<graphics type='spice' port='5901' tlsPort='5902' "
+                   "passwd='secret'><listen address='::1'/></graphics>",
+                   "spice://[::1]:5901?tls-port=5902");
+    assert_display("<graphics type='vnc'><listen socket='/run/vnc'/>"
+                   "</graphics>",
+                   "vnc+unix:///run/vnc");
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -650,6 +682,7 @@ int main(void)
         cmocka_unit_test(test_async_teardown),
         cmocka_unit_test(test_dirty_ring_is_chosen_for_each_qemu),
         cmocka_unit_test(test_domain_overrules_dirty_ring),
+        cmocka_unit_test(test_display),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -112,7 +112,8 @@ char *kmr_ctl_pending_edit_find(const xmlNode *config, const char *vm)
         kmr_text_is_name(vm) ? kmr_xml_findf(config, NVPAIR, vm) : NULL;
     g_autofree char *noted = kmr_xml_text(kmr_xml_find(nvpair, "@value"));
     KMR_CTL_DEFINITION_AUTO struct kmr_ctl_definition *definition =
-        noted ? kmr_ctl_definition_of_primitive(nvpair->parent->parent) : NULL;
+        noted ? kmr_ctl_definition_of_primitive(kmr_xml_find(nvpair, "../.."))
+              : NULL;
     g_autoptr(GPtrArray) parts = NULL;
     g_autofree char *digest = NULL;
     g_auto(GStrv) words = NULL;
