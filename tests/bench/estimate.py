@@ -7,11 +7,13 @@ latency within a factor of two, and never "suitable" below half of the speed.
 """
 
 import json
+import math
 import os
 import random
 import re
 import selectors
 import socket
+import statistics
 import struct
 import subprocess
 import sys
@@ -19,6 +21,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 from bench import latency, modes, workloads
@@ -27,8 +30,9 @@ from kmrtest.engine import network
 from kmrtest.lab import base, cluster, pair, postgres
 from kmrtest.wait import wait_for
 
-# A workload runs for some seconds, and returns its operations per second.
-Workload = Callable[[float], float]
+# A workload sets the event when it has begun, runs for some seconds, and
+# returns its operations per second.
+Workload = Callable[[float, Event], float]
 Figures = dict[str, Any]
 
 FACTOR = 2
@@ -52,7 +56,7 @@ def connect(port: int) -> socket.socket:
 def clients(count: int, port: int, request: Callable[[], bytes], end: bytes,
             greeting: bytes = b"") -> Workload:
     """Each client sends its next request as soon as it has the answer."""
-    def workload(seconds: float) -> float:
+    def workload(seconds: float, begun: Event) -> float:
         links = [connect(port) for _ in range(count)]
         answers = 0
         with selectors.DefaultSelector() as waiting:
@@ -61,6 +65,7 @@ def clients(count: int, port: int, request: Callable[[], bytes], end: bytes,
             for link in links:  # The servers may take a while to start.
                 link.recv(1, socket.MSG_PEEK)
                 waiting.register(link, selectors.EVENT_READ, link)
+            begun.set()
             deadline = time.monotonic() + seconds
             while (left := deadline - time.monotonic()) > 0:
                 for key, _ in waiting.select(left):
@@ -75,11 +80,12 @@ def clients(count: int, port: int, request: Callable[[], bytes], end: bytes,
 
 def pinged(script: str) -> Workload:
     """The script prints its rate last. Pings give the guest some output."""
-    def workload(seconds: float) -> float:
+    def workload(seconds: float, begun: Event) -> float:
         with ThreadPoolExecutor() as pool, socket.socket(
                 socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP) as link:
             done = pool.submit(postgres.shell,
                                "cd /var/tmp; " + script.format(s=seconds))
+            begun.set()
             while not done.done():
                 link.sendto(struct.pack(">BxH4x", 8, 0xf7ff),
                             (postgres.ADDRESS, 0))
@@ -88,20 +94,36 @@ def pinged(script: str) -> Workload:
     return workload
 
 
-def upload(seconds: float) -> float:
+def upload(seconds: float, begun: Event) -> float:
     data, count = workloads.bulk_data(), 0
     with connect(workloads.SINK_PORT) as link:
+        begun.set()
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             count += link.send(data[count % len(data):][:1 << 20])
     return count / seconds
 
 
-def pgbench(seconds: float) -> float:
-    """A shorter run could end during the logins."""
-    return float(workloads.transactions(subprocess.check_output(
-        postgres.command("pgbench", "-n", "-M", "prepared", "-c", "8", "-T",
-                         str(max(6, round(seconds)))), text=True))["rate"])
+def pgbench(seconds: float, begun: Event) -> float:
+    """Under emulation, the logins take seconds."""
+    rates: list[float] = []
+    with subprocess.Popen(
+            postgres.command("pgbench", "-n", "-M", "prepared", "-c", "8", "-T",
+                             str(latency.BOOT_S), "-P", "1"),
+            stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
+            text=True) as child:
+        for text in child.stderr or ():
+            if not (found := re.match(r"progress: .* ([\d.]+) tps", text)):
+                raise base.LabError(f"pgbench: {text}")
+            if begun.is_set():
+                rates.append(float(found[1]))
+            elif float(found[1]):
+                begun.set()
+                deadline = time.monotonic() + seconds
+            if rates and time.monotonic() > deadline:
+                child.terminate()
+                break
+    return statistics.mean(rates)
 
 
 def redis_set() -> bytes:
@@ -138,16 +160,20 @@ HELD_OUT: dict[str, Workload] = {
 }
 
 
-def run(workload: Workload, seconds: float) -> float:
+def run(workload: Workload, seconds: float,
+        begun: Event | None = None) -> float:
     with network.namespace(base.pid_of("client")):
-        return workload(seconds)
+        return workload(seconds, begun or Event())
 
 
 def during(workload: Workload, seconds: float,
            measure: Callable[[], Figures]) -> Figures:
     """Adds the workload's rate and the machine's load to a measurement."""
+    begun = Event()
     with ThreadPoolExecutor() as pool:
-        rate = pool.submit(run, workload, seconds + 2 * MARGIN_S)
+        rate = pool.submit(run, workload, seconds + 2 * MARGIN_S, begun)
+        rate.add_done_callback(lambda _: begun.set())
+        begun.wait()
         time.sleep(MARGIN_S)
         figures = measure()
     return {**figures, "rate": rate.result(), "load": os.getloadavg()[0]}
@@ -210,7 +236,7 @@ def protected(workload: Workload, seconds: int) -> Figures:
 
 def report(name: str, guess: Figures, real: Figures) -> bool:
     """Prints a row, and returns True if it meets the target."""
-    speed = real["rate"] / guess["rate"]
+    speed = real["rate"] / guess["rate"] if guess["rate"] else math.nan
     met = speed >= 1 / 2 or guess["verdict"] != "suitable"
     cells = []
     for key, unit in ("bytes_per_s", 1e6 / 8), ("latency_us", 1000):
