@@ -10,6 +10,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/file.h"
+#include "common/proc.h"
 #include "common/safepath.h"
 #include "hypervisor/domxml_disks.h"
 #include "hypervisor/domxml_tpm.h"
@@ -26,6 +28,8 @@
 #include "kemarictl/util/settings.h"
 
 #define APPARMOR_PROFILE "/etc/apparmor.d/libvirt/libvirt-%s%s"
+#define LIBVIRT_STATE "/var/lib/libvirt/qemu"
+#define LIBVIRT_SHORT_NAME 20
 #define REMOVE_TIMEOUT_MS 20000u
 
 struct survey {
@@ -152,6 +156,32 @@ static void add_disk(struct survey *survey, const xmlNode *disk)
     }
 }
 
+/*
+ * libvirt leaves the directories domain-ID-NAME on a host that has crashed. It
+ * shortens a long name, which may then be that of another domain.
+ */
+static void add_crash_remains(struct survey *survey,
+                              const struct kmr_domxml *dom, const char *parent)
+{
+    const char *name = kmr_domxml_domain_name(dom);
+    g_auto(GStrv) entries = kmr_file_list("%s", parent);
+    struct kmr_proc proc;
+
+    if (strlen(name) >= LIBVIRT_SHORT_NAME ||
+        kmr_proc_of_domain(NULL, kmr_domxml_name(dom), NULL, &proc) == 0) {
+        return;
+    }
+    for (char **entry = entries; *entry; entry++) {
+        g_auto(GStrv) parts = g_strsplit(*entry, "-", 3);
+        g_autofree char *path = g_build_filename(parent, *entry, NULL);
+
+        if (g_strv_length(parts) == 3 && strcmp(parts[0], "domain") == 0 &&
+            strcmp(parts[2], name) == 0) {
+            json_object_set_new(survey->files, path, json_false());
+        }
+    }
+}
+
 /* libvirt's files for a domain outlast a transient one. */
 static void add_host_files(struct survey *survey, const struct kmr_domxml *dom)
 {
@@ -166,6 +196,8 @@ static void add_host_files(struct survey *survey, const struct kmr_domxml *dom)
     /* These have no data, so the preview need not name them. */
     json_object_set_new(survey->files, profile, json_false());
     json_object_set_new(survey->files, rules, json_false());
+    add_crash_remains(survey, dom, LIBVIRT_STATE);
+    add_crash_remains(survey, dom, LIBVIRT_STATE "/channel/target");
 }
 
 static void survey_vm(struct survey *survey, const char *vm)
@@ -217,9 +249,13 @@ static int delete_file(const char *path, char **ret_error)
     if (!err && (unlinkat(fd, name, 0) != 0 || fsync(fd) != 0)) {
         err = -errno;
     }
-    if (err == -EISDIR && strcmp(parent, KMR_SWTPM_DIR) == 0) {
+    if (err == -EISDIR && g_str_has_prefix(path, "/var/lib/libvirt/")) {
+        /* QEMU's user could exchange a directory on the way. */
+        g_autofree char *opened =
+            g_strdup_printf("/proc/%d/fd/%d/%s", getpid(), fd, name);
+
         return kmr_ctl_program_run(KMR_ARGV("rm", "-rf", "--one-file-system",
-                                            path),
+                                            opened),
                                    NULL, REMOVE_TIMEOUT_MS, NULL, ret_error);
     }
     return !err || err == -ENOENT || err == -ESTALE
