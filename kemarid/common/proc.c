@@ -198,10 +198,25 @@ static bool cmdline_matches(const char *args, size_t len, const char *name,
     return name_ok && marker_ok;
 }
 
+/* libvirt escapes the name of a PID file as in XML, and of no other file. */
+static char *pid_file_name(const char *name)
+{
+    static const char *const entities[][2] = {
+        { "&", "&amp;" },   { "<", "&lt;" },   { ">", "&gt;" },
+        { "\"", "&quot;" }, { "'", "&apos;" },
+    };
+    GString *file = g_string_new(name);
+
+    for (size_t i = 0; i < G_N_ELEMENTS(entities); i++) {
+        g_string_replace(file, entities[i][0], entities[i][1], 0);
+    }
+    return g_string_free(g_string_append(file, ".pid"), FALSE);
+}
+
 int kmr_proc_of_domain(const char *rundir, const char *vm, const char *marker,
                        struct kmr_proc *ret_proc)
 {
-    g_autofree char *name = kmr_vm_id_name(vm);
+    g_autofree char *name = kmr_vm_id_name(vm), *file = pid_file_name(name);
     char buf[CMDLINE_MAX], *end;
     struct kmr_proc proc;
     ssize_t n;
@@ -211,8 +226,8 @@ int kmr_proc_of_domain(const char *rundir, const char *vm, const char *marker,
     if (!kmr_vm_id_is_domain_name(name)) {
         return -EINVAL;
     }
-    n = kmr_file_read(buf, sizeof(buf), "%s/%s.pid", rundir ? rundir : RUN_DIR,
-                      name);
+    n = kmr_file_read(buf, sizeof(buf), "%s/%s", rundir ? rundir : RUN_DIR,
+                      file);
     if (n < 0) {
         return (int)n;
     }

@@ -105,8 +105,8 @@ static char *find_running(const char *vm)
 
     while (dir && (file = g_dir_read_name(dir))) {
         g_autofree char *name =
-            g_str_has_suffix(file, ".pid")
-                ? g_strndup(file, strlen(file) - strlen(".pid"))
+            g_str_has_suffix(file, ".xml")
+                ? g_strndup(file, strlen(file) - strlen(".xml"))
                 : NULL;
 
         if (name && kmr_vm_id_is(vm, name)) {

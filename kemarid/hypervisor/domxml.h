@@ -57,7 +57,7 @@ int kmr_domxml_read_text(const char *text, size_t len, const char *source,
 /* Frees a domain and the strings that its getters returned. NULL is allowed. */
 void kmr_domxml_free(struct kmr_domxml *dom);
 
-/* Returns the VM's ID (vm_id.h), which is its name everywhere but in libvirt. */
+/* Returns the VM's ID (vm_id.h), which is its name outside libvirt. */
 const char *kmr_domxml_name(const struct kmr_domxml *dom);
 
 /* Returns the domain's <name>. */
