@@ -153,6 +153,11 @@ static int create_resource(struct adoption *adoption, char **ret_error)
     if ((err = kmr_ctl_provision(&adoption->plan.provision, ret_error))) {
         return err;
     }
+    /* A forgotten VM's history can be deleted only while it has no resource. */
+    if (adoption->vm->generation == 0 &&
+        (err = kmr_ctl_records_accept_images(adoption->vm, ret_error))) {
+        return err;
+    }
     puts("Creating the resource");
     if ((err = kmr_ctl_definition_set(adoption->plan.definition, ret_error)) ||
         (err = kmr_ctl_vm_resource_create(adoption->vm->name, ret_error)) ||
@@ -240,8 +245,9 @@ static int accept_images(struct adoption *adoption, char **ret_error)
     struct kmr_ctl_vm *vm = adoption->vm;
     int err = kmr_ctl_vm_refresh(vm, ret_error);
 
-    if (err || (transfer->step == KMR_CTL_TRANSFER_TAKING &&
-                (err = kmr_ctl_records_accept_images(vm, ret_error)))) {
+    if (err ||
+        (transfer->step == KMR_CTL_TRANSFER_TAKING && vm->generation > 0 &&
+         (err = kmr_ctl_records_accept_images(vm, ret_error)))) {
         return err;
     }
     return kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_BOOTING,
