@@ -133,5 +133,6 @@ argument_specs:
               - --disks=reserved
               - --disks=shared
               - --drop-pending
+              - --allow-backing-chain
               - --reboot
               - --save
