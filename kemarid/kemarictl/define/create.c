@@ -206,7 +206,16 @@ static int measure_here(const struct kmr_ctl_operation *op,
     return 0;
 }
 
-static int check_hosts(const struct kmr_ctl_operation *op,
+static bool has_run_before(const struct kmr_ctl_definition *new)
+{
+    struct kmr_domxml *dom = kmr_ctl_definition_conflict_parse(new);
+    bool found = kmr_ctl_records_is_history_of(new->vm, kmr_domxml_uuid(dom));
+
+    kmr_domxml_free(dom);
+    return found;
+}
+
+static int check_hosts(struct kmr_ctl_operation *op,
                        const struct kmr_ctl_definition *new, char **ret_error)
 {
     struct kmr_ctl_provision provision = provision_of(new, op->vm.node);
@@ -224,7 +233,17 @@ static int check_hosts(const struct kmr_ctl_operation *op,
                   ? measure_here(op, new, &provision, ret_error)
                   : kmr_ctl_provision_ask_sizes(&provision, ret_error);
     }
-    err = err ? err : kmr_ctl_provision(&provision, ret_error);
+    /*
+     * A VM that `undefine` has left its replicas is not new. Their histories
+     * must stay, because they decide which one boots.
+     */
+    if (!err && (err = kmr_ctl_provision(&provision, ret_error)) == -EINVAL &&
+        has_run_before(new)) {
+        g_clear_pointer(ret_error, g_free);
+        op->record.kind = 0;
+        provision.keep_data = true;
+        err = kmr_ctl_provision(&provision, ret_error);
+    }
     json_decref(provision.sizes);
     return err;
 }
@@ -264,21 +283,30 @@ int kmr_ctl_create_check(struct kmr_ctl_operation *op,
 
 /* ---- The start ---- */
 
-int kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm, char **ret_error)
+static int provide(const struct kmr_ctl_vm *vm, bool keep_data,
+                   char **ret_error)
 {
     struct kmr_ctl_provision provision = provision_of(vm->definition, vm->node);
-    int err = 0;
+    int err = provision.replicated
+                  ? kmr_ctl_provision_ask_sizes(&provision, ret_error)
+                  : 0;
+
+    provision.apply = true;
+    provision.keep_data = keep_data;
+    err = err ? err : kmr_ctl_provision(&provision, ret_error);
+    json_decref(provision.sizes);
+    return err;
+}
+
+int kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    int err;
 
     /* The guest may have booted by now, and its hosts are complete. */
     if (vm->resource.enabled) {
         return 0;
     }
-    provision.apply = true;
-    if (provision.replicated) {
-        err = kmr_ctl_provision_ask_sizes(&provision, ret_error);
-    }
-    err = err ? err : kmr_ctl_provision(&provision, ret_error);
-    json_decref(provision.sizes);
+    err = provide(vm, false, ret_error);
     return err || g_strcmp0(vm->definition->origin, vm->node) != 0
                ? err
                : kmr_ctl_records_accept_images(vm, ret_error);
@@ -293,6 +321,8 @@ int kmr_ctl_create_start(struct kmr_ctl_operation *op, char **ret_error)
     if ((err = kmr_ctl_vm_load(vm, ret_error)) ||
         (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error)) ||
         (op->record.kind && (err = kmr_ctl_create_replicas(vm, ret_error))) ||
+        (!op->record.kind && !vm->has_resource && vm->generation == 0 &&
+         (err = provide(vm, true, ret_error))) ||
         (err = kmr_ctl_precondition_establish(ret_error)) ||
         (err = kmr_ctl_vm_resource_create(vm->name, ret_error)) ||
         (err = kmr_ctl_vm_clear_failures(vm, ret_error)) ||

@@ -21,6 +21,7 @@
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/nodes.h"
+#include "state/replicajson.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define STATE STATE_DIR "/"
@@ -91,14 +92,29 @@ bool kmr_ctl_records_has_history(const char *vm)
     return access(path, F_OK) == 0;
 }
 
+static json_t *load_history(const char *vm)
+{
+    g_autofree char *file = g_strconcat(STATE, vm, ".replica", NULL);
+
+    return json_load_file(file, 0, NULL);
+}
+
+bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid)
+{
+    json_auto_t *history = load_history(vm);
+
+    return history &&
+           kmr_metadata_from_json(json_object_get(history, "meta")).vm ==
+               kmr_replica_id(uuid);
+}
+
 /*
  * Returns true if a disk that the history describes may still exist. The TPM
  * state image does not count, because kemarid replaces a deleted one.
  */
 static bool has_images(const char *vm)
 {
-    g_autofree char *file = g_strconcat(STATE, vm, ".replica", NULL);
-    json_auto_t *history = json_load_file(file, 0, NULL);
+    json_auto_t *history = load_history(vm);
     const char *name;
     json_t *image;
 

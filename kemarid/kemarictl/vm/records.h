@@ -28,6 +28,9 @@ int kmr_ctl_records_check_nodes(char **ret_error);
 /* Returns true if this node has the history of a replica of `vm`. */
 bool kmr_ctl_records_has_history(const char *vm);
 
+/* Returns true if that history is of the domain with this UUID. */
+bool kmr_ctl_records_is_history_of(const char *vm, const char *uuid);
+
 /* Fails if any node has a record or a libvirt domain with the name `vm`. */
 int kmr_ctl_records_check_unused(const char *vm, char **ret_error);
 

@@ -109,9 +109,9 @@ def test_kept_stale_replica_does_not_boot(guest):
                      "the images on node1 are stale")
     assert {line.rpartition(".")[2] for line in leftovers.find(guest.name)} <= {
         "qcow2", "replica", "mismatches"}
-    assert_kemarictl("node1", f"define {guest.xml} --start", 1, "has data")
-    assert_kemarictl("node1", f"define {guest.xml}", 0, "the origin node1")
-    guest.kemarictl("node1", "start")
+    pair.shell("node1", f"sed 's|<uuid>.*</uuid>||' {guest.xml} >/run/new.xml")
+    assert_kemarictl("node1", "define /run/new.xml --start", 1, "has data")
+    assert_kemarictl("node1", f"define {guest.xml} --start", 0, "is protected")
     guest.write()
 
     # The history that stays must not keep the image from a later adoption.
