@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Measures how long `kemarictl adopt` pauses a guest, beside the last release.
+"""Measures how long `kemarictl adopt` and then `release` pause a guest.
 
-The pause lasts from libvirt's event "Suspended" to "Resumed". Fails if the
-client has lost anything.
+The last release of Kemari does the same in turns. A pause lasts from libvirt's
+event "Suspended" to "Resumed". Fails if the client has lost anything.
 """
 
 import os
@@ -19,6 +19,7 @@ from kmrtest.lab.client import Client
 TIMEOUT_S = 900
 KERNEL_MIB = 512  # The guest has this much more memory than it fills.
 EVENTS = "/run/events"
+COMMANDS = ("adopt", "release")
 
 
 def pause_s(events):
@@ -40,15 +41,20 @@ def measure(mib, verbose):
     client.start()
     pair.shell("node1", "setsid -f stdbuf -oL virsh event --loop --timestamp "
                f"--event lifecycle >{EVENTS} 2>&1")
-    with cluster.spawn("node1", "kemarictl", "adopt", "vm0") as adopt:
-        printed = "".join(f"{datetime.now()} {line}" for line in adopt.stdout)
-    events = disks.live_path("node1", EVENTS).read_text()
-    if verbose:
-        print(printed, events, sep="")
-    assert adopt.returncode == 0, printed
-    client.wait_for_answers(timeout=TIMEOUT_S)
+    pauses = {}
+    for command in COMMANDS:
+        seen = len(disks.live_path("node1", EVENTS).read_text())
+        with cluster.spawn("node1", "kemarictl", command, "vm0") as process:
+            printed = "".join(f"{datetime.now()} {line}"
+                              for line in process.stdout)
+        events = disks.live_path("node1", EVENTS).read_text()[seen:]
+        if verbose:
+            print(printed, events, sep="")
+        assert process.returncode == 0, printed
+        client.wait_for_answers(timeout=TIMEOUT_S)
+        pauses[command] = pause_s(events)
     client.verify()
-    return pause_s(events)
+    return pauses
 
 
 def main():
@@ -70,10 +76,17 @@ def main():
             samples[name].append(measure(arguments.mib, arguments.verbose))
         finally:
             cluster.down()
-        print(f"{name}: paused for {samples[name][-1]:.2f} s")
-    if not arguments.alone:
-        new, old = map(statistics.median, samples.values())
-        print(f"this build: {new / old:.3f} of {build.RELEASE}")
+        print(f"{name}: " + ", ".join(
+            f"{command} paused for {seconds:.2f} s"
+            for command, seconds in samples[name][-1].items()))
+    medians = [{command: statistics.median(run[command] for run in runs)
+                for command in COMMANDS} for runs in samples.values()]
+    new = medians[0]
+    print(f"this build: release {new['release'] / new['adopt']:.3f} of adopt")
+    for old in medians[1:]:
+        for command in COMMANDS:
+            print(f"this build: {command} {new[command] / old[command]:.3f} "
+                  f"of {build.RELEASE}")
 
 
 if __name__ == "__main__":

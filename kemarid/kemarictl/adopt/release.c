@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Gives a VM back to plain libvirt on this node; see docs/design/operations.md.
- * The guest first leaves kemarid's QEMU, by a save or a shutdown. The second
- * half, which starts it in libvirt, also undoes a failed adoption.
+ * The guest first leaves kemarid's QEMU, by a live migration, a save or a
+ * shutdown. The second half, which starts it in libvirt, also undoes a failed
+ * adoption.
  */
 #include "kemarictl/adopt/release.h"
 
@@ -12,6 +13,7 @@
 
 #include <glib.h>
 
+#include "core/phase.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
@@ -29,15 +31,18 @@
 #include "kemarictl/vm/virtual_domain.h"
 #include "kemarictl/adopt/transfer_live.h"
 #include "kemarictl/vm/domain.h"
+#include "kemarictl/vm/records.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
+#define CLOSE_TIMEOUT_MS 5000u
 
 struct release {
     struct kmr_ctl_transfer transfer;
-    bool done;        /* An interrupted command has left only its record. */
-    char *live_xml;   /* the domain in which the guest resumes, or NULL */
-    unsigned pause_s; /* an estimate for its save and restore */
+    bool done;      /* An interrupted command has left only its record. */
+    char *live_xml; /* the domain in which the guest resumes, or NULL */
+    bool migrates;  /* It gets there by a live migration, and not a save. */
+    char *devices;  /* those of the running domain, before the migration */
 };
 
 /* ---- Starting the guest in libvirt ---- */
@@ -55,19 +60,23 @@ static int stop_resource(const char *vm, char **ret_error)
                                           ret_error);
 }
 
-/* Loads the saved state into a new QEMU, which stays paused. */
-static int restore(struct kmr_ctl_transfer *transfer, char **ret_error)
+/*
+ * Loads the saved state into a new QEMU, which stays paused. If that `maps` the
+ * RAM of a split state, the room for a joined one remains reserved.
+ */
+static int restore(struct kmr_ctl_transfer *transfer, bool maps,
+                   char **ret_error)
 {
     g_autofree char *file = kmr_saved_state_path(transfer->vm), *error = NULL;
     int err = kmr_ctl_transfer_save_check(transfer, ret_error);
     struct stat status = { 0 };
 
-    if (err || (err = kmr_ctl_transfer_live_join(transfer, ret_error))) {
-        return err;
+    if (!err && !maps &&
+        !(err = kmr_ctl_transfer_live_join(transfer, ret_error))) {
+        kmr_ctl_undo_space_free(transfer->vm);
     }
-    kmr_ctl_undo_space_free(transfer->vm);
-    if ((err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
-                                                  ret_error))) {
+    if (err || (err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
+                                                         ret_error))) {
         return err;
     }
     puts("Restoring the guest in libvirt");
@@ -104,7 +113,8 @@ static int define(const struct kmr_ctl_transfer *transfer,
 }
 
 static int start_in_libvirt(const struct kmr_ctl_vm *view,
-                            struct kmr_ctl_transfer *transfer, char **ret_error)
+                            struct kmr_ctl_transfer *transfer, bool maps,
+                            char **ret_error)
 {
     const char *vm = transfer->vm;
     struct kmr_ctl_local_domain domain;
@@ -114,7 +124,7 @@ static int start_in_libvirt(const struct kmr_ctl_vm *view,
         err = kmr_ctl_transfer_tpm_give_back(transfer, ret_error);
     }
     if (!err && domain.state == KMR_CTL_RUN_OFF && kmr_saved_state_exists(vm)) {
-        err = restore(transfer, ret_error);
+        err = restore(transfer, maps, ret_error);
         domain.state = KMR_CTL_RUN_RESTORED;
     }
     if (err) {
@@ -168,7 +178,7 @@ static int leave_cluster(struct kmr_ctl_operation *op,
     puts("Stopping the resource");
     if ((err = stop_resource(vm, ret_error)) ||
         (err = kmr_ctl_transfer_reserved_release(transfer, ret_error)) ||
-        (err = start_in_libvirt(&op->vm, transfer, ret_error))) {
+        (err = start_in_libvirt(&op->vm, transfer, false, ret_error))) {
         return err;
     }
     kmr_ctl_transfer_tpm_end(transfer);
@@ -275,7 +285,8 @@ static int check_domain(const struct kmr_ctl_definition *definition,
                                  "virsh undefine --keep-nvram --keep-tpm %s",
                                  vm, kmr_ctl_domain_word(vm));
     }
-    if (domain->managed && domain->state != KMR_CTL_RUN_RUNNING) {
+    if (domain->managed && domain->state != KMR_CTL_RUN_RUNNING &&
+        kmr_ctl_transfer_live_has_paused(vm, NULL) != 1) {
         return kmr_ctl_error_set(ret_error, -EBUSY,
                                  "%s is paused; see: kemarictl status %s", vm,
                                  vm);
@@ -334,11 +345,39 @@ static int prepare_definition(struct release *release, const char *xml,
     return 0;
 }
 
+static int read_devices(const char *vm, char **ret_text, char **ret_error)
+{
+    g_autoptr(xmlDoc) doc = NULL;
+    int err = kmr_ctl_local_domain_full_xml(vm, &doc, ret_error);
+
+    if (!err) {
+        kmr_xml_drop_all(xmlDocGetRootElement(doc),
+                         "*[not(self::devices)] | devices/*/target/@state");
+        *ret_text = kmr_xml_dump(doc, "UTF-8");
+    }
+    return err;
+}
+
+/* Chooses between a live migration and a save, and says what that means. */
+static void choose_method(struct release *release, xmlDoc *live, bool save)
+{
+    g_autofree char *obstacle =
+        save ? NULL : kmr_ctl_transfer_live_obstacle(live);
+
+    release->migrates = !save && !obstacle;
+    if (obstacle) {
+        printf("The guest cannot be migrated live, because %s.\n", obstacle);
+    }
+    kmr_ctl_transfer_save_announce(
+        kmr_ctl_transfer_save_pause_s(live, release->migrates),
+        release->migrates);
+}
+
 /*
  * Sets `live_xml`. The guest keeps its emulator until its next boot, because
  * QEMU does not promise that an older release can load a saved state.
  */
-static int prepare_live(struct release *release, char **ret_error)
+static int prepare_live(struct release *release, bool save, char **ret_error)
 {
     const struct kmr_domxml_pair plain = {
         .role = KMR_DOMXML_PLAIN,
@@ -347,19 +386,22 @@ static int prepare_live(struct release *release, char **ret_error)
     g_autofree char *xml = NULL, *error = NULL;
     struct kmr_domxml *dom = NULL;
     xmlDoc *live;
-    int err =
-        kmr_ctl_local_domain_xml(release->transfer.vm, true, &live, ret_error);
+    int err;
 
-    if (err) {
+    if ((err = read_devices(release->transfer.vm, &release->devices,
+                            ret_error)) ||
+        (err = kmr_ctl_local_domain_xml(release->transfer.vm, true, &live,
+                                        ret_error))) {
         return err;
     }
     xml = kmr_xml_dump(live, "UTF-8");
-    release->pause_s = kmr_ctl_transfer_save_pause_s(live, false);
     if ((err = kmr_ctl_transfer_save_check_domain(live, &error)) ||
         (err = kmr_domxml_read_text(xml, strlen(xml), "", &dom, NULL)) ||
         (err = kmr_domxml_derive(dom, NULL, &plain, &release->live_xml))) {
         kmr_ctl_error_set(ret_error, err, "%s; use --reboot",
                           error ? error : "the live domain XML is unusable");
+    } else {
+        choose_method(release, live, save);
     }
     kmr_domxml_free(dom);
     xmlFreeDoc(live);
@@ -386,28 +428,29 @@ static int plan(struct kmr_ctl_operation *op,
     op->needs_node = transfer->running = domain->managed;
     if ((err = check_domain(vm->definition, domain, ret_error)) ||
         (err = prepare_definition(release, vm->definition->xml, ret_error)) ||
-        (domain->managed && vm->resource.enabled &&
-         !kmr_ctl_command_flag(op->args, "--reboot") &&
-         (err = prepare_live(release, ret_error)))) {
+        (!former &&
+         (err = kmr_ctl_transfer_autostart_get(transfer, vm->resource.id,
+                                               ret_error)))) {
         return err;
     }
     printf("Plan: %s leaves the cluster, and becomes a plain libvirt domain on "
-           "%s.\n",
-           vm->name, vm->node);
-    if (release->live_xml) {
-        printf("The guest pauses while its memory is saved and restored, for "
-               "about %u s if all of it is in use.\n",
-               release->pause_s);
+           "%s%s.\n",
+           vm->name, vm->node,
+           transfer->autostart ? ", with its former autostart" : "");
+    if (domain->managed && vm->resource.enabled &&
+        !kmr_ctl_command_flag(op->args, "--reboot")) {
+        err = prepare_live(release, kmr_ctl_command_flag(op->args, "--save"),
+                           ret_error);
     } else {
         puts(transfer->running ? "The guest is shut down, and boots again."
                                : "The guest stays shut off.");
     }
-    if (former) {
+    if (former && !err) {
         printf("Its VirtualDomain resource %s is restored, and gets its "
                "constraints.\n",
                former);
     }
-    return 0;
+    return err;
 }
 
 static int check(struct kmr_ctl_operation *op, char **ret_error)
@@ -482,12 +525,73 @@ static int reset_migration(const char *vm, char **ret_error)
     return err;
 }
 
+/* libvirt does not know of the migration, and allows changes meanwhile. */
+static int on_migrated(void *user, char **ret_error)
+{
+    const struct release *release = user;
+    g_autofree char *devices = NULL;
+    int err = read_devices(release->transfer.vm, &devices, ret_error);
+
+    return err || g_strcmp0(devices, release->devices) == 0
+               ? err
+               : kmr_ctl_error_set(
+                     ret_error, -ESTALE,
+                     "another program has changed the domain %s meanwhile",
+                     release->transfer.vm);
+}
+
+/* Returns true once kemarid has no QEMU here, and has stamped its images. */
+static bool wait_until_closed(struct kmr_ctl_vm *vm)
+{
+    struct kmr_ctl_wait wait = { .timeout_ms = CLOSE_TIMEOUT_MS,
+                                 .interval_ms = 10 };
+
+    while (kmr_ctl_wait_next(&wait) && kmr_ctl_vm_refresh(vm, NULL) == 0) {
+        const struct kmr_ctl_replica *replica =
+            kmr_ctl_vm_replica(vm, vm->node);
+        const char *phase = vm->pair->local.phase;
+
+        if ((g_str_equal(phase, kmr_phase_text(KMR_PHASE_IDLE)) ||
+             g_str_equal(phase, kmr_phase_text(KMR_PHASE_STOPPED))) &&
+            !(replica && replica->open)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/*
+ * The guest does not wait for Pacemaker's stop, which leaves a plain domain
+ * alone. kemarid boots nothing meanwhile: first the saved state prevents that,
+ * and then the domain. After a failure, kmr_ctl_release_finish() repeats these
+ * steps in the slow way.
+ */
+static void resume_early(struct kmr_ctl_transfer *transfer,
+                         struct kmr_ctl_vm *vm)
+{
+    g_autofree char *error = NULL;
+
+    if (kmr_ctl_vm_resource_enable(vm->name, false, &error) == 0 &&
+        wait_until_closed(vm) &&
+        kmr_ctl_transfer_reserved_release(transfer, &error) == 0) {
+        start_in_libvirt(vm, transfer, true, &error);
+    }
+    if (error) {
+        puts("That has failed; trying again when the resource has stopped");
+    }
+}
+
 static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
                       char **ret_error)
 {
     struct kmr_ctl_transfer *transfer = &release->transfer;
     int err;
 
+    /* An interrupted command may have left the guest paused. */
+    if ((err = kmr_ctl_transfer_save_resume(vm->name, KMR_CTL_RUN_HALTED,
+                                            ret_error))) {
+        return err;
+    }
     puts("Stopping the standby");
     /* The transfer is stored only when this node alone has the guest. */
     if ((err = kmr_ctl_transfer_pin(transfer, vm->node,
@@ -501,10 +605,20 @@ static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
         err = kmr_ctl_transfer_store(transfer, ret_error);
         return err ? err : stop_resource(transfer->vm, ret_error);
     }
-    puts("Saving the guest's memory");
-    err = reset_migration(transfer->vm, ret_error);
-    return err ? err
-               : kmr_ctl_transfer_save(transfer, release->live_xml, ret_error);
+    if ((err = reset_migration(transfer->vm, ret_error))) {
+        return err;
+    }
+    if (!release->migrates) {
+        puts("Saving the guest's memory");
+        return kmr_ctl_transfer_save(transfer, release->live_xml, ret_error);
+    }
+    puts("Copying the memory of the running guest");
+    err = kmr_ctl_transfer_save_live(transfer, release->live_xml, on_migrated,
+                                     release, ret_error);
+    if (!err) {
+        resume_early(transfer, vm);
+    }
+    return err;
 }
 
 /* A clean stop leaves a second current replica, which must never boot again. */
@@ -541,6 +655,10 @@ static int give_back(struct kmr_ctl_operation *op, char **ret_error)
             printf("Its images on %s are stale now, and can be deleted.\n",
                    other->node);
         }
+    }
+    /* After a failure, `kemarictl undefine` can do this. */
+    if (kmr_ctl_records_check_nodes(NULL) == 0) {
+        kmr_ctl_records_forget(vm, NULL);
     }
     return 0;
 }
@@ -590,10 +708,13 @@ static void clear(void *state)
 
     kmr_ctl_transfer_clear(&release->transfer);
     g_free(release->live_xml);
+    g_free(release->devices);
 }
 
 static const struct kmr_ctl_option options[] = {
     { "--reboot", NULL, "Shut the guest down, and boot it again", false },
+    { "--save", NULL, "Pause the guest while its memory is saved and restored",
+      false },
     { 0 },
 };
 

@@ -51,8 +51,9 @@ def test_connections_survive_adoption_and_release(lab, kind, record_property):
     pacemaker.wait_promoted(standby)
     pair.wait_protected()
     assert_kemarictl(primary, "release vm0", 1, f"runs on {standby}")
-    print(assert_kemarictl(standby, "release vm0", 0))
+    print(assert_kemarictl(standby, "release vm0", 0, "a live migration"))
     assert plain.domains(standby, "--persistent") == ["vm0"]
+    assert plain.domains(standby, "--autostart") == ["vm0"]
     assert "vm0" not in pair.on(standby, "pcs", "config")
     client.wait_for_answers()
     client.verify()

@@ -28,7 +28,8 @@ STEPS = {
               "cibadmin --delete-all target-role*",
               "cibadmin --delete-all kemari-transfer*"],
     "release": ["cibadmin --modify kemari-operation*",
-                "cibadmin --patch <rsc_location", "virsh --xml=/dev/stdin",
+                "cibadmin --patch <rsc_location", "virsh fd:kemari*",
+                "virsh query-migrate*", "virsh destroy",
                 "crm_resource Stopped", "virsh restore", "virsh resume",
                 "virsh define", "cibadmin --delete-all //primitive*",
                 "cibadmin --delete-all kemari-definition*"],
@@ -291,6 +292,82 @@ def test_state_is_not_restored_twice_on_network_disk(domain, guest):
     domain.assert_runs(rebooted=True)
 
 
+def test_linked_clone_that_is_shut_off(domain, guest):
+    """Only the headers name the two bases, one of them by a relative path."""
+    def rebase(name, form="qcow2"):
+        pair.on("node1", "qemu-img", "rebase", "-u", "-b", name, "-F", form,
+                image)
+
+    domain.virsh("destroy")
+    image, directory = guest.image("node1"), guest.directory
+    pair.shell("node1", f"""cd {directory}
+        qemu-img convert {image} 'gold en'
+        qemu-img create -f qcow2 -b 'gold en' -F raw middle
+        qemu-img create -f qcow2 -b {directory}/middle -F qcow2 {image}
+        ln -s middle planted; chown -h nobody planted""")
+    for name, form, refusal in (
+        ("planted", "qcow2", "a symbolic link that root does not own"),
+        ("json:{}", "qcow2", "it is not a local file"),
+        ("middle\r", "qcow2", "its name is not printable"),
+        ("middle", "vmdk", "does not record its format"),
+        ("/dev/null", "raw", "neither a file nor a block device"),
+    ):
+        rebase(name, form)
+        domain.run("adopt --allow-backing-chain", 1, refusal)
+    rebase(f"{directory}/middle")
+    printed = domain.run("adopt --dry-run", 0, "CONSENT  --allow-backing-chain")
+    assert f"{image} is based on {directory}/middle (qcow2)" in printed
+    assert f"middle is based on {directory}/gold en (raw)" in printed
+    domain.run("adopt", 1, "add --allow-backing-chain")
+    assert not live_path("node2", f"{directory}/middle").exists()
+
+    domain.run("adopt --allow-backing-chain", 0, "is protected")
+    domain.assert_runs(rebooted=True)
+    guest.kemarictl("node1", "verify")
+    guest.kemarictl("node1", "handover")
+    assert guest.written(guest.wait_protected()[0]) == len(guest.ledger)
+
+
+def test_each_host_needs_what_the_domain_refers_to(domain, guest):
+    """Only node1 has these objects at first."""
+    provide = f"""
+        echo "<filter name='inner'/>" | virsh nwfilter-define /dev/stdin
+        mkdir /var/{guest.name}; touch /var/{guest.name}/rom
+        ip link add br-own type bridge"""
+    domain.virsh("destroy")
+    for node in ledger.NODES:
+        pair.shell(node, """
+            echo "<filter name='outer'><filterref filter='inner'/></filter>" |
+                virsh nwfilter-define /dev/stdin""")
+    pair.shell("node1", provide)
+    xml = live_path("node1", guest.xml)
+    xml.write_text(xml.read_text().replace("</devices>", f"""
+        <interface type='bridge'><source bridge='br-own'/><model type='virtio'/>
+        <filterref filter='outer'/><rom file='/var/{guest.name}/rom'/>
+        </interface><serial type='pty'><log file='/var/{guest.name}/log'/>
+        </serial></devices>"""))
+    pair.on("node1", "virsh", "define", guest.xml)
+    for command in f"adopt {guest.name}", f"define {guest.xml}":
+        printed = assert_kemarictl("node1", command, 1, "not every host")
+        for lack in ("the bridge br-own does not exist",
+                     "the network filter outer includes inner, which is not",
+                     f"the ROM /var/{guest.name}/rom cannot be accessed",
+                     f"the log file /var/{guest.name}/log needs the directory"):
+            assert f"node2: {lack}" in printed and f"node3: {lack}" in printed
+        assert "node1:" not in printed
+    assert guest.name not in pair.on("node1", "cibadmin", "-Q")
+    assert not guest.file("node2").exists()
+
+    for node in "node2", "node3":
+        pair.shell(node, provide)
+    domain.run("adopt --dry-run", 0, "Plan")
+    assert_kemarictl("node1", f"define {guest.xml}", 0)
+    # What a host has lost since does not prevent another change.
+    pair.shell("node3", "ip link delete br-own")
+    assert_kemarictl("node1", f"define {guest.xml}", 0)
+    domain.run("undefine")
+
+
 def test_transient_domain_on_overlay(domain, guest):
     domain.virsh("destroy")
     image, backing = guest.image("node1"), f"{guest.directory}/base.qcow2"
@@ -418,9 +495,12 @@ def test_full_state_directory_does_not_stop_the_guest(domain, lab):
     for command, step, outcome in (
         ("adopt", "virsh destroy", "is back in libvirt"),
         ("adopt", "cibadmin --delete-all target-role*", "is back in libvirt"),
-        ("release", "virsh --xml=/dev/stdin", "is a plain libvirt domain"),
+        ("release --save", "virsh --xml=/dev/stdin", "is a plain libvirt"),
+        ("release", "virsh destroy", "is a plain libvirt domain"),
     ):
-        if command == "release":
+        if command.startswith("release"):
+            for node in "node2", "node3":
+                domain.guest.file(node).unlink(missing_ok=True)
             domain.run("adopt")
         printed = domain.disturb(command, step, fill)
         assert outcome in printed, printed

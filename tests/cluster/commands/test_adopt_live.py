@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""`kemarictl adopt` copies the guest's memory by a live migration."""
+"""`kemarictl adopt` and `release` copy the memory by a live migration."""
 
 import json
 import re
 
 import pytest
 
-from kmrtest.lab import admin, cluster, configure, faults, ledger, pair, plain
+from kmrtest.lab import (admin, cluster, configure, disks, faults, ledger, pair,
+                         plain)
 from kmrtest.lab.adoption import Domain, install_wrappers
 from kmrtest.lab.client import Client
 from kmrtest.lab.disks import live_path
@@ -37,9 +38,9 @@ def test_split_state_has_the_exact_memory(lab):
                 f"'pmemsave 0x100000 {255 << 20} \"/tmp/{name}\"'")
 
     def run(command, step, action):
-        pair.output("node1", f"PATH=/var/wrappers:$PATH LAST_STEP='{step}' "
-                    f"ACTION=$(cat <<'E'\n{action}\nE\n) "
-                    f"kemarictl {command} vm0")
+        return pair.output(
+            "node1", f"PATH=/var/wrappers:$PATH LAST_STEP='{step}' "
+            f"ACTION=$(cat <<'E'\n{action}\nE\n) kemarictl {command} vm0")
 
     lab.discard()
     lab.once(install_wrappers)
@@ -53,6 +54,18 @@ def test_split_state_has_the_exact_memory(lab):
     state = live_path("node1", "/var/lib/kemari/vm0.save")
     assert state.stat().st_size < 4 << 20
     run("release", "virsh*restore*", dump("new"))
+    pair.shell("node1", "cmp /tmp/old /tmp/new")
+    client.wait_for_answers(timeout=120)
+
+    # Kemari's QEMU sends it, too, and the next one maps it.
+    pair.shell("node1", "rm /tmp/old /tmp/new")
+    for node in "node2", "node3":
+        live_path(node, disks.image(node)).unlink()
+    pair.assert_kemarictl("node1", "adopt vm0", 0, "is protected")
+    printed = run("release", "virsh*", f"""case $* in
+        *query-migrate*) {dump("old")} >/dev/null ;;
+        *restore*) {dump("new")} >/dev/null ;; esac""")
+    assert "is a plain" in printed and "Writing" not in printed, printed
     pair.shell("node1", "cmp /tmp/old /tmp/new")
     client.wait_for_answers(timeout=120)
     client.verify()
@@ -98,6 +111,32 @@ def test_live_change_during_the_copy_is_noticed(domain):
         "--total-iops-sec 999")
     assert "has changed the domain" in printed, printed
     domain.assert_plain()
+
+
+def test_failed_release_leaves_the_guest_protected(domain, guest):
+    """The second failure comes when the guest has paused."""
+    domain.virsh("autostart")
+    domain.run("adopt")
+    pid = plain.qemu_pid("node1", domain.name)
+    for action, outcome in (
+        ("kill -TERM $PPID", "it was interrupted"),
+        (f"virsh blkdeviotune {domain.name} vda --live --total-iops-sec 999",
+         "has changed the domain"),
+    ):
+        printed = domain.disturb("release", "virsh getfd", action)
+        assert outcome in printed, printed
+        guest.write()
+        assert plain.qemu_pid("node1", domain.name) == pid
+    guest.kemarictl("node1", "verify")
+
+    # The first restore fails, so the RAM is written to the state.
+    faults.install_wrapper("node1", "virsh", """#!/bin/sh
+        [ "$4" != restore ] || ! mkdir /run/refused || exit 1
+        exec /usr/bin/virsh "$@" """)
+    printed = domain.run("release", 0, "with its former autostart")
+    assert "Writing the guest's memory" in printed, printed
+    domain.assert_plain()
+    assert domain.name in plain.domains("node1", "--autostart")
 
 
 def test_guest_does_not_wait_for_pacemaker(domain, guest):
