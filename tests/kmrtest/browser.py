@@ -21,6 +21,13 @@ FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
 FIND = """return [...document.querySelectorAll(arguments[0])].filter(
     each => each.checkVisibility() && each.textContent.includes(arguments[1]))
 """
+# The driver clicks at coordinates, which a new message can shift meanwhile.
+AIM = """const wanted = arguments[0];
+window.missed = false;
+document.addEventListener("click", event => {
+    window.missed = !wanted.contains(event.target);
+}, {capture: true, once: true});
+"""
 
 
 class Browser:
@@ -59,12 +66,14 @@ class Browser:
         """Clicks as soon as the element is enabled, and nothing covers it."""
         def clicked():
             try:
-                self.wait(f":is({selector}):not(:disabled, "
-                          "[aria-disabled=true])", text).click()
+                element = self.wait(f":is({selector}):not(:disabled, "
+                                    "[aria-disabled=true])", text)
+                self.driver.execute_script(AIM, element)
+                element.click()
             except (exceptions.ElementClickInterceptedException,
                     exceptions.StaleElementReferenceException):
                 return False
-            return True
+            return not self.driver.execute_script("return window.missed")
 
         wait_for(f"a click on {selector}", clicked, self.timeout_s, 0.3)
 

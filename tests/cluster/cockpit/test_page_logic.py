@@ -188,7 +188,8 @@ def test_dry_run_is_repeated_when_a_host_dies(page, cluster):
 
 def test_consent_is_not_carried_to_another_vm(page, cluster):
     cluster.replace("""
-        domains*) echo '{"domains": [{"name": "a"}, {"name": "b"}]}';;
+        domains*) echo '{"domains": [{"name": "a", "vm": "a"},
+                                     {"name": "b", "vm": "b"}]}';;
         "adopt a --dry-run") echo 'CONSENT  --new  Do this'; exit 1;;
         "adopt a --new --dry-run") echo 'CONSENT  --reboot  Reboot it';;
         adopt*) echo "ran $*";;""")
@@ -267,3 +268,11 @@ def test_reader_has_the_doctor_and_no_action(page):
     page.wait("#doctor li", "stands")
     assert not page.find_all("button", "Adopt")
     assert not page.find_all("[aria-label^=Actions], [aria-label^=Drain]")
+
+
+def test_click_follows_a_button_that_moves(browser):
+    browser.driver.get(
+        "data:text/html,<button onmousedown=\"this.style.marginTop='99px'\" "
+        "onclick=\"this.id='hit'\">x</button>")
+    browser.click("button")
+    assert browser.find_all("#hit")
