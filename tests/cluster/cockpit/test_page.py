@@ -288,13 +288,13 @@ def test_hostile_name_is_only_text(page):
     pair.on(NODE, "virsh", "define", "/run/hostile.xml")
     page.click("button", "Adopt a VM")
     page.wait("#domain:enabled").send_keys("<img")
-    page.wait("[role=dialog]", "This is not possible")
+    page.wait("[role=dialog]", "The checks have passed")
     assert page.find_all("[role=dialog] h1", HOSTILE)
-    assert page.find_all("#confirm:disabled")
+    assert page.find_all("#plan", HOSTILE)
     assert not page.find_all("img") + page.find_all("pre", "uid=")
     page.click("button", "Cancel")
 
-    # Kemari refuses such a name, so it has to be put into the answer.
+    # The overview has only the ID, so the name has to be put into the answer.
     disks.live_path(NODE, "/run/rename").write_text(f"s/{VM}/{HOSTILE}/g")
     with wrapped("overview",
                  '/usr/bin/kemarictl "$@" | sed -f /run/rename; exit'):
