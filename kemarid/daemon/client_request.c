@@ -319,7 +319,10 @@ static void undefine(const struct request *req)
         reply(req, 2, "invalid VM name");
         return;
     }
-    if (!err && *to) {
+    if (*to && has_option(req, "--dry-run")) {
+        /* A faster node's copy would make this one a new voter. */
+        kmr_vm_ignore(req->daemon, to);
+    } else if (!err && *to) {
         err = kmr_persist_copy(req->daemon, name, to,
                                kmr_ipc_value(req->argc, req->argv, "resource"));
     } else if (!err && !has_option(req, "--dry-run")) {

@@ -107,6 +107,15 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
     return vm;
 }
 
+void kmr_vm_ignore(struct kmr_daemon *daemon, const char *name)
+{
+    if (!kmr_vm_lookup(daemon, name, false) &&
+        !kmr_vm_is_forgotten(daemon, name)) {
+        g_queue_push_head(&daemon->forgotten, g_strdup(name));
+        g_free(g_queue_pop_nth(&daemon->forgotten, KMR_VMS_MAX));
+    }
+}
+
 int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
 {
     g_autofree char *file = g_strconcat(name, ".state", NULL);
@@ -121,10 +130,7 @@ int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
             daemon->vms[daemon->vm_count] = memset(vm, 0, sizeof(*vm));
         }
     }
-    if (!kmr_vm_is_forgotten(daemon, name)) {
-        g_queue_push_head(&daemon->forgotten, g_strdup(name));
-        g_free(g_queue_pop_nth(&daemon->forgotten, KMR_VMS_MAX));
-    }
+    kmr_vm_ignore(daemon, name);
     kmr_statefile_write(daemon->state_writer, file, NULL);
     g_datalist_remove_data(&daemon->file_texts, file);
     return 0;

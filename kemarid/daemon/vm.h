@@ -109,6 +109,9 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *daemon, const char *name,
  */
 int kmr_vm_forget(struct kmr_daemon *daemon, const char *name);
 
+/* Treats an unknown VM as forgotten, so that no peer's status adds it. */
+void kmr_vm_ignore(struct kmr_daemon *daemon, const char *name);
+
 /* Returns true if the VM was forgotten, and has not been added since. */
 bool kmr_vm_is_forgotten(const struct kmr_daemon *daemon, const char *name);
 

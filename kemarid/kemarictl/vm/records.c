@@ -220,7 +220,10 @@ json_t *kmr_ctl_records_node(G_GNUC_UNUSED const char *node,
     } else if (kmr_ctl_json_is(request, "op", "unused")) {
         err = check_unused_here(vm, result, &error);
     } else {
-        err = tell(vm, "--dry-run", NULL, result, &error);
+        g_autofree char *copy =
+            g_strconcat("copy=", kmr_ctl_json_str(request, "to"), NULL);
+
+        err = tell(vm, "--dry-run", copy, result, &error);
     }
     json_object_update_new(result, json_pack("{s:i, s:s*}", "code", err,
                                              "error", err ? error : NULL));
