@@ -24,6 +24,9 @@
 #include "hypervisor/virt.h"
 
 #define INSTANCE "11111111-2222-4333-8444-555555555555"
+/* libvirt and QEMU each escape some of these characters. */
+#define NAME "-t, '&#252;' &lt;&amp;&gt; \"0\" "
+#define VM "t_0.62f41cc1"
 
 static const char *emulator;
 static struct kmr_virt_worker *worker;
@@ -47,7 +50,7 @@ static void on_connected(bool up, const char *reason, void *user)
 static void on_domain(const char *name, void *user)
 {
     (void)user;
-    assert_string_equal(name, "t0");
+    assert_string_equal(name, VM);
     lifecycle_events++;
 }
 
@@ -162,7 +165,7 @@ static char *domain_xml(enum kmr_domxml_role role)
     static const char text[] =
         "<domain type='qemu'"
         " xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>"
-        "<name>t0</name><memory unit='MiB'>64</memory>"
+        "<name>" NAME "</name><memory unit='MiB'>64</memory>"
         "<os><type arch='x86_64' machine='pc'>hvm</type></os>"
         "<features><acpi/></features><devices>"
         "<disk type='file'><source file='%s/disk.raw'/>"
@@ -227,7 +230,7 @@ static void kill_domain(bool expect_event)
     uint64_t t0;
 
     died = false;
-    assert_int_equal(kmr_proc_of_domain(NULL, "t0", INSTANCE, &proc), 0);
+    assert_int_equal(kmr_proc_of_domain(NULL, VM, INSTANCE, &proc), 0);
     assert_int_equal(kmr_proc_watch_start(&proc, on_death, &proc, &watch), 0);
     lifecycle_events = 0;
     t0 = kmr_now_ms();
@@ -279,8 +282,8 @@ static void test_standby(void **state)
 
     (void)state;
     start(KMR_DOMXML_STANDBY);
-    assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
-    assert_int_equal(kmr_proc_of_domain(NULL, "t0",
+    assert_int_equal(kmr_proc_of_domain(NULL, VM, NULL, &proc), 0);
+    assert_int_equal(kmr_proc_of_domain(NULL, VM,
                                         "00000000-0000-0000-0000-000000000000",
                                         &bad),
                      -ESRCH);
@@ -304,7 +307,7 @@ static void test_monitor(void **state)
     /* The socket accepts a new client once the first has left. */
     open_monitor();
     assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 5000), 0);
-    assert_int_equal(kmr_proc_of_domain(NULL, "t0", INSTANCE, &proc), 0);
+    assert_int_equal(kmr_proc_of_domain(NULL, VM, INSTANCE, &proc), 0);
     assert_int_equal(kill(proc.pid, SIGSTOP), 0);
     assert_int_equal(execute_qmp("{\"execute\":\"query-status\"}", 300),
                      -ETIMEDOUT);
@@ -358,7 +361,7 @@ static void test_poweroff(void **state)
     set_boot_sector(true);
     died = false;
     start(KMR_DOMXML_PRIMARY);
-    assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
+    assert_int_equal(kmr_proc_of_domain(NULL, VM, NULL, &proc), 0);
     assert_int_equal(kmr_proc_watch_start(&proc, on_death, &proc, &watch), 0);
     assert_true(run_until(is_true, &died, 30000));
     kmr_qmp_client_drain(monitor);
@@ -425,7 +428,7 @@ static void test_timed_out_start(void **state)
 
     (void)state;
     kmr_virt_worker_free(worker);
-    worker = kmr_virt_worker_new("t0");
+    worker = kmr_virt_worker_new(VM);
     assert_int_equal(kill(libvirtd, SIGSTOP), 0);
     assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_CREATE, .text = xml,
                             .timeout_ms = 300),
@@ -461,7 +464,7 @@ static void test_hang(void **state)
     assert_int_equal(kmr_virt_submit(worker, &spec, on_reply, &none), 0);
     kmr_virt_worker_free(worker);
     assert_in_range(kmr_now_ms() - t0, 0, 50);
-    worker = kmr_virt_worker_new("t0");
+    worker = kmr_virt_worker_new(VM);
     assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML, .timeout_ms = 300),
                      -ETIMEDOUT);
     assert_int_equal(none.count, 0);
@@ -489,7 +492,7 @@ static void test_restart(void **state)
     struct kmr_child *child;
 
     (void)state;
-    assert_int_equal(kmr_proc_of_domain(NULL, "t0", NULL, &proc), 0);
+    assert_int_equal(kmr_proc_of_domain(NULL, VM, NULL, &proc), 0);
     assert_int_equal(kill(libvirtd, SIGKILL), 0);
     assert_true(run_until(is_false, &is_up, 3000));
     assert_int_equal(SUBMIT(.op = KMR_VIRT_OP_GET_XML), -ENOTCONN);
@@ -533,7 +536,7 @@ static int setup(void **state)
     mkdir("/run/kemari", 0755);
     assert_int_equal(kmr_qmp_client_make_dir(), 0);
     assert_int_equal(kmr_virt_start("", &ops, NULL), 0);
-    worker = kmr_virt_worker_new("t0");
+    worker = kmr_virt_worker_new(VM);
     assert_true(run_until(is_true, &is_up, 15000));
     return 0;
 }

@@ -2,6 +2,7 @@
 """Each name that libvirt accepts can be adopted and defined."""
 
 import hashlib
+import json
 import re
 import shlex
 from xml.sax.saxutils import escape
@@ -111,8 +112,9 @@ def test_name_is_never_interpreted(lab):
     # The command in a message can be pasted.
     pair.on(standby, "virsh", "suspend", vm.uuid)
     resume, = vm.wait("to be paused", lambda: [
-        each["command"] for each in pair.kemarictl(
-            third, "status", vm.name, "--full")["pairs"][0]["diagnosis"]
+        each["command"] for each in json.loads(vm.output(
+            third, "status", "--full --output-as=json"))["pairs"][0].get(
+                "diagnosis", [])
         if each["command"].startswith("virsh")])
     pair.shell(standby, resume)
     vm.release()
