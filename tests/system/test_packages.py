@@ -116,7 +116,7 @@ def test_install(root):
 
 
 def test_group_of_readers_is_created_empty(root):
-    assert root.run("getent group kemari-readers").endswith(":")
+    assert root.run("getent group kemari-readers").endswith(":\n")
 
 
 def test_lintian_has_no_warning(package, voter, page):
@@ -209,7 +209,8 @@ def test_voter_needs_no_hypervisor(root, voter):
     shutil.copy(voter, root / "voter.deb")
     root.run(f"{APT} purge kemari; {APT} remove "
              "'?name(^libvirt-daemon)' '?name(^qemu)' libvirt-clients; "
-             "dpkg --install /voter.deb")
+             "groupdel kemari-readers; dpkg --install /voter.deb")
+    root.run("getent group kemari-readers")
     assert not (root / "usr/sbin/libvirtd").exists()
     for program in "kemarictl", "kemarid", "kemari-mced":
         root.run(PROGRAMS[program])
