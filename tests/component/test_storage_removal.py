@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Tests what one host deletes for `undefine --remove-all-storage`."""
+
+import json
+import os
+from pathlib import Path
+from xml.sax.saxutils import quoteattr
+
+import pytest
+
+from kmrtest.component import kemarictl, mount_tmpfs, run
+
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+
+TOP = Path("/var/lib/libvirt")
+UUID = "6b656d61-7269-4000-8000-766d30000000"
+DOMAIN = (f"<domain type='kvm'><name>vm0</name><uuid>{UUID}</uuid>"
+          "<memory>65536</memory><os><type>hvm</type><loader type='pflash'/>"
+          f"</os><devices><disk><source file='{TOP}/images/link'/>"
+          "<target dev='vda'/></disk><disk device='cdrom'>"
+          f"<source file='{TOP}/images/cd.iso'/></disk></devices></domain>")
+CIB = f"""<cib validate-with='pacemaker-3.5' epoch='1' num_updates='0'
+ admin_epoch='0'><configuration><crm_config/><nodes/><resources>
+<template id='kemari-definition-vm0' class='ocf' provider='kemari' type='vm'>
+<instance_attributes id='all'>
+<nvpair id='kemari-disks-vm0' name='disks' value='shared'/>
+<nvpair id='kemari-domain-vm0' name='domain' value={quoteattr(DOMAIN)}/>
+</instance_attributes></template></resources><constraints/></configuration>
+<status/></cib>"""
+OURS = {"images/disk", "images/disk.before-restore-20270105T095609.1Z",
+        "qemu/nvram/vm0_VARS.fd", f"swtpm/{UUID}/tpm2/tpm2-00.permall",
+        f"swtpm/{UUID}.before-kemari-0123456789ab",
+        "qemu/domain-2-vm0/master-key.aes",
+        "qemu/channel/target/domain-2-vm0/agent"}
+OTHERS = {"images/cd.iso", "images/disk.old", "images/disk2",
+          "qemu/domain-3-vm0-b/master-key.aes", "qemu/domain-4-a-vm0/key"}
+
+
+@pytest.fixture(autouse=True)
+def host(workdir, monkeypatch):
+    mount_tmpfs(TOP)
+    for name in OURS | OTHERS:
+        (TOP / name).parent.mkdir(parents=True, exist_ok=True)
+        (TOP / name).write_bytes(bytes(512))
+    (TOP / "images/link").symlink_to("disk")
+    (workdir / "cib.xml").write_text(CIB)
+    (workdir / "virsh").symlink_to("/bin/true")  # There is no domain.
+    monkeypatch.setenv("CIB_file", str(workdir / "cib.xml"))
+    monkeypatch.setenv("PATH", f"{workdir}:{os.environ['PATH']}")
+    yield
+    run("umount", TOP)
+
+
+def task(**request):
+    return json.loads(kemarictl("node-task", "node1", input=json.dumps(
+        {"task": "storage", "request": request})))
+
+
+def test_only_the_files_of_the_vm_are_deleted():
+    assert not task(vm="vm0", hosts={"node2": True})["files"]
+    survey = task(vm="vm0", hosts={"node1": True})
+    assert not survey["errors"]
+    for _ in range(2):
+        assert not task(surveys={"node1": survey})["errors"]
+        assert OTHERS == {str(path.relative_to(TOP)) for path in TOP.rglob("*")
+                          if not path.is_dir()}
+
+
+def test_overlay_with_a_relative_name_is_found():
+    run("qemu-img", "create", "-f", "qcow2", "-b", "link", "-F", "raw",
+        TOP / "images/template")
+    error, = task(vm="vm0", hosts={"node1": True})["errors"]
+    assert error.endswith(f"is used by the overlay {TOP}/images/template")
