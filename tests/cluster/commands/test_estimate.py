@@ -49,7 +49,8 @@ def check_links():
     assert far["verdict"] == "unsuitable"
     net.heal("node3", "repl")
 
-    net.cut("node1", "repl")
+    # A lost carrier would keep the node yellow, and prevent the adoption.
+    net.degrade("node1", "repl", ["loss=100"])
     printed = assert_kemarictl("node1", ESTIMATE, 0, "to node2: not measured")
     assert "Verdict: suitable" not in printed
     net.heal("node1", "repl")
@@ -77,7 +78,8 @@ def test_estimate_before_and_cost_after_adoption(lab):
     check_links()
     assert domain() == before
 
-    assert_kemarictl("node1", "adopt vm0 --dry-run", 0, "\nEstimate: ")
+    pair.wait_for_output("node1", "kemarictl adopt vm0 --dry-run",
+                         "\nEstimate: ")
     print(assert_kemarictl("node1", "adopt vm0", 0, "at the present load"))
     cost = wait_for("the cost on another node", lambda: pair.status(
         nodes=["node3"])["cost"], 60, 1)
