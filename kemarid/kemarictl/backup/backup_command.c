@@ -173,6 +173,21 @@ static int check_relabel(struct kmr_ctl_operation *op, const char *store,
     return 0;
 }
 
+/* An undo point has the only copy of the writes that its restore replaced. */
+static void preview_pruning(const char *store, unsigned keep)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list_expiring(store, keep);
+
+    printf("Then all chains but the newest %u are removed, except what a label "
+           "or a newer undo point needs.\n",
+           keep);
+    for (char **name = names; *name; name++) {
+        if (kmr_ctl_backup_store_kind(*name) == KMR_CTL_BACKUP_UNDO) {
+            printf("  the undo point %s may be removed\n", *name);
+        }
+    }
+}
+
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
     const char *keep = kmr_ctl_command_value(op->args, "--keep");
@@ -196,9 +211,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
             "No chain is removed, because the unfinished restore may need it.");
         request->keep = 0;
     } else if (!err && keep) {
-        printf("Then all chains but the newest %s are removed, except what "
-               "a label or a newer undo point needs.\n",
-               keep);
+        preview_pruning(store, (unsigned)request->keep);
     }
     return err;
 }

@@ -538,12 +538,39 @@ static void need_parent(GHashTable *needed, const char *store, GStrv names,
     }
 }
 
-int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
-                               char **ret_error)
+/* Returns what need not stay beside `keep` chains, each before its parent. */
+static GStrv list_expired(const char *store, GStrv names, unsigned keep,
+                          bool verify)
 {
     g_autoptr(GHashTable) needed =
         g_hash_table_new_full(g_str_hash, g_str_equal, g_free, NULL);
+    g_autoptr(GStrvBuilder) expired = g_strv_builder_new();
+
+    for (unsigned i = g_strv_length(names); i-- > 0;) {
+        if (keep > 0 || g_hash_table_contains(needed, names[i]) ||
+            has_label(store, names[i])) {
+            need_parent(needed, store, names, i);
+            keep -= keep > 0 && kmr_ctl_backup_store_is_full(names[i]) &&
+                    (!verify || is_intact(store, names[i]));
+        } else {
+            g_strv_builder_add(expired, names[i]);
+        }
+    }
+    return g_strv_builder_end(expired);
+}
+
+GStrv kmr_ctl_backup_store_list_expiring(const char *store, unsigned keep)
+{
     g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
+
+    return list_expired(store, names, keep - 1, false);
+}
+
+int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
+                               char **ret_error)
+{
+    g_auto(GStrv) names = kmr_ctl_backup_store_list_all(store);
+    g_auto(GStrv) expired = NULL;
     unsigned chains = 0;
     int err;
 
@@ -556,19 +583,12 @@ int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
     if ((err = check_all_formats(store, names, ret_error))) {
         return err;
     }
-    for (unsigned i = g_strv_length(names); i-- > 0;) {
-        g_autofree char *partial = g_strconcat(names[i], PARTIAL, NULL);
+    expired = list_expired(store, names, keep, true);
+    for (char **name = expired; *name; name++) {
+        g_autofree char *partial = g_strconcat(*name, PARTIAL, NULL);
 
-        if (keep > 0 || g_hash_table_contains(needed, names[i]) ||
-            has_label(store, names[i])) {
-            need_parent(needed, store, names, i);
-            keep -= keep > 0 && kmr_ctl_backup_store_is_full(names[i]) &&
-                    is_intact(store, names[i]);
-            continue;
-        }
-        printf("removing %s/%s\n", store, names[i]);
-        if ((err = kmr_ctl_root_dir_rename(store, names[i], partial,
-                                           ret_error))) {
+        printf("removing %s/%s\n", store, *name);
+        if ((err = kmr_ctl_root_dir_rename(store, *name, partial, ret_error))) {
             return err;
         }
     }

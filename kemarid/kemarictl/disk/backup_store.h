@@ -125,4 +125,10 @@ void kmr_ctl_backup_store_clean(const char *store);
 int kmr_ctl_backup_store_prune(const char *store, unsigned keep,
                                char **ret_error);
 
+/*
+ * Returns the most that such a pruning removes after one more backup, which may
+ * begin a chain. `keep` is not 0.
+ */
+GStrv kmr_ctl_backup_store_list_expiring(const char *store, unsigned keep);
+
 #endif

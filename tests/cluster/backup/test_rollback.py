@@ -96,6 +96,7 @@ def test_pruning_spares_labels_and_what_they_need(guest):
     fifth = Backup("node1", guest.name, "--full --keep=1")
     assert names() == [full.name, wanted.name, point, fifth.name]
     guest.kemarictl("node3", "backup", SHARED, "--unlabel", "-t w o")
+    backup(guest, "node3", "--keep=1 --dry-run", 0, f"{point} may be removed")
     sixth = Backup("node1", guest.name, "--keep=1")
     assert names()[-2:] == [fifth.name, sixth.name] and len(names()) == 2
     restore("node1", guest.name, "--undo", 1, "has no undo point")
