@@ -14,7 +14,7 @@ from kmrtest.administrator.tally import Tally
 
 pytestmark = [pytest.mark.parallel, pytest.mark.lab(**setup.LAB_OPTIONS)]
 
-STEPS = 75
+STEPS = int(os.environ.get("KEMARI_SESSION_STEPS", 75))
 
 
 @pytest.fixture

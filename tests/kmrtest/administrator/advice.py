@@ -16,19 +16,18 @@ STALE = re.compile(r"on (the other nodes|node\d) are stale.*can be deleted")
 MOVED = re.compile(r"Disk (\w+) has moved. You can delete its old image")
 OPTION = re.compile(r"anyway, add (--from=\S+)")
 PCS = re.compile(r"pcs resource (enable|disable)")
-# These commands need an editor or a further argument, or change nothing. A
-# trial copy is removed at once.
-UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor|start trial)"
+# These commands need an editor or a further argument, or change nothing.
+UNUSABLE = re.compile(r"kemarictl (edit|status|events|doctor|console|notify)"
                       r"|\b[A-Z]{3,}\b")
 REPAIRS = ("move-aside", "empty-image")
 DESTRUCTIVE = ("discard", "force-boot", "force-quorum", "restore",
-               "site promote")
+               "site promote", "undefine --remove-all-storage")
 
 
 def _step(node, command):
     """The administrator accepts whatever the advised command asks."""
     step = Step(node, command)
-    if step.name in DESTRUCTIVE and not step.consents:
+    if {step.name, step.kind} & set(DESTRUCTIVE) and not step.consents:
         return Step(node, f"{command} {CONSENT}")
     return step
 
@@ -41,6 +40,8 @@ def _commands(text, node):
 
 def in_output(step, result, world):
     """Returns the steps that a command's output, or the manual, suggests."""
+    if step.kind == "recover --as":  # The copy is left alone.
+        return []
     output = result.output
     steps = _commands(output, step.node)
     steps += [Step("".join(nodes), step.command)
@@ -73,5 +74,7 @@ def in_status(world):
     if not world.has_resource:  # Only JSON and --all still show the VM.
         return []
     texts = [choice for each in world.replicas for choice in each["choices"]]
-    return _commands("\n".join([world.pair.get("reason", ""), *texts]),
-                     world.nodes[0])
+    return _commands("\n".join(texts), world.nodes[0]) + [
+        _step(each["command_node"] or world.nodes[0], each["command"])
+        for each in world.conditions if each["command"].startswith("kemarictl")
+        and not UNUSABLE.search(each["command"])]

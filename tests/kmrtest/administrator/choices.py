@@ -9,20 +9,26 @@ the administrator never destroys the last copy of some data unless advised to.
 import dataclasses
 import random
 import re
+import shlex
 
-from kmrtest.administrator import advice
+from kmrtest.administrator import advice, effects
 from kmrtest.administrator.step import CONSENT, Step
 from kmrtest.administrator.world import ROOT
 from kmrtest.lab.ledger import NODES
 
 DATA_IMAGES = ("logs.qcow2", "mail.qcow2", "shop.qcow2")
 TARGETS = ("sdb", "sdc")
+NAMES = ("web", "101-web", "Windows 10", "web.2-clone",
+         """Bob's "<db>" & $(exit); café""")
+CLONES = ("trial", "web-clone", "Copy of web")
+LABELS = ("good", "before the update", "../$(exit) 'é'", "-1")
 INTERRUPTIONS = {"SIGKILL": 6, "SIGINT": 4, "SIGHUP": 3, "POWER": 1}
 # An interruption comes within so many lines of a command's output.
 LINES = {"adopt": 12, "release": 7, "restore": 11, "backup": 3, "grow": 3,
          "attach": 5, "detach": 3, "cd": 3, "drain": 7, "upgrade": 9,
          "start": 1, "stop": 1, "site sync": 3, "site demote": 9,
-         "site promote": 12, "provision": 4, "recover": 9, "move-disk": 24}
+         "site promote": 12, "provision": 4, "recover": 9, "move-disk": 24,
+         "reboot": 3, "define": 8, "undefine": 8, "domrename": 3}
 # These are factors of a step's weight.
 UNLIKELY, NEW_PAIR, FAVORITE = 0.12, 3, 6
 # These are probabilities.
@@ -37,18 +43,29 @@ class Chooser:
         """`avoid` and `prefer` are patterns for the steps' commands."""
         self.avoid, self.prefer = avoid, prefer
         self.session = session
-        self.vm, self.shared = session.places.vm, session.places.shared
+        self.shared = session.places.shared
         self.random = random.Random(seed)
-        self.subjects = [self.membership, self.operation, self.devices,
-                         self.backups, self.replicas, self.faults, self.sites]
+        self.subjects = [self.membership, self.removal, self.operation,
+                         self.power, self.devices, self.backups, self.restores,
+                         self.replicas, self.faults, self.sites]
         # A session that dwells on some subjects gets deeper into them; see
         # Groce et al., "Swarm Testing", ISSTA 2012.
         self.favorites = self.random.sample(self.subjects, 2)
+        # Few sessions would come to another name or a second disk early.
+        self.opening = []
+        if self.chance(0.5):
+            self.opening += [
+                f"attach VM {self.shared}/{DATA_IMAGES[0]}-{TARGETS[0]}-rw.xml"]
+        if self.chance(0.5):
+            name = shlex.quote(self.random.choice(NAMES[1:]))
+            self.opening += ["stop VM", f"domrename VM {name}", "start VM"]
 
     def chance(self, probability):
         return self.random.random() < probability
 
     def next_step(self):
+        if self.opening:
+            return Step("node1", self.line(self.opening.pop(0)))
         step = self.advised() or self.drawn()
         # Nobody consents to booting an empty disk.
         while (step.name == "force-boot"
@@ -56,7 +73,12 @@ class Chooser:
             step = self.drawn()
         if step.is_kemarictl and self.chance(PREVIEW):
             step = dataclasses.replace(step, preview=True)
-        if step.name in LINES and self.chance(INTERRUPT):
+        if step.name == "console":  # It does not end by itself.
+            step = dataclasses.replace(
+                step, lines=1, delay_ms=500,
+                interruption=self.random.choice(("SIGHUP", "SIGKILL")))
+        elif (step.name in LINES and step.kind not in effects.QUERIES
+              and self.chance(INTERRUPT)):
             how, = self.random.choices(*zip(*INTERRUPTIONS.items()))
             if how != "POWER" or len(self.session.world.nodes) == len(NODES):
                 step = dataclasses.replace(
@@ -85,10 +107,10 @@ class Chooser:
                         re.search(self.prefer, step.command) if self.prefer
                         else subject in self.favorites):
                     weight *= FAVORITE
-                if not session.tally.pairs[session.last_command, step.name]:
+                if not session.tally.pairs[session.last_command, step.kind]:
                     weight *= NEW_PAIR if step.is_kemarictl else NEW_PAIR / 2
                 # What has just been refused would be refused again.
-                if step.name in session.refused:
+                if step.kind in session.refused:
                     weight *= UNLIKELY
                 steps.append(step)
                 weights.append(weight)
@@ -102,13 +124,15 @@ class Chooser:
     def ctl(self, command, likely, weight=1, on=()):
         """Offers a command of kemarictl, mostly on one of the nodes `on`."""
         node = self.node(() if self.chance(ANY_NODE) else on)
-        return (weight if likely else UNLIKELY,
-                Step(node, "kemarictl " + command.replace("VM", self.vm)))
+        return weight if likely else UNLIKELY, Step(node, self.line(command))
+
+    def line(self, command):
+        return "kemarictl " + command.replace("VM", self.session.places.word)
 
     def holders(self, world):
         """Returns the nodes that have all the newest data."""
-        return [node for node in NODES
-                if self.session.model.matching(world.data_on(node))]
+        return [node for node in NODES if world.files[node].get(ROOT)
+                and self.session.model.matching(world.data_on(node))]
 
     def homes(self, world):
         """Returns the nodes on which the status suggests working."""
@@ -117,47 +141,80 @@ class Chooser:
 
     def membership(self, world):
         in_cluster, defined = world.has_resource, bool(world.definition)
-        has_site = self.session.other_site.lab_record()
         reboot = self.random.choice(("", "", " --reboot"))
         yield self.ctl("adopt VM" + reboot, world.plain, 4, world.plain)
-        yield self.ctl("release VM" + reboot, in_cluster,
+        how = reboot or self.random.choice(("", "", " --save"))
+        yield self.ctl("release VM" + how, in_cluster,
                        0.4 if world.enabled else 1.5, self.homes(world))
-        yield self.ctl("undefine VM", defined and not in_cluster)
-        define = f"define {self.shared}/domain.xml --disks=replicated"
+        yield self.ctl("estimate VM --for=1s", world.plain and world.guest, 2,
+                       world.plain)
+        define = self.random.choice((
+            f"define {self.shared}/domain.xml --disks=replicated",
+            f"define {self.shared}/domain.xml --start",
+            f"define - --start <{self.shared}/domain.xml"))
         if defined:
             yield self.ctl(define, True, 0.3)
+        elif self.session.has_history and self.holders(world):
+            yield self.ctl(define, True, 8)
         elif origins := world.plain or self.holders(world):
             origin = self.session.last_home
             origin = origin if origin in origins else origins[0]
             yield self.ctl(f"{define} --origin={origin}", not world.plain, 8,
                            [origin])
+        elif ROOT not in self.session.model.newest:
+            yield 8, Step(self.node(), f"install {self.new_directory()}")
         weight, edit = self.ctl("edit VM", defined, 0.4)
         yield weight, Step(edit.node,
                            f"EDITOR={self.shared}/retitle {edit.command}")
-        if defined and not (in_cluster or world.plain or world.guest
-                            or world.operations):
-            yield 16, Step(self.node(), "create-resource")
-        if in_cluster and not (world.enabled or world.qemus or has_site
-                               or self.session.unfinished):
-            yield 0.7, Step(self.node(), "delete-resource")
-            if world.places.backups():
-                yield 2, Step(self.node(), "remove-vm")
+        if defined and world.vm == NAMES[0] and not (
+                in_cluster or world.plain or world.guest or world.operations):
+            yield 8, Step(self.node(), "create-resource")
         for node in sorted(set(world.plain) & set(world.nodes)):
             if node not in world.qemus:
                 yield 10, Step(node, "virsh-start")
             if not in_cluster and not self.session.unfinished:
                 yield 4, Step(node, "virsh-undefine")
 
+    def removal(self, world):
+        session = self.session
+        idle = world.definition and not (
+            world.enabled or world.qemus or session.unfinished
+            or session.other_site.lab_record())
+        if idle and world.has_resource:
+            yield 0.5, Step(self.node(), "delete-resource")
+        yield self.ctl("undefine VM", idle, 1.5)
+        yield self.ctl(f"undefine VM --remove-all-storage {CONSENT}", idle, 1.5)
+        others = list(session.neighbors.names.values())
+        name = shlex.quote(self.random.choice([*NAMES, *others[:1]]))
+        yield self.ctl(f"domrename VM {name}", idle, 2)
+        if others:
+            yield self.ctl(f"undefine {shlex.quote(others[-1])} "
+                           f"--remove-all-storage {CONSENT}", True,
+                           0.15 * len(others) ** 2)
+
+    def power(self, world):
+        choice, runs = self.random.choice, world.enabled and world.guest
+        yield self.ctl("start VM", world.definition and not world.enabled,
+                       3 if world.has_resource else 8)
+        yield self.ctl("stop VM", world.enabled, 0.7)
+        yield self.ctl("stop VM --force", world.enabled, 0.7)
+        yield self.ctl("reboot VM", runs,
+                       2 if effects.is_resized(world) else 0.5)
+        if runs:  # The lab's nodes have no remote access to libvirt.
+            yield 0.3, Step(world.guest, self.line("console VM"))
+        option = choice((f"--memory={choice((16, 24, 32))}M",
+                         f"--vcpus={choice((1, 2))}",
+                         f"--on-poweroff={choice(('destroy', 'restart'))}"))
+        yield self.ctl(f"edit VM {option}", world.definition, 1)
+        if runs:
+            yield (2 if effects.stays_off(world) else 0.4,
+                   Step(world.guest, "guest-shutdown"))
+
     def operation(self, world):
-        stopped = world.has_resource and not world.enabled
-        if "start" in self.session.commands:
-            yield self.ctl("start VM", world.definition and not world.enabled,
-                           3)
-            yield self.ctl("stop VM", world.enabled)
-            yield self.ctl("cancel VM", world.operations)
+        yield self.ctl("cancel VM", self.session.unfinished)
         if world.has_resource:
-            weight = 0.4 if "start" in self.session.commands else 4
-            yield weight, Step(self.node(), "enable" if stopped else "disable")
+            yield 0.4, Step(self.node(),
+                            "disable" if world.enabled else "enable")
         yield self.ctl("handover VM", world.protected, 0.6)
         updated = "update-qemu" in [step.name
                                     for step in self.session.steps[-2:]]
@@ -200,32 +257,65 @@ class Chooser:
     def new_directory(self):
         return f"{self.session.places.images}/step{len(self.session.steps) + 1}"
 
+    def some_backup(self, probability):
+        """Returns the option --from with that probability, or else ""."""
+        backups = self.session.backups
+        if not backups.names or not self.chance(probability):
+            return ""
+        if backups.labels and self.chance(0.5):
+            label = self.random.choice(sorted(backups.labels))
+            return f" --from={shlex.quote(label)}"
+        return f" --from=@{self.random.randint(1, len(backups.names))}"
+
+    def saved(self):
+        """Returns the content of the newest backup."""
+        backups = self.session.backups
+        return self.session.model.backups.get(
+            backups.store / (backups.newest or ""), {})
+
+    def differing_disks(self, world):
+        """Commands have more to decide if the VM has other disks by now."""
+        before = {image for image, _ in self.saved().values()}
+        return set(world.writable) - before, before - set(world.writable)
+
     def backups(self, world):
-        store, backups = f"{self.shared}/backup", world.places.backups()
-        count = len(backups)
-        option = self.random.choice(("", "", " --full", " --full --keep=2"))
-        saved = self.session.model.backups[backups[-1]] if backups else {}
-        before = {image for image, _ in saved.values()}
-        # Both commands have more to decide if the VM has other disks by now.
-        added, removed = (set(world.writable) - before,
-                          before - set(world.writable))
-        yield self.ctl(f"backup VM {store}{option}",
+        backup, choice = f"backup VM {self.shared}/backup", self.random.choice
+        names, labels = self.session.backups.names, self.session.backups.labels
+        added, removed = self.differing_disks(world)
+        label = f" --label={shlex.quote(choice(LABELS))}"
+        yield self.ctl(backup + choice(("", " --full", label, label)),
                        world.has_resource,
-                       3 if added and not removed else 0.5 if world.guest
+                       3 if added and not removed else 0.7 if world.guest
                        else 1.5, self.homes(world))
-        # The names have times in them, which differ in a replay.
-        older = (f" --from=$(ls {store}/VM | grep -E 'full$|inc$' | sed -n "
-                 f"{self.random.randint(1, count)}p)"
-                 if count and self.chance(0.4) else "")
+        yield self.ctl(f"{backup} --full --keep={choice((1, 1, 2))}",
+                       world.has_resource, min(0.25 * len(names), 1) or 0.2,
+                       self.homes(world))
+        yield self.ctl(backup + label + self.some_backup(1), names, 0.3)
+        label = shlex.quote(choice(sorted(labels) or LABELS))
+        yield self.ctl(f"{backup} --unlabel={label}", labels, 0.2)
+        yield self.ctl(f"{backup} --list", names, 0.2)
+        yield self.ctl(f"{backup} --run={self.shared}/read-disks"
+                       + self.some_backup(0.6), names, 0.4)
+
+    def restores(self, world):
+        store, names = f"{self.shared}/backup", self.session.backups.names
+        older, saved = self.some_backup(0.5), self.saved()
         recover = f"recover VM {store}{older} --images={self.new_directory()}"
-        yield self.ctl(recover, count and not (world.definition or world.plain),
-                       12)
-        yield self.ctl(f"{recover} --as=trial", count, 0.4)
+        yield self.ctl(recover, names and not (world.definition or world.plain),
+                       8)
+        clone = shlex.quote(self.random.choice(CLONES))
+        yield self.ctl(f"{recover} --as={clone}"
+                       + self.random.choice(("", " --new-macs")), names, 0.4)
         disk = (f" --disk={self.random.choice(sorted(saved))}"
-                if saved and self.chance(0.2 * len(saved)) else "")
+                if saved and self.chance(0.15 * len(saved)) else "")
+        added, removed = self.differing_disks(world)
         yield self.ctl(f"restore VM {store}{older}{disk} {CONSENT}",
-                       count and world.has_resource,
-                       0.5 + len(added | removed) / 2, self.homes(world))
+                       names and world.has_resource,
+                       1 + len(added | removed) / 2, self.homes(world))
+        recent = any(step.kind == "restore" for step in self.session.steps[-4:])
+        yield self.ctl(f"restore VM {store} --undo {CONSENT}",
+                       world.has_resource and self.session.backups.undo,
+                       5 if recent else 0.4, self.homes(world))
 
     def replicas(self, world):
         kept = [each["node"] for each in world.replicas if each["kept"]]
@@ -284,8 +374,7 @@ class Chooser:
         yield self.ctl("site demote VM", active, 1, on)
         yield self.ctl(f"site promote VM {CONSENT}",
                        role and not active and not other.runs, 3, on)
-        if "cancel" in self.session.commands:
-            yield self.ctl("site cancel VM", role == "promoting", 3)
+        yield self.ctl("site cancel VM", role == "promoting", 3)
         if other.runs:
             action = self.random.choice(("demote", "demote", "fail"))
             yield 6, Step(self.node(), f"other-site {action}")

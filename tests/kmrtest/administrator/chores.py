@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The steps that are not kemarictl's: other tools, accidents and faults."""
 
-from kmrtest.administrator import images, terminal
+from kmrtest.administrator import images, setup, terminal
 from kmrtest.administrator.step import Step
-from kmrtest.administrator.world import World
-from kmrtest.lab import (base, cluster, emulators, faults, pacemaker, pair,
-                         spares)
+from kmrtest.administrator.world import ROOT, World
+from kmrtest.lab import cluster, faults, pacemaker, pair, spares
 from kmrtest.lab.ledger import NODES, TIMEOUT_S
 from kmrtest.wait import wait_for
 
@@ -17,13 +16,6 @@ RESOURCE = """<clone id='{0}-clone'>
 <op id='{0}-1' name='monitor' interval='10s' role='Promoted'/>
 <op id='{0}-2' name='monitor' interval='11s'/>
 </operations></primitive></clone>"""
-
-
-def install_emulator():
-    """Replaces the emulator's file on all nodes, as a new package would."""
-    for node in pair.powered_nodes():
-        pair.on(node, "sh", "-ec", "install -D $0 $1.new; mv $1.new $1",
-                base.settings()["qemu"], emulators.PATH.format("10.0"))
 
 
 def confirm_lost(places, node):
@@ -52,32 +44,39 @@ class Chores:
                 "--xml-text", RESOURCE.format(self.vm))
 
     def delete_resource(self):
-        pacemaker.delete(f"{self.vm}-clone")
-
-    def remove_vm(self):
-        self.delete_resource()
-        return self._run(f"kemarictl undefine {self.vm}")
+        pacemaker.delete(self.world.resource)
 
     def enable(self):
-        return self._run(f"crm_resource -r {self.vm} --meta -d target-role")
+        return self._run(f"crm_resource -r {self.world.resource} --meta "
+                         "-d target-role")
 
     def disable(self):
-        return self._run(f"crm_resource -r {self.vm} --meta -p target-role "
-                         "-v Stopped")
+        return self._run(f"crm_resource -r {self.world.resource} --meta "
+                         "-p target-role -v Stopped")
 
     def virsh_start(self):
-        return self._run(f"virsh start {self.vm}")
+        return self._run(f"virsh start {self.places.uuid}")
 
     def virsh_undefine(self):
-        return self._run(f"virsh 'destroy {self.vm}; undefine {self.vm}'")
+        uuid = self.places.uuid
+        return self._run(f"virsh 'destroy {uuid}; undefine {uuid}'")
 
     def update_qemu(self):
-        install_emulator()
+        setup.install_emulator()
 
     def spare(self, value):
         spares.configure_all(f"[replication {self.vm}]", f"spare = {value}")
 
     # Images
+
+    def install(self, directory):
+        """Makes the image and the XML of a new VM, after a removal."""
+        places, ledger = self.places, f"{directory.rpartition('/')[2]}:"
+        places.paths[ROOT] = f"{directory}/{ROOT}"
+        images.create(places.live(self.node, ROOT), ledger)
+        (places.outside / "domain.xml").write_text(
+            setup.domain(places.name, places.path(ROOT), places.uuid))
+        self.model.acknowledge(ROOT, ledger)
 
     def damage(self, how, image):
         path = self.places.live(self.node, image)
@@ -131,6 +130,14 @@ class Chores:
     def kill_qemu(self):
         pair.on(self.node, "kill", "-KILL", self.world.qemus[self.node])
         self._await_takeover()
+
+    def guest_shutdown(self):
+        """The guest powers itself off, and kemarid is not told beforehand."""
+        world = self.world
+        world.monitor(self.node, "system_powerdown")
+        wait_for("the guest to power off",
+                 lambda: world.qemu_pid(self.node) != world.qemus[self.node],
+                 TIMEOUT_S)
 
     def lose_host(self):
         faults.vanish(self.node)

@@ -43,10 +43,17 @@ class Model:
 
     def give_up(self, ledgers):
         """Notes the consent to overwrite the files that have these ledgers."""
-        self.promised = {
-            promise for promise in self.promised
-            if not any(ledger.startswith(promise) for ledger in ledgers)
-        } | set(self.newest.values())
+        self.promised = self.missing(ledgers) | set(self.newest.values())
+
+    def delete(self, ledgers):
+        """Notes the consent to delete files, even with the newest data."""
+        self.promised = self.missing(ledgers)
+
+    def forget(self, images):
+        """Notes that these images have ceased to exist."""
+        for state in self.allowed:
+            for image in images:
+                state.pop(image, None)
 
     def restored(self, backup, targets, preview):
         """Returns the data that a restore may write, by its preview.
@@ -76,9 +83,9 @@ class Model:
             f"wrong backup: {path} had {self.backups[path]}, and has {content}"
 
     def missing(self, ledgers):
-        return sorted(promise for promise in self.promised
-                      if not any(each.startswith(promise) for each in ledgers))
+        return {promise for promise in self.promised
+                if not any(each.startswith(promise) for each in ledgers)}
 
     def check_stored(self, ledgers):
         assert not (lost := self.missing(ledgers)), \
-            f"lost data: no file has {lost}, and nobody has consented"
+            f"lost data: no file has {sorted(lost)}, and nobody has consented"

@@ -10,18 +10,19 @@ import time
 
 from kmrtest.administrator import images
 from kmrtest.administrator.world import disks_in, read
-from kmrtest.lab import base, faults
+from kmrtest.lab import base, faults, pair
 
 BOOTH = """#!/bin/sh
+vm=$(cat {shared}/ticket)
 case $* in
-grant*) exec crm_ticket --ticket {vm} --grant --force ;;
-revoke*) exec crm_ticket --ticket {vm} --revoke --force ;;
+grant*) exec crm_ticket --ticket $vm --grant --force ;;
+revoke*) exec crm_ticket --ticket $vm --revoke --force ;;
 peers*) echo "arbitrator 192.0.2.3,"; exit ;;
 *other) held=$(cat {shared}/other-site-runs) ;;
-*) held=$(crm_ticket --ticket {vm} --get-attr=granted --default=false) ;;
+*) held=$(crm_ticket --ticket $vm --get-attr=granted --default=false) ;;
 esac
 [ "$held" = true ] && leader=192.0.2.1 || leader=NONE
-echo "ticket: {vm}, leader: $leader [manual mode]"
+echo "ticket: $vm, leader: $leader [manual mode]"
 """
 
 
@@ -35,10 +36,11 @@ class OtherSite:
                        "generation": 0, "disks": 0, "copied": 0, "final": ""}
         self.runs = False
         self.xml, self.data = "", {}
-        self.ours.parent.mkdir()
-        self.theirs.mkdir(0o700, parents=True)
+        self.ours.parent.mkdir(exist_ok=True)
+        self.theirs.mkdir(0o700, parents=True, exist_ok=True)
         self.publish(runs=False)
-        for node in base.nodes():
+        (places.outside / "ticket").write_text(places.vm)
+        for node in pair.powered_nodes():
             faults.install_wrapper(node, "booth", BOOTH.format(**vars(places)))
 
     def publish(self, runs, **changes):

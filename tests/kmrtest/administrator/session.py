@@ -5,13 +5,17 @@ import functools
 import re
 import string
 import time
+from pathlib import Path
 
-from kmrtest.administrator import advice, chores, guest, images, setup, terminal
+from kmrtest.administrator import (advice, chores, effects, guest, images,
+                                   setup, terminal)
+from kmrtest.administrator.backups import Backups
 from kmrtest.administrator.model import Model
 from kmrtest.administrator.other_site import OtherSite
+from kmrtest.administrator.removal import Neighbors, Removal
 from kmrtest.administrator.step import CONSENT, Step
 from kmrtest.administrator.world import (RECOVERED, Places, World, disks_in,
-                                         image_at, read, settled)
+                                         image_at, settled, vm_id)
 from kmrtest.lab import cluster, pair
 from kmrtest.lab.ledger import NODES
 
@@ -31,30 +35,36 @@ class Session:
         setup.prepare_lab()
         self.model = Model(setup.create_files(self.places))
         self.other_site = OtherSite(self.places)
-        # The session also runs on releases that have fewer commands.
-        self.commands = re.findall(r"^  ([\w-]+) ", _help(""), re.MULTILINE)
+        self.backups = Backups(self.places, self.model)
+        self.neighbors = Neighbors(self.places)
         self.steps = []
         self.advice = []  # The last command's output suggests these steps.
         self.refused = set()  # These were refused since the last change.
         self.last_command = None
         self.last_home = "node1"  # The guest has last run here.
+        # The replicas' histories tell which is current, whatever the origin.
+        self.has_history = True
+        neighbor = setup.create_neighbor(self.places)
         pair.on("node1", "kemarictl", "define", "--disks=replicated",
                 f"{self.places.shared}/domain.xml")
         self.world = World(self.places)
         chores.Chores(self, "node1").create_resource()
         pair.wait_protected(vm=self.places.vm)
         self.observe()
+        self.neighbors.add(neighbor, self.world)
         self.check()
         self.write()
 
     @property
     def unfinished(self):
-        return bool(self.world.operations)
+        return any(each["vm"] == self.places.vm
+                   for each in self.world.operations)
 
     def take(self, step):
         """Returns the step's outcome, which is one of tally.OUTCOMES."""
-        self.steps.append(step)
-        print(f"{time.strftime('%T')} step {len(self.steps)}: {step}")
+        self.steps.append(self.backups.numbered(step))
+        print(f"{time.strftime('%T')} step {len(self.steps)}: {self.steps[-1]}")
+        step = self.backups.named(step)
         if step.name == "attach":
             self.provide_image(step)
         for directory in re.findall(r"/\S*/step\d+", step.command):
@@ -74,7 +84,7 @@ class Session:
             self.refused.clear()
             self.write()
         else:
-            self.refused.add(step.name)
+            self.refused.add(step.kind)
         # After an advised repair, the refused command deserves another try.
         repaired = step in self.advice and step.name in advice.REPAIRS
         self.advice = (self.steps[-2:-1] if repaired else
@@ -82,15 +92,20 @@ class Session:
         return outcome
 
     def count(self, step, outcome):
-        self.tally.outcomes[step.name, outcome] += 1
+        self.tally.outcomes[step.kind, outcome] += 1
         if step.is_kemarictl:
             if self.last_command:
-                self.tally.pairs[self.last_command, step.name] += 1
-            self.last_command = step.name
+                self.tally.pairs[self.last_command, step.kind] += 1
+            self.last_command = step.kind
 
     def observe(self):
         self.world = settled(self.places, self.world)
         self.last_home = self.world.guest or self.last_home
+        if self.world.guest or self.world.plain:
+            self.has_history = not self.world.plain
+        if self.other_site.record["vm"] != self.places.vm:
+            self.backups.follow_rename()
+            self.other_site = OtherSite(self.places)
         if self.world.definition:
             (self.places.outside / "domain.xml").write_text(
                 self.world.definition)
@@ -106,13 +121,19 @@ class Session:
     def chore(self, step):
         method = getattr(chores.Chores(self, step.node),
                          step.name.replace("-", "_"))
+        before = self.world
+        self.has_history &= step.name != "install"
         result = method(*step.words[1:]) or terminal.Result()
         self.observe()
+        if step.name == "guest-shutdown":
+            effects.check_guest_shutdown(before, self.world)
         return result
 
     def command(self, step):
         preview = self.preview(step)
         before, fingerprint = self.world, self.world.fingerprint()
+        boot, resumes = before.boot(), self.unfinished and not before.guest
+        removal = step.name == "undefine" and Removal(self, step, preview)
         if step.name == "site promote" and self.other_site.is_ahead():
             self.model.replace(self.other_site.data, certain=True)
         result = terminal.run(step, lambda: not World(self.places).is_busy())
@@ -121,42 +142,42 @@ class Session:
         if step.name == "recover":
             self.follow_recovery(step, before, result)
         self.observe()
-        if (preview and preview.status not in (0, NEEDS_CONSENT)
-                and result.status != 0 and not result.interrupted):
+        self.backups.follow(step, before, resumes, preview, result)
+        if removal:
+            removal.follow(result)
+        if step.kind in effects.QUERIES:
+            self.check_unchanged("query", fingerprint)
+        elif (preview and preview.status not in (0, NEEDS_CONSENT)
+              and result.status != 0 and not result.interrupted):
             self.check_unchanged("refusal", fingerprint)
         elif preview and step.consents:
             self.consent(step, before, preview.output, result)
         if result.status == 0 and step.interruption != "POWER":
-            self.check_effect(step)
+            effects.check(step, before, self.world)
+            effects.check_boot(step, boot, self.world)
         return result
 
     def follow_recovery(self, step, before, result):
-        """Checks a new VM's images. A trial copy is then removed."""
-        plan = re.search(r"Plan: (\w+) is made from \S*/(\S+),", result.output)
+        """Checks a new VM's images. A clone becomes a neighbor."""
+        plan = re.search(r"Plan: (.+) is made from \S*/(\S+),", result.output)
         if not plan:
             return
-        vm, node = plan[1], pair.powered_nodes()[0]
+        vm, node = vm_id(plan[1]), pair.powered_nodes()[0]
         xml = cluster.in_node(node, "kemarictl", "dumpxml", vm).stdout
         assert xml or result.status, "no effect: nothing was recovered"
-        saved = self.model.backups[self.backup_named(plan[2])]
+        saved = self.model.backups[self.backups.store / plan[2]]
         made = disks_in(xml)
         for target, (image, ledger) in saved.items() if xml else ():
             path = made[target].path
             found = images.ledger_of(self.places.stored(step.node, path))
             assert found == ledger, f"wrong data: {path} has {found}"
             RECOVERED[path] = image
-        if xml and vm != before.vm:
-            pair.on(node, "kemarictl", "undefine", vm)
-            for each in pair.powered_nodes():
-                pair.on(each, "rm", *(made[target].path for target in saved))
+        if xml and "--as" in step.options:
+            self.neighbors.add(vm, World(self.places))
         elif xml:
             assert not before.definition, "lost data: a VM was replaced"
             self.model.replace(dict(saved.values()), certain=True)
-            self.last_home = step.node
-
-    def backup_named(self, name):
-        backup, = (path for path in self.places.backups() if path.name == name)
-        return backup
+            self.last_home, self.has_history = step.node, False
 
     def provide_image(self, step):
         """Creates a new disk's image. An old one is taken as it is."""
@@ -169,14 +190,14 @@ class Session:
         xml.write_text(re.sub("(?<=file=')[^']*", self.places.path(image),
                               xml.read_text()))
         if image not in self.model.newest:
-            files[image] = image.replace(".qcow2", ":")
+            files[image] = image.replace(".qcow2", f"{len(self.steps)}:")
             images.create(self.places.live(world.guest, image), files[image])
         if not self.unfinished or image not in self.model.newest:
             self.model.acknowledge(image, files.get(image, ""))
 
     def preview(self, step):
         """Returns the Result of the command's preview, or None without one."""
-        if not step.preview and not step.consents:
+        if not (step.preview or step.consents or "--keep" in step.options):
             return None
         if "--dry-run" in _help(step.name):
             command = f"{step.command} --dry-run"
@@ -199,7 +220,7 @@ class Session:
             return
         names = re.findall(r"backup (\S+) is intact", preview)
         if step.name == "restore" and names:
-            backup = self.backup_named(names[0])
+            backup = self.backups.store / names[0]
             preview = re.sub(r"/\S+\.qcow2", lambda path: image_at(path[0]),
                              preview)
             targets = {target: disk.image for target, disk
@@ -224,27 +245,6 @@ class Session:
         changes = self.world.changes_since(before)
         assert not changes, f"the {what} has changed {changes}"
 
-    def check_effect(self, step):
-        """A command that reports a success has done what it is for."""
-        world = self.world
-        effects = {
-            "start": lambda: world.guest,
-            "stop": lambda: set(world.qemus) <= set(world.plain),
-            "adopt": lambda: world.has_resource and not world.plain,
-            "release": lambda: world.plain and not world.has_resource,
-            "undefine": lambda: not world.definition,
-            "detach": lambda: step.words[-1] not in world.disks,
-            "move-disk": lambda: (world.disks[step.words[-2]].path
-                                  == step.words[-1]),
-            "provision": lambda: all(
-                disk.image in world.files[node] for node in world.nodes
-                for disk in disks_in(world.definition).values()),
-            "backup": self.places.backups,
-            "site demote": lambda: not world.guest,
-        }
-        assert step.name not in effects or effects[step.name](), \
-            f"no effect: `{step.command}` has reported a success"
-
     def check(self):
         world, model = self.world, self.model
         guests = list(world.guests)
@@ -260,13 +260,10 @@ class Session:
             ours, theirs = map(world.data_on, (world.guest, world.standby))
             assert ours == theirs, (f"not protected: the guest has {ours}, "
                                     f"but its standby has {theirs}")
-        ledgers = [ledger for files in world.files.values()
-                   for ledger in files.values()]
-        for path in self.places.backups() + self.places.backups("*/*/*"):
-            content = {
-                target: (disk.image, images.ledger_of(path / f"{target}.qcow2"))
-                for target, disk in disks_in(read(path / "domain.xml")).items()
-                if disk.writable}
-            model.check_backup(path, content)
-            ledgers += [ledger for _, ledger in content.values()]
-        model.check_stored(ledgers)
+        self.neighbors.check(world)
+        self.backups.check()
+        theirs = self.neighbors.files()
+        model.check_stored(self.backups.ledgers + [
+            ledger for node, files in world.files.items()
+            for name, ledger in files.items()
+            if str(Path(self.places.path(name))) not in theirs])

@@ -6,6 +6,10 @@ import re
 import shlex
 
 CONSENT = "--accept-data-loss"
+# Each of these options makes a command count as one of its own.
+VARIANTS = ("--force", "--memory", "--vcpus", "--on-poweroff", "--label",
+            "--unlabel", "--list", "--run", "--keep", "--undo", "--start",
+            "--remove-all-storage", "--as")
 LINE = re.compile(r"(\w+): (.*?)( \[preview\])?"
                   r"(?: \[(\w+) (\d+) ms after line (\d+)\])?")
 
@@ -56,3 +60,21 @@ class Step:
             return self.words[0]
         words = self.words[self.words.index("kemarictl") + 1:]
         return " ".join(words[:2 if words[0] == "site" else 1])
+
+    @property
+    def kind(self):
+        """Is the name, with an option that gives the command another job."""
+        variants = [each for each in VARIANTS if each in self.options]
+        return " ".join([self.name, *variants[:1]])
+
+    @property
+    def options(self):
+        """Maps each option to its value, which must follow a "="."""
+        return dict(word.partition("=")[::2] for word in self.words
+                    if word.startswith("--"))
+
+    @property
+    def operands(self):
+        words = self.words[self.words.index("kemarictl") + 1:]
+        return [word for word in words[len(self.name.split()):]
+                if not word.startswith("--")]

@@ -4,17 +4,20 @@
 import collections
 import contextlib
 import functools
+import hashlib
 import json
 import os
 import re
+import shlex
 import time
 import urllib.parse
+import uuid
 from pathlib import Path
 from xml.etree import ElementTree
 
 from kmrtest.administrator import images
 from kmrtest.lab import base, cluster, disks, pair
-from kmrtest.lab.ledger import NODES, TIMEOUT_S
+from kmrtest.lab.ledger import BOOTED_ADDRESS, NODES, TIMEOUT_S
 from kmrtest.wait import wait_for
 
 ROOT = "root.qcow2"
@@ -22,6 +25,7 @@ POLL_S = 0.3
 # A VM that lacks a guest or a standby for so long will not get one by itself.
 STALL_S = 3
 OPEN = "(open)"
+DEFINITION = "kemari-definition-"
 
 Disk = collections.namedtuple("Disk", "image writable alias path")
 # An image keeps its first file name as its name. This maps each path to which
@@ -45,6 +49,18 @@ def disks_in(xml):
             ".//devices/disk") if disk.find("source[@file]") is not None}
 
 
+def text_in(xml, path):
+    return ElementTree.fromstring(xml).findtext(path)
+
+
+def vm_id(name):
+    """Derives a VM's ID from its name, as kemarid/common/vm_id.h says."""
+    if re.fullmatch(r"\w[\w.-]{0,63}", name, re.ASCII):
+        return name
+    stem = "_".join(re.findall("[A-Za-z0-9-]+", name))
+    return f"{stem}.{hashlib.sha256(name.encode()).hexdigest()[:8]}"
+
+
 def read(path):
     """Returns a file's text, or "" if it is missing."""
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
@@ -53,21 +69,41 @@ def read(path):
 
 
 class Places:
-    """Has the paths of one VM. Strings are a node's, and Paths the test's."""
+    """Has the paths of one VM. Strings are a node's, and Paths the test's.
+
+    The directories keep the VM's first name. Only its UUID identifies it.
+    """
 
     def __init__(self, vm):
-        self.vm = vm
+        self.name = vm
+        self.uuid = str(uuid.uuid4())
         self.images = f"{disks.IMAGE_DIR}/{vm}"
         self.shared = f"{base.SHARED}/{vm}"
         self.outside = Path(base.DATA, "shared", vm)
         # These map an image to its present path, and to the one before.
         self.paths, self.former = {}, {}
 
-    def follow(self, definition):
+    @property
+    def vm(self):
+        return vm_id(self.name)
+
+    @property
+    def word(self):
+        """Is the VM's name for a shell."""
+        return shlex.quote(self.name)
+
+    def follow(self, definitions):
+        """Notes the VM's name and paths, and returns its definition or ""."""
+        own = {vm: xml for vm, xml in definitions.items()
+               if text_in(xml, "uuid") == self.uuid}
+        if own and self.vm not in own:
+            self.name = text_in(min(own.values()), "name")
+        definition = own.get(self.vm, "")
         for disk in disks_in(definition).values():
             if disk.path != self.path(disk.image):
                 self.former[disk.image] = self.path(disk.image)
                 self.paths[disk.image] = disk.path
+        return definition
 
     def path(self, image):
         return self.paths.get(image, str(Path(self.images, image)))
@@ -97,7 +133,7 @@ class Places:
     def backups(self, pattern="backup/*"):
         """Returns the complete backups in the matching stores, oldest first."""
         return sorted(path for path in self.outside.glob(f"{pattern}/*")
-                      if path.name.endswith(("-full", "-inc")))
+                      if path.name.endswith(("-full", "-inc", "-undo")))
 
 
 class World:
@@ -105,10 +141,17 @@ class World:
 
     def __init__(self, places):
         self.places = places
-        self.vm = vm = places.vm
         self.nodes = pair.powered_nodes()
         self.cib = ElementTree.fromstring(
             pair.on(self.nodes[0], "cibadmin", "--query"))
+        self.definitions = {
+            template.get("id").removeprefix(DEFINITION):
+            urllib.parse.unquote(item.get("value"))
+            for template in self.cib.iterfind(".//template")
+            if template.get("id").startswith(DEFINITION)
+            for item in template.iterfind(".//nvpair[@name='domain']")}
+        self.definition = places.follow(self.definitions)
+        self.vm = vm = places.vm
         self.status = json.loads(
             pair.on(self.nodes[0], "kemarictl", "status", "--output-as=json"))
         self.pair = next((each for each in self.status["pairs"]
@@ -120,35 +163,53 @@ class World:
         self.spare_plan = self.pair.get("spare_plan", {})
         replicated = self.pair.get("replicated_disks") or {}
         self.replicas = replicated.get("replicas", [])
-        clone = self.cib.find(f".//clone[@id='{vm}-clone']")
+        clone = self.clone_of(vm)
         self.has_resource = clone is not None
+        self.resource = self.has_resource and clone.get("id")
         self.enabled = self.has_resource and clone.find(
             ".//nvpair[@name='target-role'][@value='Stopped']") is None
-        self.definition = "".join(
-            urllib.parse.unquote(item.get("value"))
-            for item in self.cib.iterfind(
-                f".//template[@id='kemari-definition-{vm}']//nvpair")
-            if item.get("value").lstrip().startswith("<"))
-        places.follow(self.definition)
         self.drained = [
             node.get("uname") for node in self.cib.iterfind(".//nodes/node")
             if node.find(".//nvpair[@name='standby'][@value='on']") is not None]
         # Plain libvirt has a definition on these nodes.
-        self.plain = [node for node in NODES if read(
-            disks.host_path(node, f"/etc/libvirt/qemu/{vm}.xml"))]
+        self.plain = [node for node in NODES if self._domain_file(
+            Path(disks.host_path(node, "/etc/libvirt/qemu")))]
         self.qemus = {node: pid for node in self.nodes
                       if (pid := self.qemu_pid(node))}
 
+    def clone_of(self, vm):
+        for clone in self.cib.iterfind(".//clone"):
+            primitive = clone.find("primitive")
+            named = primitive.find("instance_attributes/nvpair[@name='vm']")
+            if vm == (primitive.get("id") if named is None
+                      else vm_id(named.get("value"))):
+                return clone
+        return None
+
     @functools.cached_property
-    def operations(self):
-        """Lists the unfinished operations. Release 0.1 shows none."""
+    def _full_status(self):
         done = cluster.in_node(self.nodes[0], "kemarictl", "status", "--full",
                                "--output-as=json")
-        return json.loads(done.stdout or "{}").get("operations", [])
+        return json.loads(done.stdout or "{}")
+
+    @property
+    def operations(self):
+        """Lists the unfinished operations of all VMs."""
+        return self._full_status.get("operations", [])
+
+    @property
+    def conditions(self):
+        return [each for each in self._full_status.get("diagnosis", [])
+                if each["vm"] == self.vm]
+
+    def _domain_file(self, directory):
+        """Returns libvirt's file of the VM in a directory, or None."""
+        return next((path for path in directory.glob("*.xml")
+                     if f"<uuid>{self.places.uuid}<" in read(path)), None)
 
     def _runtime_file(self, node, suffix):
-        return read(disks.live_path(node,
-                                    f"/run/libvirt/qemu/{self.vm}.{suffix}"))
+        path = self._domain_file(disks.live_path(node, "/run/libvirt/qemu"))
+        return read(path.with_suffix(f".{suffix}")) if path else ""
 
     def qemu_pid(self, node):
         pid = self._runtime_file(node, "pid").strip()
@@ -157,7 +218,7 @@ class World:
 
     def monitor(self, node, *commands):
         return cluster.in_node(node, "virsh", "; ".join(
-            f"qemu-monitor-command --hmp {self.vm} '{command}'"
+            f"qemu-monitor-command --hmp {self.places.uuid} '{command}'"
             for command in commands)).stdout
 
     def runs_on(self, node):
@@ -172,12 +233,20 @@ class World:
     def guest(self):
         return self.guests[0] if self.guests else None
 
+    def boot(self):
+        """Returns a text that changes when the guest boots, or "" if off."""
+        return self.guest and self.monitor(
+            self.guest, f"xp /1gx {BOOTED_ADDRESS}").strip() or ""
+
+    @functools.cached_property
+    def xml(self):
+        """Is that of the running guest, or else of the definition."""
+        return (self._runtime_file(self.guest, "xml") if self.guest else
+                self.definition or read(self.places.outside / "domain.xml"))
+
     @functools.cached_property
     def disks(self):
-        """Has the disks of the running guest, or else of the definition."""
-        return disks_in(
-            self._runtime_file(self.guest, "xml") if self.guest else
-            self.definition or read(self.places.outside / "domain.xml"))
+        return disks_in(self.xml)
 
     @property
     def writable(self):
@@ -235,7 +304,7 @@ class World:
     def awaits_monitor(self):
         """Tells whether Pacemaker has yet to notice that the guest is gone."""
         return self.enabled and not self.qemus and " Promoted" in pair.output(
-            self.nodes[0], f"crm_resource --locate -r {self.vm}-clone")
+            self.nodes[0], f"crm_resource --locate -r {self.resource}")
 
     def is_busy(self):
         """Tells whether Pacemaker or kemarid is in the middle of something."""
