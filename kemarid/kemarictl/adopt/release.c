@@ -31,7 +31,6 @@
 #include "kemarictl/vm/virtual_domain.h"
 #include "kemarictl/adopt/transfer_live.h"
 #include "kemarictl/vm/domain.h"
-#include "kemarictl/vm/records.h"
 
 #define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
@@ -655,10 +654,6 @@ static int give_back(struct kmr_ctl_operation *op, char **ret_error)
             printf("Its images on %s are stale now, and can be deleted.\n",
                    other->node);
         }
-    }
-    /* After a failure, `kemarictl undefine` can do this. */
-    if (kmr_ctl_records_check_nodes(NULL) == 0) {
-        kmr_ctl_records_forget(vm, NULL);
     }
     return 0;
 }
