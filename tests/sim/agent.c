@@ -138,6 +138,7 @@ void sim_agent_begin(struct sim *sim, enum sim_action action, unsigned n,
     run->verdict = verdict_of_action(sim, n);
     run->code = KMR_OCF_PENDING;
     run->since_ms = sim->now_ms;
+    run->qemu = sim->node[n].qemu;
     run->end_ms = sim->now_ms + (short_timeout ? sim_rng_delay(sim, 200, 10000)
                                                : ACTION_TIMEOUT_MS);
     if (sim->node[n].kemarid && !send_request(sim, n, &code)) {

@@ -37,6 +37,7 @@ struct sim_agent_run {
     struct kmr_event_stop verdict; /* of a demote or a stop */
     int code;             /* the result of a promote, until Pacemaker polls */
     uint64_t since_ms;    /* when the action began */
+    int qemu;             /* the node's instance at that time, or -1 */
     uint64_t asked_ms;    /* when kemarid received the request */
     uint64_t half_ms;     /* when its handover times out */
     uint64_t end_ms;      /* when the action times out */

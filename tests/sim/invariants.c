@@ -245,8 +245,13 @@ void sim_invariants_check_result(struct sim *sim, enum sim_action action,
     const struct sim_node *node = &sim->node[n];
     int owner = sim_qemu_find(sim, node->pair.consensus.record.owner.id);
 
+    /*
+     * kemarid answers a stop at once, but the simulated Pacemaker polls. A
+     * migration that still runs may have started another standby meanwhile.
+     */
     if (action == SIM_STOP && pcmk->run[n].verdict.end != KMR_END_NONE &&
-        node->qemu >= 0 && !is_blank(&sim->insts[node->qemu])) {
+        node->qemu >= 0 && !is_blank(&sim->insts[node->qemu]) &&
+        (node->qemu == pcmk->run[n].qemu || sim->insts[node->qemu].ran)) {
         sim_world_fail(sim, "invariant 10: stopped, and i%u runs on %s",
                        sim->insts[node->qemu].id, node->name);
     } else if (pcmk->leg != 0 && pcmk->moved >= 0 &&
