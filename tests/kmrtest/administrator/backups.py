@@ -79,7 +79,7 @@ class Backups:
         return self.labels.get(wanted, wanted)
 
     def _check_pruning(self, step, now, gone, preview):
-        assert "--keep" in step.options, f"lost backup: {gone} is gone"
+        assert step.has("--keep"), f"lost backup: {gone} is gone"
         chains = sum(name.endswith("-full") for name in now)
         assert chains >= int(step.options["--keep"]), \
             f"lost backup: only {now} are left"
@@ -90,7 +90,7 @@ class Backups:
                     self.store / name].values()])
 
     def _follow_restore(self, step, before, resumes, new, preview, result):
-        model, undoes = self.model, "--undo" in step.options
+        model, undoes = self.model, step.has("--undo")
         for name in new:
             content = _content(self.store / name)
             data = dict(content.values())

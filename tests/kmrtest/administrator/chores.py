@@ -148,6 +148,8 @@ class Chores:
         faults.power_on(self.node)
         wait_for(f"{self.node} to join", lambda: cluster.is_complete(self.node),
                  TIMEOUT_S, 1)
+        for path in self.places.paths.values():
+            pair.on(self.node, "mkdir", "-p", path.rpartition("/")[0])
 
     # The second site
 

@@ -68,7 +68,7 @@ def check(step, before, world):
 
 def check_boot(step, boot, world):
     """`boot` is what World.boot() returned before the command."""
-    if boot and step.name not in ENDING and "--reboot" not in step.options:
+    if boot and step.name not in ENDING and not step.has("--reboot"):
         assert world.boot() == boot, \
             f"ended: the guest has not survived `{step.command}`"
 

@@ -125,7 +125,7 @@ class Removal:
                 and not any(each in list(clone.iter()) for other in others
                             if other != vm
                             and (clone := world.clone_of(other)) is not None)]
-        if "--remove-all-storage" in self.step.options:
+        if self.step.has("--remove-all-storage"):
             left += [(node, path) for node, path in files for disk in self.disks
                      if re.fullmatch(rf"{re.escape(disk.path)}(\.[a-z].*)?",
                                      path)]

@@ -172,7 +172,7 @@ class Session:
             found = images.ledger_of(self.places.stored(step.node, path))
             assert found == ledger, f"wrong data: {path} has {found}"
             RECOVERED[path] = image
-        if xml and "--as" in step.options:
+        if xml and step.has("--as"):
             self.neighbors.add(vm, World(self.places))
         elif xml:
             assert not before.definition, "lost data: a VM was replaced"
@@ -197,7 +197,7 @@ class Session:
 
     def preview(self, step):
         """Returns the Result of the command's preview, or None without one."""
-        if not (step.preview or step.consents or "--keep" in step.options):
+        if not (step.preview or step.consents or step.has("--keep")):
             return None
         if "--dry-run" in _help(step.name):
             command = f"{step.command} --dry-run"

@@ -73,6 +73,9 @@ class Step:
         return dict(word.partition("=")[::2] for word in self.words
                     if word.startswith("--"))
 
+    def has(self, option):
+        return option in self.options
+
     @property
     def operands(self):
         words = self.words[self.words.index("kemarictl") + 1:]
