@@ -349,13 +349,15 @@ static int begin(const struct job *job, char **ret_error)
     KMR_CTL_FD_AUTO int copy = memfd_create("checkpoint", MFD_CLOEXEC);
     g_autofree char *checkpoint =
         g_strdup_printf("/proc/%d/fd/%d", getpid(), copy);
+    /* The path has the beginning of the domain's name. */
+    g_autofree char *socket = g_markup_escape_text(job->socket, -1);
     g_autoptr(GString) xml = g_string_new("<domainbackup mode='pull'>");
     g_autoptr(GString) tracked = g_string_new("");
     g_autoptr(xmlDoc) parent = redefine_parent(job);
     int err;
 
     g_string_append_printf(xml, "<server transport='unix' socket='%s'/><disks>",
-                           job->socket);
+                           socket);
     for (const xmlNode *disk = kmr_domxml_next_writable(job->dom, NULL); disk;
          disk = kmr_domxml_next_writable(job->dom, disk)) {
         char target[64];
