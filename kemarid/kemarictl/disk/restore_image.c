@@ -234,7 +234,8 @@ int kmr_ctl_restore_image_compare(struct kmr_ctl_restore_image *image,
                                   const char *path, const char *parent,
                                   uint64_t *bytes, char **ret_error)
 {
-    g_autofree char *label = g_strconcat("comparing ", image->target, NULL);
+    g_autofree char *label =
+        g_strconcat("comparing ", image->target, " for the undo point", NULL);
     g_autofree char *name = g_build_filename(path, image->file, NULL);
     g_autofree char *link = g_build_filename("..", parent, image->file, NULL);
     KMR_CTL_FD_AUTO int fd =

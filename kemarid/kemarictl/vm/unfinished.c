@@ -256,6 +256,10 @@ char *kmr_ctl_unfinished_describe(const struct kmr_ctl_unfinished *unfinished)
 
         lost = g_strdup_printf("; if %s is lost: %skemarictl cancel %s", node,
                                unfinished->enforced ? unpin : "", vm);
+    } else if (unfinished->kind == KMR_CTL_UNFINISHED_RESTORE &&
+               unfinished->node[0]) {
+        lost =
+            g_strdup_printf("; if %s is lost, finish it on another host", node);
     }
     return g_strdup_printf(
         "the %s of %s is unfinished; to finish it, on %s: %s%s%s%s",

@@ -286,7 +286,8 @@ def test_restore_is_finished_without_its_node(guest):
     assert "selecting" in done.stdout and done.returncode == -9
     advice = f"on node1: kemarictl restore {name} {SHARED}"
     for command in f"cancel {name}", f"start {name}", f"backup {name} {SHARED}":
-        assert_kemarictl("node2", command, 1, advice)
+        assert "if node1 is lost, finish it on another host" in (
+            assert_kemarictl("node2", command, 1, advice))
     pair.on("node1", "pcs", "node", "standby", "node1")
     restore("node1", name, status=1, text="kemarictl drain node1 --cancel")
     pair.on("node1", "pcs", "node", "unstandby", "node1")
