@@ -21,6 +21,7 @@
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/timestamp.h"
 #include "kemarictl/vm/client.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/local_domain.h"
 
 #define DEFAULT_S 30
@@ -237,7 +238,7 @@ static int check_domain(const char *vm, char **ret_error)
                                  "this node's libvirt has no domain %s; run "
                                  "this command on its node, with the name that "
                                  "`virsh list` shows",
-                                 vm);
+                                 kmr_ctl_domain_name(vm));
     }
     return 0;
 }
