@@ -156,6 +156,17 @@ static int forget_here(const char *vm, const char *resource, json_t *result,
                               ret_error);
 }
 
+static int delete_history_here(const char *vm, char **ret_error)
+{
+    int err;
+
+    if (!kmr_ctl_records_has_history(vm)) {
+        return 0;
+    }
+    err = tell(vm, "--dry-run", "--history", NULL, ret_error);
+    return err ? err : delete_files(vm, HISTORY, 0, ret_error);
+}
+
 /* kemarid inspects the replica when it gets the record, so the files lead. */
 static int rename_here(const char *vm, const char *to, const char *resource,
                        char **ret_error)
@@ -217,6 +228,8 @@ json_t *kmr_ctl_records_node(G_GNUC_UNUSED const char *node,
     } else if (kmr_ctl_json_is(request, "op", "rename")) {
         err =
             rename_here(vm, kmr_ctl_json_str(request, "to"), resource, &error);
+    } else if (kmr_ctl_json_is(request, "op", "accept")) {
+        err = delete_history_here(vm, &error);
     } else if (kmr_ctl_json_is(request, "op", "unused")) {
         err = check_unused_here(vm, result, &error);
     } else {
@@ -381,13 +394,13 @@ int kmr_ctl_records_rename(const struct kmr_ctl_vm *vm, const char *to,
 
 int kmr_ctl_records_accept_images(const struct kmr_ctl_vm *vm, char **ret_error)
 {
-    int err;
+    json_auto_t *request = json_pack("{s:s}", "vm", vm->name);
 
-    if (vm->generation > 0 || !kmr_ctl_records_has_history(vm->name)) {
-        return vm->generation > 0 && vm->replicated
-                   ? kmr_ctl_vm_choose_replica(vm, ret_error)
-                   : 0;
+    if (vm->generation > 0) {
+        return vm->replicated ? kmr_ctl_vm_choose_replica(vm, ret_error) : 0;
     }
-    err = tell(vm->name, "--dry-run", "--history", NULL, ret_error);
-    return err ? err : delete_files(vm->name, HISTORY, 0, ret_error);
+    /* The history of another host's deleted image would block the boot. */
+    return kmr_ctl_records_check_nodes(NULL) == 0
+               ? run("accept", request, false, ret_error)
+               : delete_history_here(vm->name, ret_error);
 }
