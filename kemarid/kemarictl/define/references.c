@@ -271,16 +271,36 @@ json_t *kmr_ctl_references_node(const char *node, const json_t *request)
     return errors;
 }
 
-static bool has_references(const char *xml)
+static bool refers_to(const xmlNode *root, size_t row, const char *wanted)
+{
+    const xmlNode *reference;
+    bool found = false;
+    char *name;
+
+    for (unsigned i = 1; !found && (name = name_at(root, row, i, &reference));
+         i++) {
+        found = strcmp(name, wanted) == 0;
+        free(name);
+    }
+    return found;
+}
+
+/* An edit that adds no reference must not depend on the other nodes. */
+static bool has_new_references(const char *xml, const char *old_xml)
 {
     g_autoptr(xmlDoc) doc = kmr_xml_parse(xml, strlen(xml));
+    g_autoptr(xmlDoc) old = kmr_xml_parse(old_xml, strlen(old_xml));
+    const xmlNode *root = xmlDocGetRootElement(doc), *reference;
+    bool found = false;
+    char *name;
 
     for (size_t row = 0; row < G_N_ELEMENTS(references); row++) {
-        if (kmr_xml_find(xmlDocGetRootElement(doc), references[row].path)) {
-            return true;
+        for (unsigned i = 1; (name = name_at(root, row, i, &reference)); i++) {
+            found |= !old || !refers_to(xmlDocGetRootElement(old), row, name);
+            free(name);
         }
     }
-    return false;
+    return found;
 }
 
 int kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
@@ -294,7 +314,7 @@ int kmr_ctl_references_check(const struct kmr_ctl_definition *definition,
     size_t i;
     int err;
 
-    if (!has_references(definition->xml)) {
+    if (!has_new_references(definition->xml, old ? old->xml : "")) {
         return 0;
     }
     if (geteuid() != 0 || kmr_ctl_client_may_have_0_2()) {
