@@ -50,7 +50,8 @@ FILES = {
     "/etc/kemari/broken.xml": "<domain><graphics passwd='s3cr23'",
     "/etc/kemari/other.xml": "<secret><name>s3cr24</name></secret>",
     "/var/lib/kemari/definitions/vm0.xml": DOMAIN,
-    "/run/libvirt/qemu/vm0.xml": f"<domstatus id='s3cr25'>{DOMAIN}</domstatus>",
+    "/run/libvirt/qemu/keep03.xml":
+        f"<domstatus id='s3cr25'>{DOMAIN}</domstatus>",
     "/etc/corosync/corosync.conf":
         "totem {\n token: keep14\n key: s3cr30\n # s3cr31\n}\n",
     "/etc/kemari/kemari.conf":
@@ -63,7 +64,7 @@ FILES = {
         "based info: ++ s3cr50 error: x\n"
         "fenced warning: fence_x[1] stderr: [ s3cr51 ]\n"
         "fenced notice: keep17 s3cr03 &amp;x\n",
-    "/var/log/libvirt/qemu/vm0.log":
+    "/var/log/libvirt/qemu/keep03.log":
         "-object data=s3cr52 \\\nCode=s3cr53\n"
         "2026-01-01T00:00:00Z keep18: -smbios type=11,value=s3cr54: bad\n",
     **dict.fromkeys("""
@@ -135,7 +136,7 @@ def test_report_has_no_secret(journal, spawn):
     assert kept(files["journal-kemari.txt"]) == kept(MESSAGES)
     assert "no-kemarid" in files["overview.json"]
     assert "Not included: etc/kemari/broken.xml" in files["README"]
-    ElementTree.fromstring(files["run/libvirt/qemu/vm0.xml"])
+    ElementTree.fromstring(files["run/libvirt/qemu/keep03.xml"])
 
 
 def test_only_the_end_of_a_huge_log_is_read():
