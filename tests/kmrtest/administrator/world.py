@@ -21,7 +21,7 @@ from kmrtest.lab.ledger import BOOTED_ADDRESS, NODES, TIMEOUT_S
 from kmrtest.wait import wait_for
 
 ROOT = "root.qcow2"
-POLL_S = 0.3
+POLL_S = 0.8  # Each look costs the lab as much CPU time as a short command.
 # A VM that lacks a guest or a standby for so long will not get one by itself.
 STALL_S = 3
 OPEN = "(open)"
