@@ -276,8 +276,6 @@ int kmr_ctl_create_check(struct kmr_ctl_operation *op,
         return 0;
     }
     op->record.kind = KMR_CTL_UNFINISHED_CREATE;
-    g_snprintf(op->record.finish, sizeof(op->record.finish),
-               "kemarictl start %s", vm->name);
     return check_hosts(op, new, ret_error);
 }
 
@@ -312,6 +310,14 @@ int kmr_ctl_create_replicas(const struct kmr_ctl_vm *vm, char **ret_error)
                : kmr_ctl_records_accept_images(vm, ret_error);
 }
 
+/* Once the definition is stored, the XML is no longer needed. */
+static int record_definition(struct kmr_ctl_operation *op, char **ret_error)
+{
+    g_snprintf(op->record.finish, sizeof(op->record.finish),
+               "kemarictl start %s", op->vm.name);
+    return kmr_ctl_unfinished_record(&op->record, ret_error);
+}
+
 int kmr_ctl_create_start(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct kmr_ctl_vm *vm = &op->vm;
@@ -320,7 +326,8 @@ int kmr_ctl_create_start(struct kmr_ctl_operation *op, char **ret_error)
     op->unfinished = op->await_protection = true;
     if ((err = kmr_ctl_vm_load(vm, ret_error)) ||
         (err = kmr_ctl_vm_require(vm, KMR_CTL_NEEDS_DEFINITION, ret_error)) ||
-        (op->record.kind && (err = kmr_ctl_create_replicas(vm, ret_error))) ||
+        (op->record.kind && ((err = record_definition(op, ret_error)) ||
+                             (err = kmr_ctl_create_replicas(vm, ret_error)))) ||
         (!op->record.kind && !vm->has_resource && vm->generation == 0 &&
          (err = provide(vm, true, ret_error))) ||
         (err = kmr_ctl_precondition_establish(ret_error)) ||

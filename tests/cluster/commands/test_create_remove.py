@@ -156,6 +156,9 @@ def test_killed_creation_is_finished_or_canceled(guest):
     assert_kemarictl("node1", f"{define} --size=64M --dry-run", 0, "will get")
     assert not leftovers.find(name)
 
+    # Without a definition, only the same command can go on.
+    kill(f"{define} --size=64M", "qemu-img", "create")
+    assert_kemarictl("node2", "status", None, f"kemarictl {define} --size=64M")
     kill(f"{define} --size=64M", "cibadmin", "patch")
     assert_kemarictl("node2", "status", None, f"kemarictl start {name}")
     assert_kemarictl("node2", f"cancel {name}", 0, "--remove-all-storage")
