@@ -370,7 +370,7 @@ KMR_CTL_COMMAND(console) = {
     .group = KMR_CTL_GROUP_OPERATION,
     .summary = "Open a guest's serial console, and follow the guest",
     .details = "To quit, press Ctrl-]. Another host is reached by libvirt's "
-               "remote access, by default through SSH.",
+               "remote access,\nby default through SSH.",
     .unprivileged = true,
     .main = console_main,
 };
