@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from kmrtest.lab import admin, cluster, faults, ledger, pair
+from kmrtest.lab import admin, cluster, faults, ledger, pacemaker, pair
 from kmrtest.lab.backups import (Backup, assert_same, edit_xml, fill, intercept,
                                  outside, restore)
 from kmrtest.lab.base import SHARED
@@ -292,7 +292,8 @@ def test_restore_is_finished_without_its_node(guest):
     restore("node1", name, status=1, text="kemarictl drain node1 --cancel")
     pair.on("node1", "pcs", "node", "unstandby", "node1")
 
-    faults.power_off("node1")
+    faults.vanish("node1")
+    pacemaker.confirm_fenced("node1")
     guest.wait("to miss node1", lambda: all(
         item["node"] != "node1" for item in guest.replicas()))
     assert "node1, which is offline" in preview(guest, "node2")
