@@ -207,12 +207,13 @@ class World:
         return next((path for path in directory.glob("*.xml")
                      if f"<uuid>{self.places.uuid}<" in read(path)), None)
 
-    def _runtime_file(self, node, suffix):
+    def _live_xml(self, node):
         path = self._domain_file(disks.live_path(node, "/run/libvirt/qemu"))
-        return read(path.with_suffix(f".{suffix}")) if path else ""
+        return read(path) if path else ""
 
     def qemu_pid(self, node):
-        pid = self._runtime_file(node, "pid").strip()
+        pid = "".join(re.findall(r"<domstatus .*pid='(\d+)'",
+                                 self._live_xml(node)))
         alive = pid and read(disks.live_path(node, f"/proc/{pid}/cmdline"))
         return pid if alive else None
 
@@ -241,7 +242,7 @@ class World:
     @functools.cached_property
     def xml(self):
         """Is that of the running guest, or else of the definition."""
-        return (self._runtime_file(self.guest, "xml") if self.guest else
+        return (self._live_xml(self.guest) if self.guest else
                 self.definition or read(self.places.outside / "domain.xml"))
 
     @functools.cached_property
