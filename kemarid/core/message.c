@@ -80,7 +80,8 @@ void kmr_message_status(const struct kmr_pair *pair, const char *voter,
     ret_status->reason_code = (uint8_t)code;
     if (kmr_text_equal(ret_status->reason, pair->reason)) {
         ret_status->wait = pair->wait;
-    } else if (kmr_text_equal(ret_status->reason, pair->failure)) {
+    } else if (pair->failure[0] != '\0' &&
+               kmr_text_equal(ret_status->reason, pair->failure)) {
         ret_status->wait = pair->failure_wait;
     }
     ret_status->side = kmr_side_health_report(pair);

@@ -3,6 +3,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -125,6 +126,20 @@ static void test_transitions_carry_their_codes(void **state)
     assert_int_equal(transition_code(KMR_PHASE_IDLE), KMR_REASON_OTHER);
 }
 
+/* A healthy pair's reason is as empty as a failure that has expired. */
+static void test_expired_failure_leaves_no_wait(void **state)
+{
+    struct kmr_pair_status status;
+
+    (void)state;
+    pair.phase = KMR_PHASE_PROTECTED;
+    pair.failure_wait.kind = KMR_WAIT_CHOICE;
+    strcpy(pair.reason, "the standby is registered");
+    kmr_message_status(&pair, "", &status);
+    assert_string_equal(status.reason, "");
+    assert_int_equal(status.wait.kind, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -133,6 +148,7 @@ int main(void)
         cmocka_unit_test_setup(test_only_the_code_shows_a_healthy_pairs_reason,
                                setup),
         cmocka_unit_test_setup(test_transitions_carry_their_codes, setup),
+        cmocka_unit_test_setup(test_expired_failure_leaves_no_wait, setup),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
