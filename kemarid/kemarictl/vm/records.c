@@ -47,6 +47,7 @@ static const struct file {
     { STATE ".", ".state.reserve", 0 },
     { STATE, ".replica", HISTORY | FOLLOWS },
     { STATE, ".mismatches", HISTORY | FOLLOWS },
+    { STATE, ".libvirt.xml", HISTORY },
     { STATE, ".bitmap", FOLLOWS },
     { STATE, ".nvram", FOLLOWS },
     { STATE, ".nvram.old", FOLLOWS },
