@@ -22,18 +22,18 @@ NAMES = ("web", "101-web", "Windows 10", "web.2-clone",
          """Bob's "<db>" & $(exit); café""")
 CLONES = ("trial", "web-clone", "Copy of web")
 LABELS = ("good", "before the update", "../$(exit) 'é'", "-1")
-INTERRUPTIONS = {"SIGKILL": 6, "SIGINT": 4, "SIGHUP": 3, "POWER": 1}
+INTERRUPTIONS = {"SIGKILL": 6, "SIGINT": 4, "SIGHUP": 3, "POWER": 5}
 # An interruption comes within so many lines of a command's output.
-LINES = {"adopt": 12, "release": 7, "restore": 11, "backup": 3, "grow": 3,
+LINES = {"adopt": 12, "release": 7, "restore": 16, "backup": 3, "grow": 3,
          "attach": 5, "detach": 3, "cd": 3, "drain": 7, "upgrade": 9,
          "start": 1, "stop": 1, "site sync": 3, "site demote": 9,
          "site promote": 12, "provision": 4, "recover": 9, "move-disk": 24,
-         "reboot": 3, "define": 8, "undefine": 8, "domrename": 3}
+         "reboot": 3, "define": 8, "undefine": 8, "domrename": 1}
 # These are factors of a step's weight.
 UNLIKELY, NEW_PAIR, FAVORITE = 0.12, 3, 6
 # These are probabilities.
 FOLLOW_OUTPUT, FOLLOW_STATUS, ANY_NODE = 0.65, 0.4, 0.2
-PREVIEW, INTERRUPT = 0.25, 0.2
+PREVIEW, INTERRUPT = 0.25, 0.35
 
 
 class Chooser:
