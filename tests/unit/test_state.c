@@ -70,6 +70,12 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *of G_GNUC_UNUSED,
     return &vm;
 }
 
+int kmr_vm_forget(struct kmr_daemon *of G_GNUC_UNUSED,
+                  const char *name G_GNUC_UNUSED)
+{
+    return 0;
+}
+
 void kmr_qemu_on_state_saved(struct kmr_vm *of G_GNUC_UNUSED,
                              uint64_t ticket G_GNUC_UNUSED)
 {
