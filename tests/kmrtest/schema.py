@@ -3,6 +3,7 @@
 
 import functools
 import json
+import os
 import re
 
 from kmrtest import build
@@ -36,6 +37,9 @@ def _parts(document):
 def parse(command, text):
     """Returns the output of `kemarictl COMMAND`, which must be valid."""
     document = json.loads(text)
+    # Today's schema does not apply to the output of a release.
+    if os.getenv("KEMARI_STAGE", "").endswith(tuple(build.RELEASES.values())):
+        return document
     for part in _parts(document):
         # Tests poll, and most answers differ only in their numbers.
         shape = hash((command, re.sub(r"\b\d+", "0", repr(part))))

@@ -1,11 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Kemari is upgraded from earlier releases, while a guest runs."""
 
-import json
-
 import pytest
 
-from kmrtest import build, schema
+from kmrtest import build
 from kmrtest.lab import (base, emulators, faults, intruder, kemarid, ledger,
                          pacemaker, pair)
 from kmrtest.lab.pair import assert_kemarictl
@@ -35,8 +33,6 @@ def new_stage(release, monkeypatch):
     stage = build.stage()
     build.release_emulator(release)
     monkeypatch.setenv("KEMARI_STAGE", str(build.release_stage(release)))
-    # Today's schema does not apply to the output of a release.
-    monkeypatch.setattr(schema, "parse", lambda _, text: json.loads(text))
     return stage
 
 
