@@ -208,7 +208,7 @@ static void record_states(void *data)
 
 /* ---- Hosts ---- */
 
-/* Without quorum, it may be this node that is cut off. */
+/* Without quorum, it may be this node that is isolated. */
 static void record_departure(struct kmr_daemon *daemon,
                              const struct kmr_member *member)
 {

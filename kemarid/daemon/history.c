@@ -19,7 +19,7 @@
 /* The votes of a takeover need the same disk, so a save awaits its end. */
 #define QUIET_MS 500u
 #define DELAY_MAX_MS 2000u
-/* The last stamp dates a power cut. A vote-only node spares its SD card. */
+/* The last stamp dates a power cut. A vote-only node spares its flash. */
 #define STAMP_MS 1000u
 #define STAMP_SLOW_MS 10000u
 #define COMPARE_MS 60000u
