@@ -177,6 +177,7 @@
     X(display, TEXT_OR_NULL)                              \
     X(waits_for, TEXT)                                    \
     X(wait_node, TEXT)                                    \
+    OPTIONAL(domain, TEXT)                                \
     OPTIONAL(diagnosis, LIST(unmet))                      \
     OPTIONAL(last_backup, INT)                            \
     OPTIONAL(unmet, LIST(unmet))                          \
