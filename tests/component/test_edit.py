@@ -102,6 +102,17 @@ def domain():
     return ElementTree.fromstring(kemarictl("dumpxml", "vm0"))
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_file_from_windows_is_defined(create, encoding):
+    set_status(runs=False)
+    path = Path("/run/vm0.xml")
+    path.write_text(DOMAIN.format(name="vm0", number=1, mac=OWN_MAC,
+                                  more="<title>Büro</title>"),
+                    encoding=encoding, newline="\r\n")
+    kemarictl("define", path)
+    assert domain().findtext("title") == "Büro"
+
+
 def test_size_is_changed_everywhere(create):
     create("<currentMemory unit='MiB'>128</currentMemory>"
            "<vcpu current='2'>4</vcpu><cpu>"

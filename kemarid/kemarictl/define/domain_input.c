@@ -158,6 +158,11 @@ int kmr_ctl_domain_input_read(const char *path, bool boots,
     }
     if (kmr_domxml_read_text(input->text, len, input->source, &input->dom,
                              &error) == 0) {
+        /* The CIB stores a string, which UTF-16 is not. */
+        if (strlen(input->text) != len) {
+            g_free(input->text);
+            input->text = kmr_xml_dump(kmr_domxml_doc(input->dom), "UTF-8");
+        }
         return boots && is_installer(root_of(input->dom))
                    ? merge(root_of(input->dom), input, ret_error)
                    : 0;
