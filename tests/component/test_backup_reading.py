@@ -112,7 +112,8 @@ def test_listing(store):
         ("undo", None, "20270102T000000Z-inc")]
     assert re.search(r"(?m)^20270102T000000Z-inc .* MiB  pre-update$",
                      backup("--list"))
-    assert "has no backup" in kemarictl("backup", "vm1", DIRECTORY, "--list")
+    assert "has no backup" in kemarictl("backup", "vm1", DIRECTORY, "--list",
+                                        status=1)
     assert "mount it" in kemarictl("backup", "vm0", "/run/no", "--list",
                                    status=1)
     assert "no backup '../vm0'" in backup("--run=true", "--from=../vm0",

@@ -75,6 +75,12 @@ int kmr_ctl_backup_list(const char *vm, const char *store,
     if (err) {
         return err;
     }
+    /* A script must not take a mistyped name for a VM without backups. */
+    if (!g_file_test(store, G_FILE_TEST_EXISTS)) {
+        return kmr_ctl_error_set(ret_error, -ENOENT,
+                                 "%s has no backup there: %s does not exist",
+                                 vm, directory);
+    }
     names = kmr_ctl_backup_store_list_all(store);
     for (char **name = names; *name; name++) {
         json_array_append_new(backups, describe(store, *name));
