@@ -15,7 +15,7 @@ import pytest
 
 from kmrtest import build, schema
 from kmrtest.component import cases, kemarictl, program, run
-from kmrtest.formats import each_release
+from kmrtest.formats import each_release, releases_with
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.ci,
@@ -131,6 +131,18 @@ def test_backups_of_a_release_are_listed_and_read(stored):
         "/run/raw")
     assert backup("--run", "md5sum <vda").split()[0] == hashlib.md5(
         Path("/run/raw").read_bytes()).hexdigest()
+
+
+@releases_with("undone.tar.gz")
+def test_label_and_undo_point_of_a_release(stored):
+    DIRECTORY.mkdir()
+    run("tar", "-xf", stored.directory / "undone.tar.gz", "-C", DIRECTORY)
+    labeled, undo = json.loads(kemarictl(
+        "backup", "undone", DIRECTORY, "--list", "--output-as=json"))["backups"]
+    assert [labeled, undo] == stored.facts["undone"]
+    for byte, name in (1, "pre-update"), (2, undo["name"]):
+        kemarictl("backup", "undone", DIRECTORY, f"--from={name}", "--run",
+                  f"qemu-io -r -f raw -c 'read -P {byte} 32M 1M' vda")
 
 
 def forward(*arguments):

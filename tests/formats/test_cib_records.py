@@ -2,6 +2,7 @@
 """Today's kemarictl reads each release's CIB, and refuses later versions."""
 
 import json
+import re
 from pathlib import Path
 from urllib.parse import unquote
 from xml.etree import ElementTree
@@ -45,6 +46,8 @@ def test_definition(stored):
         pair = ElementTree.fromstring(stored.cib_element(f"kemari-domain-{vm}"))
         assert kemarictl("dumpxml", vm) == unquote(pair.get("value"))
 
+    CIB.write_text(re.sub('<nvpair id="kemari-format-vm0".*?>', "",
+                          CIB.read_text()))
     edit('<nvpair id="kemari-disks-vm0"', '<nvpair id="kemari-format-vm0" '
          'name="format" value="9"/><nvpair id="kemari-disks-vm0"')
     assert UNKNOWN in kemarictl("dumpxml", "vm0", status=1)
@@ -55,9 +58,12 @@ def test_site_record(stored):
     """Release 0.1 has kept it in a meta attribute, which is not trusted."""
     status = json.loads(kemarictl("status", "--full", "--output-as=json",
                                   status=None, stderr=None))
-    assert status["sites"] == [json.loads(stored.read("site.json")) | {
-        "unconfirmed": stored.release == "0.1.0"}]
+    record = json.loads(stored.read("site.json"))
+    record.pop("format", None)
+    assert status["sites"] == [
+        record | {"unconfirmed": stored.release == "0.1.0"}]
 
+    CIB.write_text(CIB.read_text().replace(",&quot;format&quot;:1", ""))
     edit("{&quot;vm&quot;", "{&quot;format&quot;:9,&quot;vm&quot;")
     assert UNKNOWN in kemarictl("start", "site", "--dry-run", status=1)
 

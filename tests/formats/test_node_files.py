@@ -17,7 +17,8 @@ import pytest
 
 from kmrtest import build
 from kmrtest.component import STATE_DIRECTORY, TIMEOUT, kemarictl, program, run
-from kmrtest.formats import Stored, each_release, edit_state_file
+from kmrtest.formats import (Stored, each_release, edit_state_file,
+                             releases_with)
 from kmrtest.wait import wait_for
 
 pytestmark = [pytest.mark.ci, pytest.mark.parallel,
@@ -97,9 +98,37 @@ def test_event_log(stored, start_kemarid):
         print(json.dumps(lines[0] | {"format": 9}), file=file)
     start_kemarid().wait_output(UNKNOWN)
     shown = json.loads(kemarictl("events", "--verbose", "--output-as=json"))
+    # This form keeps to the subjects that the programs for 0.2 know.
+    lines = [line for line in lines if line["from"] not in (
+        "host", "quorate", "state", "fault", "command", "notify")]
     keys = "mono_us", "node", "vm", "from", "to", "reason"
     assert (sorted([line[key] for key in keys] for line in shown)
             == sorted([line[key] for key in keys] for line in lines))
+
+
+@releases_with("history.tar.gz")
+def test_history(stored, start_kemarid):
+    run("tar", "-xf", stored.directory / "history.tar.gz",
+        "-C", STATE_DIRECTORY)
+    start_kemarid()
+    shown = json.loads(kemarictl("events", "--incidents", "--output-as=json"))
+    old, known = stored.facts["incidents"], {each["id"] for each in shown}
+    assert old and not [each for each in old if each["id"] not in known]
+
+
+@releases_with("uefi.nvram.gz")
+def test_copy_of_uefi_variables(stored):
+    def read(**request):
+        task = {"task": "nvram", "request": dict(request, op="read", vm="uefi")}
+        return json.loads(kemarictl("node-task", "node1",
+                                    input=json.dumps(task)))
+
+    path = stored.install("uefi.nvram", STATE_DIRECTORY)
+    copy = read()
+    assert copy == read(path=str(stored.install("uefi_VARS.fd", "/run/uefi")))
+    assert json.loads(copy["out"])["size"] > 0
+    set_format(path)
+    assert UNKNOWN in read()["error"]
 
 
 @each_release
@@ -119,11 +148,11 @@ def test_replica_metadata(stored):
     assert path.read_text() == later
 
 
-def test_base_digests():
+@releases_with("base-digests")
+def test_base_digests(stored):
     """The image is missing, so the digest can only come from the file."""
-    stored = Stored("0.2.0")
     path = stored.install("base-digests", STATE_DIRECTORY)
-    stamp, = json.loads(path.read_text())
+    stamp, = json.loads(path.read_text()).keys() - {"format"}
     digest = kemarictl("digest", "/run/missing", stamp)
     assert base64.b64decode(digest).hex() == stored.facts["base_sha256"]
     set_format(path)
@@ -165,8 +194,9 @@ def test_nbd_reservation(stored):
     assert "format version" in nbdkit(query, status=1)
 
 
-@each_release
-def test_recording_is_tied_to_its_release(stored):
+@pytest.mark.parametrize("release", build.RELEASES)
+def test_recording_is_tied_to_its_release(release):
+    stored = Stored(release)
     path = stored.install("recording", "/run")
     assert stored.release.encode() in path.read_bytes()
     assert "is not a recording of kemarid" in run(program("tests/sim/replay"),

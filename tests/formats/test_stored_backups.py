@@ -37,9 +37,13 @@ def restore_incremental_backup(stored):
               "-C", store.parent])
 
     version = min(store.iterdir()) / "format"
+    old = version.read_text() if version.exists() else None
     version.write_text("9\n")
     backups.restore("node1", "vm0", status=1, text=UNKNOWN)
-    version.unlink()
+    if old:
+        version.write_text(old)
+    else:
+        version.unlink()
 
     backups.restore("node1", "vm0")
     guest.start()

@@ -15,7 +15,6 @@ CACHE = Path(os.environ.get("KEMARI_CACHE", "/var/cache/kemari"))
 # ./quickstart runs the tests in a copy of the tree, which has no history.
 REPOSITORY = os.environ.get("KEMARI_REPOSITORY", TOP)
 
-# Each release has its stored data in tests/formats.
 RELEASES = {"0.1.0": "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd",
             "0.2.0": "cdd6ce9bd5645b021962ab76d7b188b7c385ae4e"}
 RELEASE = "0.2.0"  # The benchmarks compare this build with it.

@@ -49,5 +49,13 @@ def edit_state_file(text, old, new):
     return f"{text}sum={total:016x}\n"
 
 
-each_release = pytest.mark.parametrize(
-    "stored", list(map(Stored, build.RELEASES)), ids=list(build.RELEASES))
+def releases_with(pattern):
+    """Runs a test for each release that has such a file."""
+    names = sorted(path.parent.name
+                   for path in build.TESTS.glob(f"formats/*/{pattern}"))
+    assert names
+    return pytest.mark.parametrize("stored", list(map(Stored, names)),
+                                   ids=names)
+
+
+each_release = releases_with("facts.json")

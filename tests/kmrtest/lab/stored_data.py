@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Lets a release write one file of each stored format, into formats/RELEASE.
+"""Lets this build write one file of each stored format, into formats/VERSION.
 
-usage: tests/formats/generate RELEASE
+usage: tests/formats/generate
 
 Run it as root, with the environment that `./quickstart build` prints.
 """
@@ -9,7 +9,6 @@ Run it as root, with the environment that `./quickstart build` prints.
 import gzip
 import json
 import mmap
-import os
 import shutil
 import sys
 import tempfile
@@ -20,8 +19,10 @@ from kmrtest import build
 from kmrtest.lab import (adoption, backups, base, cluster, faults, ledger,
                          pacemaker, pair, tpm_vm)
 from kmrtest.lab.disks import live_path
+from kmrtest.wait import wait_for
 
 STATE = "/var/lib/kemari"
+OVMF = "/usr/share/OVMF/OVMF"
 WRITER = "6ac6d2b6-5a1e-4c52-8b1c-1d8d3b9f6f01"
 # `site setup` only asks booth whether the ticket exists.
 BOOTH = """#!/bin/sh
@@ -41,10 +42,6 @@ class Output:
         name = Path(path).name + (".gz" if pack else "")
         (self.directory / name).write_bytes(
             gzip.compress(data, mtime=0) if pack else data)
-
-
-def has(command: str, word: str) -> bool:
-    return word in pair.output("node1", f"kemarictl {command}")
 
 
 def damage_standby(guest: ledger.LedgerVM, pattern: bytes) -> None:
@@ -93,6 +90,19 @@ def replicated_vm(out: Output) -> None:
     guest.delete()
 
 
+def undo_point(out: Output) -> None:
+    guest = ledger.LedgerVM("undone")
+    guest.deploy()
+    backups.fill(guest, 1, 32, 1)
+    backup = backups.Backup("node1", "undone", "--label=pre-update")
+    backups.fill(guest, 2, 32, 1)
+    backups.restore("node1", "undone")
+    base.run(["tar", "--sparse", "-czf", out.directory / "undone.tar.gz",
+              "-C", backup.path.parents[1], "undone"])
+    out.facts["undone"] = backups.listing("node1", "undone")
+    guest.delete()
+
+
 def shared_vm(out: Output) -> None:
     guest = ledger.LedgerVM("shared")
     guest.define(targets=())
@@ -101,6 +111,25 @@ def shared_vm(out: Output) -> None:
     guest.wait_protected()
     out.facts["shared"] = guest.status()
     out.keep(f"{STATE}/shared.state")
+
+
+def uefi_variables(out: Output) -> None:
+    """Each node has a copy of them, because the disks are shared."""
+    guest = ledger.LedgerVM("uefi")
+    guest.define(targets=())
+    variables = "/var/lib/libvirt/qemu/nvram/uefi_VARS.fd"
+    xml = live_path("node1", guest.xml)
+    xml.write_text(xml.read_text().replace(
+        "</os>", f"""<loader readonly='yes' type='pflash'>{OVMF}_CODE_4M.fd\
+</loader><nvram template='{OVMF}_VARS_4M.fd'>{variables}</nvram></os>"""))
+    pair.on("node1", "kemarictl", "define", guest.xml, "--disks=shared")
+    guest.kemarictl("node1", "start")
+    node = guest.wait_protected()[0]
+    guest.kemarictl(node, "stop", "--force")
+    copy = live_path(node, f"{STATE}/uefi.nvram")
+    wait_for("a copy", lambda: json.loads(copy.read_text())["image"], 60)
+    out.keep(f"{STATE}/uefi.nvram", node, pack=True)
+    out.keep(variables, node, pack=True)
 
 
 def base_image(out: Output) -> None:
@@ -131,8 +160,7 @@ def second_site(out: Output) -> None:
 def killed_adoption(out: Output) -> None:
     adoption.install_wrappers()
     domain = adoption.Domain(ledger.LedgerVM("adopted"))
-    domain.interrupt("adopt --save" if has("adopt --help", "--save")
-                     else "adopt", "virsh .save")
+    domain.interrupt("adopt --save", "virsh .save")
     out.keep(f"{STATE}/adopted.transfer")
     out.keep(f"{STATE}/adopted.save", pack=True)
     out.keep(domain.guest.image("node1"), pack=True)
@@ -143,8 +171,12 @@ def cluster_files(out: Output) -> None:
     (out.directory / "cib").write_text(
         pair.on("node1", "cibadmin", "--query", "--scope", "configuration"))
     out.keep("/run/kemari/events", pack=True)
-    for path in live_path("node1", f"{STATE}/history").glob("*"):
-        out.keep(f"{STATE}/history/{path.name}", pack=True)
+    wait_for("the last event to be stored", lambda: pair.output(
+        "node1", f"grep -r 'it was interrupted' {STATE}/history"), 60)
+    out.facts["incidents"] = json.loads(pair.on(
+        "node1", "kemarictl", "events", "--incidents", "--output-as=json"))
+    base.run(["tar", "-czf", out.directory / "history.tar.gz",
+              "-C", live_path("node1", STATE), "history"])
 
 
 def reservation(out: Output, stage: Path) -> None:
@@ -159,13 +191,13 @@ def reservation(out: Output, stage: Path) -> None:
     out.facts["reservation"] = {"writer": WRITER, "generation": 7}
 
 
-def main(release: str) -> None:
+def main() -> None:
+    stage = build.stage()
+    banner = base.run([stage / "usr/sbin/kemarid", "-V"]).stdout
+    release = banner.split()[1].rstrip(",")
     target = build.TESTS / "formats" / release
     if target.exists():
         sys.exit(f"{target} exists; the files of a release are never replaced")
-    stage = build.release_stage(release)
-    os.environ["KEMARI_STAGE"] = str(stage)
-    os.environ["KEMARI_QEMU"] = build.release_emulator(release)
     options = {name: value for name, value in ledger.LAB_OPTIONS.items()
                if name != "why"}
     with build.making(target) as directory:
@@ -174,15 +206,15 @@ def main(release: str) -> None:
         reservation(out, stage)
         try:
             cluster.up(cluster.Options(mced=False, **options))
-            assert release in pair.on("node1", "kemarid", "-V")
             ledger.assemble()
             # This is early, because each step makes the recording longer.
             out.keep(pair.on("node1", "kemarictl", "recording").strip(),
                      pack=True)
             second_site(out)
             replicated_vm(out)
-            if has("--help-all", "digest"):
-                base_image(out)
+            undo_point(out)
+            uefi_variables(out)
+            base_image(out)
             shared_vm(out)
             killed_adoption(out)
             cluster_files(out)
@@ -193,6 +225,6 @@ def main(release: str) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 2 or sys.argv[1] not in build.RELEASES:
-        sys.exit(f"{__doc__}\nThe releases are: {' '.join(build.RELEASES)}")
-    main(sys.argv[1])
+    if sys.argv[1:]:
+        sys.exit(__doc__)
+    main()
