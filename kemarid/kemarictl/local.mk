@@ -176,6 +176,7 @@ kemarictl_SOURCES = \
 	%D%/adopt/ram_holder.c %D%/adopt/ram_holder.h \
 	%D%/adopt/ram_stream.c %D%/adopt/ram_stream.h \
 	%D%/adopt/release.c %D%/adopt/release.h \
+	%D%/adopt/transfer_back.c %D%/adopt/transfer_back.h \
 	%D%/adopt/transfer_live.c %D%/adopt/transfer_live.h \
 	%D%/adopt/transfer_roms.c %D%/adopt/transfer_roms.h \
 	%D%/adopt/transfer_reserved.c %D%/adopt/transfer_reserved.h \

@@ -19,6 +19,7 @@
 #include "kemarictl/adopt/backing_chain.h"
 #include "kemarictl/adopt/pending_changes.h"
 #include "kemarictl/adopt/release.h"
+#include "kemarictl/adopt/transfer_back.h"
 #include "kemarictl/adopt/transfer_save.h"
 #include "kemarictl/adopt/transfer_tpm.h"
 #include "kemarictl/define/provision.h"
@@ -326,7 +327,7 @@ static int finish(struct kmr_ctl_operation *op, char **ret_error)
 static int undo(struct kmr_ctl_operation *op, char **ret_error)
 {
     struct adoption *adoption = op->state;
-    int err = kmr_ctl_release_finish(op, &adoption->transfer, ret_error);
+    int err = kmr_ctl_transfer_back_finish(op, &adoption->transfer, ret_error);
 
     if (!err) {
         printf("%s was not adopted, and is back in libvirt%s\n", op->vm.name,
@@ -401,7 +402,7 @@ static int start_over(struct kmr_ctl_operation *op, char **ret_error)
     int err;
 
     transfer->running = false; /* A guest that is off boots only once. */
-    err = kmr_ctl_release_finish(op, transfer, ret_error);
+    err = kmr_ctl_transfer_back_finish(op, transfer, ret_error);
     kmr_ctl_operation_hold_signals(false);
     if (err || (err = kmr_ctl_vm_load(&op->vm, ret_error)) ||
         (err = kmr_ctl_adopt_plan(op, transfer, &adoption->plan, ret_error))) {

@@ -2,39 +2,32 @@
 /*
  * Gives a VM back to plain libvirt on this node; see docs/design/operations.md.
  * The guest first leaves kemarid's QEMU, by a live migration, a save or a
- * shutdown. The second half, which starts it in libvirt, also undoes a failed
- * adoption.
+ * shutdown. transfer_back.c then starts it in libvirt.
  */
 #include "kemarictl/adopt/release.h"
 
 #include <errno.h>
 #include <stdio.h>
-#include <sys/stat.h>
 
 #include <glib.h>
 
-#include "core/phase.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/domxml_tpm.h"
 #include "hypervisor/saved_state.h"
 #include "hypervisor/xmltree.h"
-#include "kemarictl/adopt/transfer_reserved.h"
+#include "kemarictl/adopt/transfer_back.h"
+#include "kemarictl/adopt/transfer_live.h"
 #include "kemarictl/adopt/transfer_save.h"
-#include "kemarictl/adopt/transfer_tpm.h"
-#include "kemarictl/adopt/transfer_xml.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
+#include "kemarictl/vm/domain.h"
 #include "kemarictl/vm/nvram.h"
 #include "kemarictl/vm/pair_status.h"
 #include "kemarictl/vm/undo_space.h"
 #include "kemarictl/vm/virtual_domain.h"
-#include "kemarictl/adopt/transfer_live.h"
-#include "kemarictl/vm/domain.h"
 
-#define STOP_TIMEOUT_MS 600000u
 #define STANDBY_TIMEOUT_MS 180000u
-#define CLOSE_TIMEOUT_MS 5000u
 
 struct release {
     struct kmr_ctl_transfer transfer;
@@ -43,170 +36,6 @@ struct release {
     bool migrates;  /* It gets there by a live migration, and not a save. */
     char *devices;  /* those of the running domain, before the migration */
 };
-
-/* ---- Starting the guest in libvirt ---- */
-
-static int stop_resource(const char *vm, char **ret_error)
-{
-    int err = kmr_ctl_vm_resource_enable(vm, false, ret_error);
-
-    if (err == -ENOENT) {
-        g_clear_pointer(ret_error, g_free);
-        return 0;
-    }
-    return err ? err
-               : kmr_ctl_vm_resource_wait(vm, false, STOP_TIMEOUT_MS,
-                                          ret_error);
-}
-
-/*
- * Loads the saved state into a new QEMU, which stays paused. If that `maps` the
- * RAM of a split state, the room for a joined one remains reserved.
- */
-static int restore(struct kmr_ctl_transfer *transfer, bool maps,
-                   char **ret_error)
-{
-    g_autofree char *file = kmr_saved_state_path(transfer->vm), *error = NULL;
-    int err = kmr_ctl_transfer_save_check(transfer, ret_error);
-    struct stat status = { 0 };
-
-    if (!err && !maps &&
-        !(err = kmr_ctl_transfer_live_join(transfer, ret_error))) {
-        kmr_ctl_undo_space_free(transfer->vm);
-    }
-    if (err || (err = kmr_ctl_transfer_xml_set_tpm_image(transfer->vm, NULL,
-                                                         ret_error))) {
-        return err;
-    }
-    puts("Restoring the guest in libvirt");
-    stat(file, &status);
-    err =
-        kmr_ctl_local_domain_run_sized(KMR_ARGV("restore", "--paused", file),
-                                       NULL, (uint64_t)status.st_size, &error);
-    if (err) {
-        kmr_ctl_transfer_save_renew(transfer, NULL);
-        kmr_ctl_error_set(ret_error, err,
-                          "%s; to boot from the disks instead, delete %s",
-                          error, file);
-    }
-    return err;
-}
-
-static int define(const struct kmr_ctl_transfer *transfer,
-                  const struct kmr_ctl_local_domain *domain, char **ret_error)
-{
-    int err = 0;
-
-    /* A transient domain that has stopped would otherwise be lost. */
-    if (!domain->persistent &&
-        (!transfer->transient || domain->state == KMR_CTL_RUN_OFF)) {
-        puts("Defining the domain in libvirt");
-        err = kmr_ctl_local_domain_run(KMR_ARGV("define", "/dev/stdin"),
-                                       transfer->libvirt_xml, ret_error);
-    }
-    if (!err && transfer->autostart) {
-        err = kmr_ctl_local_domain_run(KMR_ARGV("autostart", transfer->vm),
-                                       NULL, ret_error);
-    }
-    return err;
-}
-
-static int start_in_libvirt(const struct kmr_ctl_vm *view,
-                            struct kmr_ctl_transfer *transfer, bool maps,
-                            char **ret_error)
-{
-    const char *vm = transfer->vm;
-    struct kmr_ctl_local_domain domain;
-    int err = kmr_ctl_local_domain_get(vm, &domain, ret_error);
-
-    if (!err && domain.state == KMR_CTL_RUN_OFF) {
-        err = kmr_ctl_transfer_tpm_give_back(transfer, ret_error);
-    }
-    if (!err && domain.state == KMR_CTL_RUN_OFF && kmr_saved_state_exists(vm)) {
-        err = restore(transfer, maps, ret_error);
-        domain.state = KMR_CTL_RUN_RESTORED;
-    }
-    if (err) {
-        return err;
-    }
-    kmr_ctl_undo_space_free(vm);
-    if ((err = kmr_ctl_transfer_save_resume(vm, domain.state, ret_error)) ||
-        (err = define(transfer, &domain, ret_error))) {
-        return err;
-    }
-    if (transfer->virtual_domain) {
-        /* Only Pacemaker knows whether the guest runs elsewhere by now. */
-        return kmr_ctl_virtual_domain_prepare(
-            view, transfer,
-            transfer->running || domain.state != KMR_CTL_RUN_OFF, ret_error);
-    }
-    if (domain.state == KMR_CTL_RUN_OFF && transfer->running) {
-        puts("Booting the guest in libvirt");
-        err = kmr_ctl_local_domain_run(KMR_ARGV("start", vm), NULL, ret_error);
-    }
-    return err;
-}
-
-static int leave_cluster(struct kmr_ctl_operation *op,
-                         struct kmr_ctl_transfer *transfer, char **ret_error)
-{
-    const char *vm = transfer->vm;
-    enum kmr_ctl_transfer_step first = kmr_ctl_transfer_is_pinned(transfer)
-                                           ? KMR_CTL_TRANSFER_RETURNING
-                                           : KMR_CTL_TRANSFER_REMOVING;
-    struct kmr_ctl_vm_resource resource;
-    struct kmr_ctl_local_domain domain;
-    int err;
-
-    kmr_ctl_operation_hold_signals(true);
-    op->unfinished = true;
-    /* From now on, kemarid does not begin to restore the saved state. */
-    if ((err = kmr_ctl_transfer_enter(transfer, first, ret_error)) ||
-        (err = kmr_ctl_local_domain_get(vm, &domain, ret_error))) {
-        return err;
-    }
-    if (domain.managed && (kmr_ctl_vm_resource_get(vm, &resource, NULL) != 0 ||
-                           resource.enabled)) {
-        return kmr_ctl_error_set(ret_error, -EBUSY,
-                                 "kemarid has started %s meanwhile", vm);
-    }
-    if (!domain.managed && domain.state == KMR_CTL_RUN_HALTED &&
-        (err = kmr_ctl_transfer_live_abandon(vm, ret_error))) {
-        return err;
-    }
-    puts("Stopping the resource");
-    if ((err = stop_resource(vm, ret_error)) ||
-        (err = kmr_ctl_transfer_reserved_release(transfer, ret_error)) ||
-        (err = start_in_libvirt(&op->vm, transfer, false, ret_error))) {
-        return err;
-    }
-    kmr_ctl_transfer_tpm_end(transfer);
-    puts("Removing the VM from the cluster");
-    /* The pin is deleted with the resource. */
-    if ((err = kmr_ctl_transfer_enter(transfer, KMR_CTL_TRANSFER_REMOVING,
-                                      ret_error)) ||
-        (err = kmr_ctl_vm_resource_delete(vm, ret_error)) ||
-        (err = kmr_ctl_definition_remove(vm, ret_error)) ||
-        (err = kmr_ctl_virtual_domain_end(vm, ret_error)) ||
-        (err = kmr_ctl_transfer_end(transfer, ret_error))) {
-        return err;
-    }
-    op->unfinished = false;
-    return 0;
-}
-
-int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
-                           struct kmr_ctl_transfer *transfer, char **ret_error)
-{
-    const char *vm = transfer->vm;
-    int err = leave_cluster(op, transfer, ret_error);
-
-    return err && kmr_saved_state_exists(vm)
-               ? kmr_ctl_error_prefix(ret_error, err,
-                                      "%s is PAUSED, and its memory is saved: ",
-                                      vm)
-               : err;
-}
 
 /* ---- The plan ---- */
 
@@ -539,47 +368,6 @@ static int on_migrated(void *user, char **ret_error)
                      release->transfer.vm);
 }
 
-/* Returns true once kemarid has no QEMU here, and has stamped its images. */
-static bool wait_until_closed(struct kmr_ctl_vm *vm)
-{
-    struct kmr_ctl_wait wait = { .timeout_ms = CLOSE_TIMEOUT_MS,
-                                 .interval_ms = 10 };
-
-    while (kmr_ctl_wait_next(&wait) && kmr_ctl_vm_refresh(vm, NULL) == 0) {
-        const struct kmr_ctl_replica *replica =
-            kmr_ctl_vm_replica(vm, vm->node);
-        const char *phase = vm->pair->local.phase;
-
-        if ((g_str_equal(phase, kmr_phase_text(KMR_PHASE_IDLE)) ||
-             g_str_equal(phase, kmr_phase_text(KMR_PHASE_STOPPED))) &&
-            !(replica && replica->open)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/*
- * The guest does not wait for Pacemaker's stop, which leaves a plain domain
- * alone. kemarid boots nothing meanwhile: first the saved state prevents that,
- * and then the domain. After a failure, kmr_ctl_release_finish() repeats these
- * steps in the slow way.
- */
-static void resume_early(struct kmr_ctl_transfer *transfer,
-                         struct kmr_ctl_vm *vm)
-{
-    g_autofree char *error = NULL;
-
-    if (kmr_ctl_vm_resource_enable(vm->name, false, &error) == 0 &&
-        wait_until_closed(vm) &&
-        kmr_ctl_transfer_reserved_release(transfer, &error) == 0) {
-        start_in_libvirt(vm, transfer, true, &error);
-    }
-    if (error) {
-        puts("That has failed; trying again when the resource has stopped");
-    }
-}
-
 static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
                       char **ret_error)
 {
@@ -602,7 +390,7 @@ static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
     if (!release->live_xml) {
         puts("Shutting the guest down");
         err = kmr_ctl_transfer_store(transfer, ret_error);
-        return err ? err : stop_resource(transfer->vm, ret_error);
+        return err ? err : kmr_ctl_transfer_back_stop(transfer->vm, ret_error);
     }
     if ((err = reset_migration(transfer->vm, ret_error))) {
         return err;
@@ -615,7 +403,7 @@ static int stop_guest(struct release *release, struct kmr_ctl_vm *vm,
     err = kmr_ctl_transfer_save_live(transfer, release->live_xml, on_migrated,
                                      release, ret_error);
     if (!err) {
-        resume_early(transfer, vm);
+        kmr_ctl_transfer_back_resume(transfer, vm);
     }
     return err;
 }
@@ -637,9 +425,10 @@ static int give_back(struct kmr_ctl_operation *op, char **ret_error)
     struct release *release = op->state;
     const struct kmr_ctl_vm *vm = &op->vm;
     const char *name = kmr_ctl_domain_name(vm->name);
-    int err = release->done
-                  ? kmr_ctl_virtual_domain_end(vm->name, ret_error)
-                  : kmr_ctl_release_finish(op, &release->transfer, ret_error);
+    int err =
+        release->done
+            ? kmr_ctl_virtual_domain_end(vm->name, ret_error)
+            : kmr_ctl_transfer_back_finish(op, &release->transfer, ret_error);
 
     if (err) {
         return err;

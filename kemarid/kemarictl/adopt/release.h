@@ -22,12 +22,4 @@ int kmr_ctl_release_open(struct kmr_ctl_operation *op,
  */
 int kmr_ctl_release_check_site(const struct kmr_ctl_vm *vm, char **ret_error);
 
-/*
- * Ends a transfer at any stage, with the VM in plain libvirt and unknown to
- * Pacemaker. It fails while an enabled resource runs the guest. It prints its
- * progress, and may be repeated.
- */
-int kmr_ctl_release_finish(struct kmr_ctl_operation *op,
-                           struct kmr_ctl_transfer *transfer, char **ret_error);
-
 #endif
