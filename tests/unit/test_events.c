@@ -398,6 +398,14 @@ static void test_periods(void **state)
     expect_periods(SHUTDOWN(
                        "/storage") "30 node3 command -> started/stop (x)\n",
                    RAN "down 22, stopped 30");
+    expect_periods(BOOT "19 node1 command -> started/restore (x)\n"
+                        "22 node1 PROTECTED -> KILLING/disabled (x)\n"
+                        "30 node1 command -> failed/restore (x)\n",
+                   RAN "stopped 22, down 30");
+    expect_periods(SHUTDOWN(
+                       "/disabled") "25 node1 command -> started/restore (x)\n"
+                                    "30 node1 command -> failed/restore (x)\n",
+                   RAN "stopped 22");
     expect_periods(BOOT "20 node1 fault -> io-error (x)\n"
                         "30 node1 fault -> ok (x)\n",
                    RAN "held 20, protected 30");

@@ -29,6 +29,7 @@ struct guest {
     bool presumed;  /* Only the owner's absence says that it is down. */
     bool stalled;   /* It is held until the owner reports progress. */
     bool estimated; /* Only a failed host's disk dates the period. */
+    bool restoring; /* The last restore has begun while it ran. */
 };
 
 static bool is_in(const struct guest *guest, enum kmr_period_state state)
@@ -222,6 +223,25 @@ static void on_stall(struct guest *guest, const struct kmr_history_event *event)
     }
 }
 
+static void on_command(struct guest *guest,
+                       const struct kmr_history_event *event)
+{
+    bool starts = IS(event->to, "started");
+
+    if (starts && is_in(guest, KMR_PERIOD_DOWN) &&
+        (IS(event->object, "stop") || IS(event->object, "release"))) {
+        guest->planned = true;
+        enter(guest, KMR_PERIOD_STOPPED, event);
+    } else if (IS(event->object, "restore")) {
+        /* A restore that fails does not boot the guest that it has stopped. */
+        if (IS(event->to, "failed") && guest->restoring &&
+            is_in(guest, KMR_PERIOD_STOPPED)) {
+            enter(guest, KMR_PERIOD_DOWN, event);
+        }
+        guest->restoring = starts && runs(guest);
+    }
+}
+
 static void on_vm_event(struct guest *guest,
                         const struct kmr_history_event *event)
 {
@@ -236,11 +256,7 @@ static void on_vm_event(struct guest *guest,
     } else if (IS(event->from, "progress") || IS(event->from, "fault")) {
         on_stall(guest, event);
     } else if (IS(event->from, "command")) {
-        if (is_in(guest, KMR_PERIOD_DOWN) && IS(event->to, "started") &&
-            (IS(event->object, "stop") || IS(event->object, "release"))) {
-            guest->planned = true;
-            enter(guest, KMR_PERIOD_STOPPED, event);
-        }
+        on_command(guest, event);
     } else if (g_ascii_isupper(event->from[0]) &&
                g_ascii_isupper(event->to[0])) {
         on_phase(guest, event);
