@@ -161,6 +161,31 @@ def test_failover_into_the_new_emulator(release, new_stage, vm):
     pacemaker.clear("vm0-clone")
 
 
+@pytest.mark.parametrize("release", ["0.2.0"])
+def test_unmet_preconditions_end_no_guest(release, new_stage, vm):
+    """0.2 accepts these properties, for which 0.3 refuses a new VM."""
+    pair.shell("node1", "pcs property set no-quorum-policy=stop "
+               "stonith-enabled=false")
+    before = qemus()
+    for node in vm.third, vm.standby, vm.primary:
+        install(node, release, new_stage)
+        pair.on(node, "crm_resource", "--refresh", "--node", node)
+        pacemaker.settle()
+        faults.systemctl(node, "restart", "kemarid")
+        pair.wait_protected()
+    assert qemus() == before and not pair.failed_actions()
+
+    since_us, standby = now_us(), vm.standby
+    faults.signal_qemu(vm.primary)
+    pair.wait_protected_again(since_us)
+    vm.assert_recovers(on=standby)
+    for setting in "no-quorum-policy=freeze", "stonith-enabled=true":
+        command = f"pcs property set {setting}"
+        assert_kemarictl(standby, "status", 1, command)
+        pair.shell(standby, command)
+    pair.wait_for_output(standby, "kemarictl status", "OK: 1 of 1")
+
+
 @pytest.mark.parametrize("release", ["0.1.0"])
 def test_older_release_is_refused(release, new_stage, vm):
     """Two nodes skip 0.2. Installing it on the last one is the way out."""
