@@ -101,6 +101,8 @@
     X(POWEROFF, "poweroff")                                                \
     /* The operator forces the guest off. */                               \
     X(DESTROY, "destroy")                                                  \
+    /* `kemarictl release` has saved the guest, and ends its QEMU. */      \
+    X(RELEASED, "released")                                                \
     X(OFF_VERDICT, "off verdict")                                          \
     X(GUEST, "guest")                                                      \
     /* The operator asks the owner to reset the guest. */                  \

@@ -27,6 +27,7 @@
     X(CLUSTER_SHUTDOWN, "cluster-shutdown", "the cluster shuts down")          \
     /* A person's request that bypasses Pacemaker */                           \
     X(FORCED, "forced", "forced off by an administrator")                      \
+    X(RELEASED, "released", "the guest is saved for plain libvirt")            \
     X(BY_HAND, "by-hand", "stopped by an administrator")                       \
     X(POWEROFF, "poweroff", "the guest powered off")                           \
     /* The guest cannot go on in this QEMU. */                                 \

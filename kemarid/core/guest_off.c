@@ -36,6 +36,11 @@ void kmr_guest_off_on_event(struct kmr_step *step)
     } else if (event->type == KMR_EVENT_DESTROY && kmr_pair_hosts_guest(pair) &&
                !pair->promote) {
         turn_off(step, KMR_END_FORCED);
+    } else if (event->type == KMR_EVENT_RELEASED &&
+               pair->phase == KMR_PHASE_DEGRADED && !pair->promote) {
+        /* The role is given up, because this guest must not boot again. */
+        kmr_owner_stop_vm(step, KMR_END_RELEASED,
+                          kmr_end_text(KMR_END_RELEASED));
     } else if (event->type == KMR_EVENT_OFF_VERDICT &&
                kmr_guest_off_needs_verdict(pair)) {
         pair->off_until_ms = event->now_ms + KMR_OFF_MS;

@@ -26,7 +26,7 @@ bool kmr_guest_off_needs_verdict(const struct kmr_pair *pair);
 
 struct kmr_step;
 
-/* Handles POWEROFF, DESTROY and OFF_VERDICT. */
+/* Handles POWEROFF, DESTROY, RELEASED and OFF_VERDICT. */
 void kmr_guest_off_on_event(struct kmr_step *step);
 
 /* Gives the role up when it is no longer needed, or no longer justified. */

@@ -548,6 +548,7 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_POWEROFF:
     case KMR_EVENT_DESTROY:
+    case KMR_EVENT_RELEASED:
     case KMR_EVENT_OFF_VERDICT:
         kmr_guest_off_on_event(step);
         break;

@@ -368,6 +368,20 @@ void kmr_chronicle_request(struct kmr_daemon *daemon,
     kmr_ipc_reply(client, 0, "", "");
 }
 
+bool kmr_chronicle_command_runs(const struct kmr_vm *vm, const char *name)
+{
+    for (const GList *link = vm->daemon->chronicle->commands.head; link;
+         link = link->next) {
+        const struct command *command = link->data;
+
+        if (strcmp(command->start.vm, vm->pair.vm) == 0 &&
+            strcmp(command->start.object, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void kmr_chronicle_start(struct kmr_daemon *daemon)
 {
     daemon->chronicle = g_new0(struct kmr_chronicle, 1);

@@ -49,4 +49,7 @@ void kmr_chronicle_request(struct kmr_daemon *daemon,
                            struct kmr_ipc_client *client,
                            const char *const *argv);
 
+/* Returns true while the command `name` works on the VM, on this node. */
+bool kmr_chronicle_command_runs(const struct kmr_vm *vm, const char *name);
+
 #endif

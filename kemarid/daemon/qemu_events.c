@@ -12,6 +12,7 @@
 
 #include "core/engine.h"
 #include "daemon/bitmap_file.h"
+#include "daemon/chronicle.h"
 #include "daemon/device_change.h"
 #include "daemon/engine_driver.h"
 #include "daemon/guest_watch.h"
@@ -75,6 +76,8 @@ static void on_shutdown(struct kmr_vm *vm, const char *data)
      */
     if (kmr_qmp_event_is_guest_shutdown(data) || vm->pair.shutting_down) {
         kmr_qemu_on_power_off(vm);
+    } else if (kmr_chronicle_command_runs(vm, "release")) {
+        kmr_vm_step(vm, &(struct kmr_event){ .type = KMR_EVENT_RELEASED });
     }
     /* With other actions in libvirt, a reset or a panic ends QEMU this way. */
     if (kmr_qmp_event_is_reset_or_panic(data)) {

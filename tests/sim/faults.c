@@ -95,7 +95,10 @@ static void partition_replication(struct sim *sim)
     sim_stream_links_changed(sim);
 }
 
-/* The guest shuts itself down and may stay off, or an operator kills it. */
+/*
+ * The guest shuts itself down and may stay off, or an operator kills or
+ * releases it. Only an owner without a standby heeds a release.
+ */
 static void turn_guest_off(struct sim *sim, unsigned n)
 {
     unsigned choice = sim_rng_below(sim, 4);
@@ -105,6 +108,7 @@ static void turn_guest_off(struct sim *sim, unsigned n)
     }
     sim->pcmk.disabled |= choice <= 1;
     if (choice == 0) {
+        sim_daemon_event(sim, n, KMR_EVENT_RELEASED);
         sim_daemon_event(sim, n, KMR_EVENT_DESTROY);
     } else {
         struct sim_inst *inst = &sim->insts[sim->node[n].qemu];

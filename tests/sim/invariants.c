@@ -168,6 +168,8 @@ static bool may_terminate(const struct sim *sim, unsigned n,
         return event->type == KMR_EVENT_POWEROFF;
     case KMR_END_FORCED:
         return event->type == KMR_EVENT_DESTROY;
+    case KMR_END_RELEASED:
+        return event->type == KMR_EVENT_RELEASED;
     case KMR_END_FAULT:
         return pair->fault.run == KMR_RUN_PANICKED &&
                pair->policy.panic == KMR_RECOVERY_STOP;

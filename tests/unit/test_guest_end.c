@@ -10,6 +10,7 @@
 #include "core/guest_off.h"
 #include "core/ocf.h"
 #include "core/verdict.h"
+#include "core/vm_state.h"
 
 static char reason[KMR_REASON_MAX];
 
@@ -254,6 +255,23 @@ static void test_crash_is_a_failure(void **state)
     assert_left_to_pacemaker();
 }
 
+static void test_release_is_a_stop(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    scenario_protect();
+    scenario_event(0, KMR_EVENT_RELEASED);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_PROTECTED);
+    scenario_event(2, KMR_EVENT_STOP);
+    scenario_event(1, KMR_EVENT_STOP);
+    scenario_run(5000);
+    scenario_event(0, KMR_EVENT_RELEASED);
+    scenario_run(1000);
+    assert_int_equal(kmr_vm_state_of_pair(scenario_pair(1)),
+                     KMR_VM_STATE_STOPPED);
+    assert_false(kmr_guest_off_needs_verdict(scenario_pair(0)));
+}
+
 static void test_force_ends_a_shutdown(void **state)
 {
     (void)state;
@@ -282,6 +300,7 @@ int main(void)
         cmocka_unit_test(test_off_guest_fails_without_a_verdict),
         cmocka_unit_test(test_blocked_boot_fails_in_time),
         cmocka_unit_test(test_crash_is_a_failure),
+        cmocka_unit_test(test_release_is_a_stop),
         cmocka_unit_test(test_force_ends_a_shutdown),
     };
 

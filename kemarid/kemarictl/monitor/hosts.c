@@ -157,7 +157,7 @@ struct kmr_info_unmet **kmr_ctl_hosts_diagnose(struct kmr_info_status *status,
                                                const json_t *health,
                                                const char *votes)
 {
-    /* To kemarid, the QEMU of a live release has ended unexpectedly. */
+    /* kemarid does not know that the resource of a failed VM is deleted. */
     KMR_INFO_EACH(pair, status->pairs) {
         if (kmr_ctl_pair_status_is_deleted(pair)) {
             pair->state = "stopped";

@@ -138,7 +138,6 @@ bool kmr_ctl_pair_status_has_shared_disks(const struct kmr_info_pair *pair)
 
 bool kmr_ctl_pair_status_is_deleted(const struct kmr_info_pair *pair)
 {
-    /* To kemarid, the QEMU of a live release has ended unexpectedly. */
     return (kmr_ctl_pair_status_is(pair, "stopped") ||
             (kmr_ctl_pair_status_is(pair, "failed") && !*pair->primary.node)) &&
            kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_NONE;

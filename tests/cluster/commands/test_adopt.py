@@ -28,6 +28,11 @@ def serving_client():
     return client
 
 
+def assert_stopped_on_purpose(node):
+    assert pair.kemarictl(node, "status")["pairs"][0]["state"] == "stopped"
+    assert "is down" not in pair.on(node, "kemarictl", "events", "vm0")
+
+
 @pytest.mark.parametrize("kind", [
     pytest.param("replicated", marks=pytest.mark.ci), "shared"])
 def test_connections_survive_adoption_and_release(lab, kind, record_property):
@@ -55,6 +60,7 @@ def test_connections_survive_adoption_and_release(lab, kind, record_property):
     assert plain.domains(standby, "--persistent") == ["vm0"]
     assert plain.domains(standby, "--autostart") == ["vm0"]
     assert "vm0" not in pair.on(standby, "pcs", "config")
+    assert_stopped_on_purpose(primary)
     client.wait_for_answers()
     client.verify()
     record_property("blackout_ms", client.longest_gap_ms())
