@@ -74,7 +74,8 @@ def test_bad_input_changes_nothing(guest):
     run(guest, "cd VM vda --eject", 1, "no CD drive vda")
     run(guest, "cd VM sda /none.iso", 1, "no online host has /none.iso")
     run(guest, attach("<rng/>"), 1, "must contain one")
-    run(guest, attach(devices.nic(bridge="br-none")), 1, "no bridge br-none")
+    run(guest, attach(devices.nic(bridge="br-none")), 1,
+        "node3: the bridge br-none does not exist")
     run(guest, attach(devices.nic().replace("<s", "<rom file='/rom'/><s")), 1,
         "its own option ROM")
     run(guest, attach(ledger.DISK.format(

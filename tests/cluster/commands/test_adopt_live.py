@@ -60,7 +60,7 @@ def test_split_state_has_the_exact_memory(lab):
     # Kemari's QEMU sends it, too, and the next one maps it.
     pair.shell("node1", "rm /tmp/old /tmp/new")
     for node in "node2", "node3":
-        live_path(node, disks.image(node)).unlink()
+        live_path(node, disks.image("node1")).unlink()
     pair.assert_kemarictl("node1", "adopt vm0", 0, "is protected")
     printed = run("release", "virsh*", f"""case $* in
         *query-migrate*) {dump("old")} >/dev/null ;;

@@ -60,7 +60,7 @@ def test_healthy_cluster(vm):
 
     pair.shell(vm.standby, f'virsh define <(echo "{DOMAIN}")')
     assert pair.kemarictl(vm.standby, "domains")["domains"] == [
-        {"name": "a <b>", "running": False}]
+        {"name": "a <b>", "vm": "a_b.5e7342fd", "running": False}]
     pair.on(vm.standby, "virsh", "undefine", "a <b>")
 
 
