@@ -35,11 +35,13 @@
 
 #define PACEMAKER_TIMEOUT_MS 180000u /* until it begins an action */
 #define REQUEST_TIMEOUT_MS 60000
+#define STATUS_TIMEOUT_MS 2000 /* The guest may be paused meanwhile. */
 
 struct adoption {
     struct kmr_ctl_vm *vm;
     struct kmr_ctl_local_domain domain; /* as the phase `check` has found it */
-    bool refused; /* kemarid has failed to restore the guest. */
+    bool refused;      /* kemarid has failed to restore the guest. */
+    bool had_majority; /* Two nodes can also do without one. */
     struct kmr_ctl_transfer transfer;
     struct kmr_ctl_adopt_plan plan;
 };
@@ -198,14 +200,40 @@ static int undefine(const struct kmr_ctl_transfer *transfer, char **ret_error)
                                           NULL, ret_error);
 }
 
-/* libvirt does not know of the migration, and allows changes meanwhile. */
+static bool has_majority(void)
+{
+    KMR_INFO_AUTO struct kmr_info_status *status =
+        kmr_ctl_client_status(STATUS_TIMEOUT_MS);
+    size_t answering = 0;
+
+    KMR_INFO_EACH(member, status->members) {
+        answering += member->responsive &&
+                     kmr_info_contains(status->nodes, member->name);
+    }
+    return status->quorate && answering * 2 > kmr_info_count(status->members);
+}
+
+/*
+ * libvirt allows changes during the adoption. And once the guest has left its
+ * QEMU, it would stay paused while kemarid waits for votes.
+ */
+static int check_unchanged(const struct adoption *adoption, char **ret_error)
+{
+    if (adoption->had_majority && !has_majority()) {
+        return kmr_ctl_error_set(ret_error, -ENOLINK,
+                                 "kemarid has lost its majority meanwhile; "
+                                 "see: kemarictl status");
+    }
+    return kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer,
+                                    ret_error);
+}
+
 static int on_migrated(void *user, char **ret_error)
 {
     const struct adoption *adoption = user;
-    const struct kmr_ctl_transfer *transfer = &adoption->transfer;
-    int err = kmr_ctl_adopt_plan_check(&adoption->plan, transfer, ret_error);
+    int err = check_unchanged(adoption, ret_error);
 
-    return err ? err : undefine(transfer, ret_error);
+    return err ? err : undefine(&adoption->transfer, ret_error);
 }
 
 static int take_from_libvirt(struct adoption *adoption, char **ret_error)
@@ -383,9 +411,9 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
                                       KMR_CTL_TRANSFER_PLANNED, ret_error))) {
         return err;
     }
+    adoption->had_majority = has_majority();
     if ((err = create_resource(adoption, ret_error)) ||
-        (err = kmr_ctl_adopt_plan_check(&adoption->plan, &adoption->transfer,
-                                        ret_error)) ||
+        (err = check_unchanged(adoption, ret_error)) ||
         (err = take_from_libvirt(adoption, ret_error)) ||
         (err = start_in_cluster(adoption, ret_error))) {
         op->wants_undo = true;

@@ -105,6 +105,22 @@ def test_failed_migration_leaves_the_guest_running(domain, action):
     domain.assert_plain()
 
 
+def test_lost_majority_leaves_the_guest_in_its_qemu(domain, lab):
+    lab.discard()
+    pid = plain.qemu_pid("node1", domain.name)
+    with cluster.spawn("node1", "sh", "-c", "exec 2>&1; PATH=/var/wrappers:"
+                       "$PATH LAST_STEP='virsh*getfd*' ACTION='until [ -e "
+                       "/run/go ]; do sleep 0.1; done' kemarictl adopt "
+                       + domain.name) as adopt:
+        assert "Copying the memory of the running guest\n" in adopt.stdout
+        for node in "node2", "node3":
+            faults.systemctl(node, "stop", "kemarid")
+        pair.shell("node1", "touch /run/go")
+        assert "has lost its majority" in adopt.stdout.read()
+    assert plain.qemu_pid("node1", domain.name) == pid
+    domain.assert_plain()
+
+
 def test_live_change_during_the_copy_is_noticed(domain):
     printed = domain.disturb(
         "adopt", "virsh getfd", f"virsh blkdeviotune {domain.name} vda --live "
