@@ -92,8 +92,12 @@ def test_boot_fails(site):
     guest.stop()
     edit = f"kemarictl dumpxml {guest.name} | sed '{{}}' >/run/new.xml\n" \
         "kemarictl define /run/new.xml"
+    for node in ledger.NODES:
+        pair.on(node, "mkdir", "/run/logs")
     admin.run(edit.format("s#</devices>#<serial type=\"file\">"
                           "<source path=\"/run/logs/serial\"/></serial>&#"))
+    for node in ledger.NODES:
+        pair.on(node, "rmdir", "/run/logs")
     guest.start()
     screen = site.screen()
     condition = screen.shows("boot-failed", "critical")
