@@ -9,7 +9,7 @@ import uuid
 import pytest
 
 from kmrtest.formats import Stored, edit_state_file
-from kmrtest.lab import admin, cluster, faults, pair
+from kmrtest.lab import admin, cluster, faults, pacemaker, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.wait import wait_for
 
@@ -80,6 +80,10 @@ def test_record_of_another_cluster(vm):
     assert "generation=1000" in pair.on(vm.third, "cat", f"{STATE}.foreign")
     pair.wait_for_output(vm.primary, "kemarictl events vm0",
                          f"{vm.third} had an unrelated ownership record")
+    # The file is of another boot, so the node's idle instance has stopped.
+    wait_for("its monitor to fail", pair.failed_actions, 60)
+    pacemaker.settle()
+    admin.run("pcs resource cleanup vm0")
     vm.assert_recovers(on=vm.primary)
 
 
