@@ -494,7 +494,9 @@ def test_full_state_directory_does_not_stop_the_guest(domain, lab):
     fill = "cat /dev/zero >/var/small/fill; true"
     for command, step, outcome in (
         ("adopt", "virsh destroy", "is back in libvirt"),
-        ("adopt", "cibadmin --delete-all target-role*", "is back in libvirt"),
+        # kemarid may boot it from its reserve before the command notices.
+        ("adopt", "cibadmin --delete-all target-role*",
+         "is back in libvirt|is protected"),
         ("release --save", "virsh --xml=/dev/stdin", "is a plain libvirt"),
         ("release", "virsh destroy", "is a plain libvirt domain"),
     ):
@@ -503,9 +505,11 @@ def test_full_state_directory_does_not_stop_the_guest(domain, lab):
                 domain.guest.file(node).unlink(missing_ok=True)
             domain.run("adopt")
         printed = domain.disturb(command, step, fill)
-        assert outcome in printed, printed
-        domain.assert_plain()
+        assert re.search(outcome, printed), printed
         pair.on("node1", "rm", "/var/small/fill")
+        if "is protected" in printed:
+            domain.run("release")
+        domain.assert_plain()
 
 
 def test_refusals_change_nothing(domain, guest, lab):
