@@ -294,6 +294,7 @@ def test_hostile_name_is_only_text(page):
     assert not page.find_all("img") + page.find_all("pre", "uid=")
     page.click("button", "Cancel")
 
+    pair.on(NODE, "kemarictl", "verify", VM)  # Only the newest events show.
     # The overview has only the ID, so the name has to be put into the answer.
     disks.live_path(NODE, "/run/rename").write_text(f"s/{VM}/{HOSTILE}/g")
     with wrapped("overview",
