@@ -71,7 +71,7 @@ def test_unprivileged_user_can_only_look(vm):
     wait_overview(node, lambda now: now["counts"]["protected"] == 1, NOBODY)
     for command in "handover vm0", f"drain {vm.primary}", "streams":
         refusal = pair.output(node, f"{NOBODY} kemarictl {command}")
-        assert "only root" in refusal or "as root" in refusal
+        assert "need root" in refusal or "as root" in refusal
     pair.shell(node, f"kill {pid}")
     now = wait_overview(node, lambda now: now["problem"] == "stale", NOBODY)
     assert (now["verdict"], now["pairs"]) == ("unknown", [])
