@@ -15,8 +15,8 @@ AC_PROG_RANLIB
 AC_PROG_SED
 AC_PROG_MKDIR_P
 PKG_PROG_PKG_CONFIG
-AS_CASE([$ac_cv_prog_cc_c11],
-        [no], [AC_MSG_ERROR([a C11 compiler is required])])
+AC_COMPILE_IFELSE([AC_LANG_SOURCE([[char gcc_16[__GNUC__ >= 16 ? 1 : -1];]])],
+                  [], [AC_MSG_ERROR([GCC 16 or later is required; set CC])])
 AC_CHECK_HEADERS([linux/if_tun.h sys/signalfd.h], [],
                  [AC_MSG_ERROR([the Linux kernel headers are required])])
 
@@ -55,29 +55,12 @@ AC_ARG_WITH([systemdsystemunitdir],
             [systemdsystemunitdir='${prefix}/lib/systemd/system'])
 AC_SUBST([systemdsystemunitdir])
 
-# Warning and hardening flags are used if the compiler supports them.
-AC_DEFUN([KMR_ADD_FLAG],
-         [AC_MSG_CHECKING([whether the compiler supports $2])
-          kmr_saved=$CFLAGS
-          CFLAGS="$CFLAGS -Werror $2"
-          AC_LINK_IFELSE([AC_LANG_PROGRAM([], [])],
-                         [AC_MSG_RESULT([yes]); $1="$$1 $2"],
-                         [AC_MSG_RESULT([no])])
-          CFLAGS=$kmr_saved])
-KMR_CFLAGS=
-KMR_LDFLAGS=
-m4_foreach_w([kmr_flag],
-             [-std=gnu11 -Wall -Wextra -Wshadow -Wstrict-prototypes
-              -Wmissing-prototypes -Wpointer-arith -Wwrite-strings -Wformat=2 -Wundef -Wvla
-              -fno-strict-aliasing -fstack-protector-strong
-              -fstack-clash-protection -fcf-protection -fPIE
-              -fzero-init-padding-bits=unions],
-             [KMR_ADD_FLAG([KMR_CFLAGS], kmr_flag)
-             ])
-m4_foreach([kmr_flag],
-           [[-pie], [[-Wl,-z,relro]], [[-Wl,-z,now]], [[-Wl,-z,noexecstack]]],
-           [KMR_ADD_FLAG([KMR_LDFLAGS], kmr_flag)
-           ])
+# Without -fzero-init-padding-bits, { 0 } clears only a union's first member.
+KMR_CFLAGS="m4_normalize([-std=gnu23 -Wall -Wextra -Wshadow -Wmissing-prototypes
+    -Wpointer-arith -Wwrite-strings -Wformat=2 -Wundef -Wvla
+    -fno-strict-aliasing -fstack-protector-strong -fstack-clash-protection
+    -fcf-protection -fPIE -fzero-init-padding-bits=all])"
+KMR_LDFLAGS="-pie -Wl,-z,relro -Wl,-z,now -Wl,-z,noexecstack"
 AC_ARG_ENABLE([werror],
               [AS_HELP_STRING([--enable-werror], [warnings are errors])],
               [], [enable_werror=no])

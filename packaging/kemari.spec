@@ -9,7 +9,7 @@ URL:            file:///usr/share/doc/kemari/README.md
 Source0:        %{name}-%{version}.tar.xz
 ExclusiveArch:  x86_64
 
-BuildRequires:  gcc
+BuildRequires:  gcc >= 16
 BuildRequires:  make
 BuildRequires:  pkgconfig(glib-2.0)
 BuildRequires:  pkgconfig(gnutls)

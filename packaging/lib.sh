@@ -92,7 +92,8 @@ TEXT
 }
 
 # build_in_root RELEASE DIR COMMAND: runs COMMAND in DIR/source, inside a clean
-# chroot that has only the build dependencies. The results are copied to DIR.
+# chroot that has only the build dependencies and this machine's GCC. The
+# results are copied to DIR.
 # shellcheck disable=SC2016 # mmdebstrap's hooks have an argument
 build_in_root()
 {
@@ -103,12 +104,14 @@ build_in_root()
     needs=$(sed -n '/^Build-Depends:/,/^[^ ]/s/^ \([a-z0-9.+-]*\).*,$/\1/p' \
         "$dir/source/debian/control" | sed 's/^debhelper-compat$/debhelper/' |
         paste -sd,)
-    printf '#!/bin/sh\ncd /build/source && %s\n' "$3" >"$setup/command"
+    printf '%s\n' '#!/bin/sh' 'export PATH=/usr/local/bin:$PATH' \
+        "cd /build/source && $3" >"$setup/command"
     chmod 755 "$setup/command"
     progress "building in a clean chroot of $release"
     mmdebstrap --quiet --mode=root --variant=buildd --format=null \
         --aptopt="$setup/apt.conf" --dpkgopt='force-unsafe-io' \
         --include="$needs" \
+        --customize-hook="${top@Q}/packaging/copy-gcc \"\$1\"" \
         --customize-hook='mkdir "$1/build"' \
         --customize-hook="sync-in $dir /build" \
         --customize-hook="chroot \"\$1\" \"/build/${setup##*/}/command\"" \

@@ -8,8 +8,6 @@
  * lists no hosts finds them by itself, and is assumed to reach every node.
  */
 
-#include <stdbool.h>
-
 #include <libxml/tree.h>
 
 /* Returns true if the device with this ID may be relied on. */

@@ -139,7 +139,7 @@ static json_t *write_texts(const char **texts)
 
 #define WRITE_IF(condition, name, kind)                 \
     if (condition) {                                    \
-        __typeof__(&info->name) value = &info->name;    \
+        typeof(&info->name) value = &info->name;        \
                                                         \
         json_object_set_new(json, #name, WRITE_##kind); \
     }

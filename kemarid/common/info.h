@@ -14,7 +14,6 @@
  * or has to outlive it.
  */
 
-#include <stdbool.h>
 #include <string.h>
 
 #include <glib.h>
@@ -100,20 +99,20 @@ bool kmr_info_contains(const char **texts, const char *text);
 void *kmr_info_append(GPtrArray *pool, void *list, const void *item);
 
 /* Appends a copy of the struct variable `object`. */
-#define KMR_INFO_APPEND_COPY(pool, list, object)          \
-    KMR_INFO_APPEND(pool, list,                           \
-                    (__typeof__(&(object)))kmr_info_keep( \
+#define KMR_INFO_APPEND_COPY(pool, list, object)      \
+    KMR_INFO_APPEND(pool, list,                       \
+                    (typeof(&(object)))kmr_info_keep( \
                         pool, g_memdup2(&(object), sizeof(object))))
 
 /* Declares the pointer `item`, and loops over `list`. */
-#define KMR_INFO_EACH(item, list)                          \
-    for (__typeof__(**(list)) **item##_at = (list), *item; \
+#define KMR_INFO_EACH(item, list)                      \
+    for (typeof(**(list)) **item##_at = (list), *item; \
          item##_at && (item = *item##_at); item##_at++)
 
 /* Returns the first object of `list` whose text `name` is `value`, or NULL. */
 #define KMR_INFO_FIND(list, name, value)           \
     ({                                             \
-        __typeof__(*(list)) found_ = NULL;         \
+        typeof(*(list)) found_ = NULL;             \
                                                    \
         KMR_INFO_EACH(each_, list) {               \
             if (strcmp(each_->name, value) == 0) { \

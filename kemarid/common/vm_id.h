@@ -12,8 +12,6 @@
  * becomes "Windows_10.b31d8319". All functions may be called from any thread.
  */
 
-#include <stdbool.h>
-
 /* libvirt writes the file NAME.xml.new. */
 #define KMR_VM_ID_DOMAIN_NAME_MAX 247
 

@@ -12,8 +12,6 @@
  * Pacemaker recovers the VM as it does after a crash.
  */
 
-#include <stdbool.h>
-
 #include "core/pair.h"
 
 /* Returns true if Pacemaker is to see this node as if the guest still ran. */

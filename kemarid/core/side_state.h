@@ -7,7 +7,6 @@
  * is a node with its QEMU and its storage, as far as one VM uses them.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/disks.h"

@@ -8,8 +8,6 @@
  * those actions, and Pacemaker does not repeat them.
  */
 
-#include <stdbool.h>
-
 #include "core/pair.h"
 
 /* Returns true if the local QEMU has a role of which Pacemaker is unaware. */

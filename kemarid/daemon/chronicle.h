@@ -7,8 +7,6 @@
  * hosts that come and go, and commands. state/history_line.h lists the events.
  */
 
-#include <stdbool.h>
-
 #include "common/ipc.h"
 #include "daemon/vm.h"
 

@@ -13,8 +13,6 @@
  * ignores. Each has a word in its first line.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 
 #include "core/wire.h"

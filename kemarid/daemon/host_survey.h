@@ -12,8 +12,6 @@
  * 0.2 ignores it, and sends none.
  */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 #include "core/wire.h"

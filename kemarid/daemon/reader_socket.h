@@ -12,8 +12,6 @@
  * those children. Further readers wait in the kernel's backlog.
  */
 
-#include <stdbool.h>
-
 /* Begins to listen, if the group exists. A failure is only logged. */
 void kmr_reader_socket_start(void);
 

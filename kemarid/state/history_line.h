@@ -33,7 +33,6 @@
  * dated at the last sign that the host has left on its own disk.
  */
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

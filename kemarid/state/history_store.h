@@ -12,7 +12,6 @@
  * All functions with a store or a directory may hang, so threads call them.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <glib.h>

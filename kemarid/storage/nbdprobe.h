@@ -7,8 +7,6 @@
  * the timeouts of the socket `fd`. Its server's greeting has been read.
  */
 
-#include <stdbool.h>
-
 #define KMR_NBDPROBE_GREETING_BYTES 18
 
 /* Ends the negotiation, in a way that keeps errors out of the server's log. */

@@ -97,9 +97,7 @@ def test_no_new_data_race(workdir, patched_lines, seed, runs, record_property):
                              extras=("iothread", "rng", "agent"))
     env = {"TSAN_OPTIONS": f"log_path={workdir}/tsan history_size=7 "
                            "exitcode=0 detect_deadlocks=0"}
-    # GCC 12's sanitizer fails with the address randomization of newer kernels.
-    with Testbed(workdir, config, series.run_build("--tsan"), env,
-                 wrapper=("setarch", "-R")) as testbed:
+    with Testbed(workdir, config, series.run_build("--tsan"), env) as testbed:
         pair = Pair(testbed)
         # The sanitizer does not see the synchronization inside GnuTLS.
         pair.configure(tls=None)

@@ -4,8 +4,6 @@
 
 /* A small guest RAM, and what it must contain after a peer's checkpoints */
 
-#include <stdbool.h>
-
 struct KemariCheckpoint;
 
 /* The pages of the two blocks that the stream knows */

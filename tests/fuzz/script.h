@@ -4,7 +4,6 @@
 
 /* A guest, its primary and its standby, which follow the fuzzer's script */
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

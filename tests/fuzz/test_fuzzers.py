@@ -133,6 +133,6 @@ def test_clang_tidy(word_diff, build_directory):
     files = [file for file in here.glob("*.c")
              if '#include "qemu/osdep.h"' in file.read_text()
              and f"tests/fuzz/{file.name}" not in exempt]
-    run("clang-tidy", "--quiet", *files, "--", "-std=gnu11", f"-I{here}",
+    run("clang-tidy-22", "--quiet", *files, "--", "-std=gnu23", f"-I{here}",
         "-isystem", build_directory / "include",
         *run("pkg-config", "--cflags", "glib-2.0").split())

@@ -8,7 +8,6 @@
  * samples are taken only with `faults.stalls`.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/effect.h"

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Builds and runs Kemari in a root of Debian 13, with that release's tools.
+"""Builds and runs Kemari in a root of Debian 13, with that release's libraries.
 
-The root begins minimal, and ./quickstart installs the rest. It stays in the
-cache with what was built in it.
+The root begins with this machine's GCC and Node.js, and ./quickstart installs
+the rest. It stays in the cache with what was built in it.
 """
 
 import fcntl
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -44,6 +45,14 @@ unshare --net sh -ec '
 """
 
 
+def copy_node(root):
+    local = root / "usr/local"
+    npm = Path(shutil.which("npm")).resolve().parents[1]
+    shutil.copy(shutil.which("node"), local / "bin")
+    shutil.copytree(npm, local / "lib/npm", symlinks=True)
+    (local / "bin/npm").symlink_to("../lib/npm/bin/npm-cli.js")
+
+
 @pytest.fixture(scope="module")
 def built():
     cache = build.CACHE / "releases"
@@ -54,7 +63,9 @@ def built():
         if not root.path.exists():
             new = debian.Root(cache / "incomplete")
             shutil.rmtree(new.path, ignore_errors=True)
-            new.create("trixie", ["ca-certificates"])
+            new.create("trixie", ["ca-certificates", "build-essential"])
+            run(build.TOP / "packaging/copy-gcc", new.path)
+            copy_node(new)
             new.path.rename(root.path)
         shutil.rmtree(root / "kemari", ignore_errors=True)
         shutil.copytree(build.TOP, root / "kemari", symlinks=True,

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Kemari's C runs under AddressSanitizer and UBSan without a report."""
 
-import ctypes
 import os
 import shutil
 import subprocess
@@ -15,7 +14,6 @@ from kmrtest.lab import base, cluster, faults, pair
 
 pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1200)]
 
-ADDR_NO_RANDOMIZE = 0x40000
 # GCC's UBSan ignores log_path. So it aborts, and ASan logs the stack.
 NODE_ENVIRONMENT = (
     ("ASAN_OPTIONS", "log_path=/var/log/sanitizer:handle_abort=1"),
@@ -33,15 +31,6 @@ def run(directory, *command):
 
 def make(directory, *arguments):
     return run(directory, "make", "-s", f"-j{os.cpu_count()}", *arguments)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def no_address_randomization():
-    """GCC 12's ASan crashes at random if vm.mmap_rnd_bits is more than 28."""
-    personality = ctypes.CDLL(None).personality
-    before = personality(ADDR_NO_RANDOMIZE)
-    yield
-    personality(before)
 
 
 @pytest.fixture(scope="module")

@@ -11,8 +11,6 @@
  * and tries it after the disk, which does not boot until it has a system.
  */
 
-#include <stdbool.h>
-
 #include "hypervisor/domxml.h"
 
 struct kmr_ctl_domain_input {

@@ -5,7 +5,6 @@
 /* Chooses the storage mode of a new VM, if the user has not given one. */
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include <libxml/tree.h>
 

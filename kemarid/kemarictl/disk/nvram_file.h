@@ -8,8 +8,6 @@
  * The functions block, and follow util/error.h.
  */
 
-#include <stdbool.h>
-
 #define KMR_CTL_NVRAM_MAX_BYTES (4u << 20)
 #define KMR_CTL_NVRAM_MAX_IMAGE (6u << 20) /* characters */
 

@@ -4,8 +4,6 @@
 
 /* Turns the table's conditions into findings of the doctor (diagnosis.h). */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 /*

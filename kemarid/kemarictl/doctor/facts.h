@@ -8,8 +8,6 @@
  * already says which daemon does not answer.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 #include <jansson.h>
 #include <libxml/tree.h>

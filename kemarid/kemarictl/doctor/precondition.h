@@ -10,8 +10,6 @@
  * The functions may wait for Pacemaker. Those that fail follow error.h.
  */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 #include "common/info.h"

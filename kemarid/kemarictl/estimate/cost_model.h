@@ -7,7 +7,6 @@
  * activity. These functions are pure. All times are in seconds.
  */
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define KMR_CTL_COST_PAGE_BYTES 4096

@@ -8,7 +8,6 @@
  * transfer, but only the first is slowed much by a held reply.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <glib.h>

@@ -4,8 +4,6 @@
 
 /* `kemarictl estimate`: what protection would cost a running domain. */
 
-#include <stdbool.h>
-
 /* Prints a short estimate from one sample, or why there is none. */
 void kmr_ctl_estimate_briefly(const char *vm, bool replicated);
 

@@ -7,8 +7,6 @@
  * The kernel fills a ring of a fixed size, and never waits for its reader.
  */
 
-#include <stdbool.h>
-
 #include "kemarictl/estimate/cost_model.h"
 
 struct kmr_ctl_packet_ring;

@@ -4,7 +4,6 @@
 
 /* Divides each VM's history into periods, by what its clients have seen. */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <glib.h>

@@ -4,7 +4,6 @@
 
 /* Fetches the history from kemarid (daemon/history_query.h). */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <glib.h>

@@ -8,7 +8,6 @@
  * with that event's time as its object says that it was delivered.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <glib.h>

@@ -8,7 +8,6 @@
  * ssh can still ask for a password. Both end if kemarictl is killed.
  */
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct kmr_ctl_console_session {

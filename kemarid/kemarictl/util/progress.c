@@ -2,7 +2,6 @@
 /* Estimates the rate and the end of long work. See progress.h. */
 #include "kemarictl/util/progress.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include <glib.h>

@@ -10,8 +10,6 @@
  * output, a NUL, the exit status as one byte, and the standard error.
  */
 
-#include <stdbool.h>
-
 #include "kemarictl/util/command.h"
 
 /* Returns true if this process is in the readers' group. */

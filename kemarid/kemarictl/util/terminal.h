@@ -7,7 +7,6 @@
  * In a pipe, each message stays one line, which scripts can match.
  */
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /*

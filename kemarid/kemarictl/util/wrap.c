@@ -2,7 +2,6 @@
 /* Breaks text into lines, and keeps commands copyable. See wrap.h. */
 #include "kemarictl/util/wrap.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include <glib.h>

@@ -7,7 +7,6 @@
  * least as long, or it stops the instance in the middle of the boot.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "kemarictl/vm/vm_resource.h"

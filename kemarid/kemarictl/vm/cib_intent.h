@@ -11,8 +11,6 @@
  * CIB. With `promoted`, a question is about the promoted role.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 #include <libxml/tree.h>
 

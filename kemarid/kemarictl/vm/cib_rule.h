@@ -11,8 +11,6 @@
  * A returned string belongs to the document.
  */
 
-#include <stdbool.h>
-
 #include <glib.h>
 #include <libxml/tree.h>
 

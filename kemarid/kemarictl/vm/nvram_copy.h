@@ -17,8 +17,6 @@
  *   "nodes"       an object whose keys are the nodes that keep such copies
  */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 #define KMR_CTL_NVRAM_COPY_DIR KMR_LOCALSTATEDIR "/lib/kemari"

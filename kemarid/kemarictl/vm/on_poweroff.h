@@ -10,8 +10,6 @@
  * no intent, because it writes "destroy" into every domain.
  */
 
-#include <stdbool.h>
-
 #include <libxml/tree.h>
 
 /* Sets the `action` of the <domain> `root`. Returns false if it is unknown. */

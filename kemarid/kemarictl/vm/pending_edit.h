@@ -11,8 +11,6 @@
  * definition that the guest has, and the names of the elements edited since.
  */
 
-#include <stdbool.h>
-
 #include <libxml/tree.h>
 
 /*

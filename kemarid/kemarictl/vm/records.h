@@ -13,8 +13,6 @@
  * the VM's lock.
  */
 
-#include <stdbool.h>
-
 #include <jansson.h>
 
 #include "kemarictl/vm/vm.h"

@@ -8,8 +8,6 @@
  * The functions block, and follow error.h.
  */
 
-#include <stdbool.h>
-
 #include <libxml/tree.h>
 
 #include "common/info.h"

@@ -9,7 +9,6 @@
  * operation's record. The functions block.
  */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Reserves `bytes`, and a margin for small files. Follows error.h. */

@@ -41,14 +41,15 @@ def _selftest_sources():
 
 def _add_selftests(directory):
     """The 32-bit ones are static, because the disk has no 32-bit libc."""
-    version = run("gcc", "-dumpversion").strip()
+    # Debian has 32-bit libraries only for its own compiler.
+    version = run("/usr/bin/gcc", "-dumpversion").strip()
     usr = unpacked_packages("libc6-dev-i386", f"lib32gcc-{version}-dev") / "usr"
-    compiler = (f"gcc -B{usr}/lib/gcc/x86_64-linux-gnu/{version} "
+    compiler = (f"/usr/bin/gcc -B{usr}/lib/gcc/x86_64-linux-gnu/{version} "
                 f"-B{usr}/lib32 -idirafter /usr/include/x86_64-linux-gnu "
                 f"-idirafter {usr}/include/x86_64-linux-gnu -static")
     sources = _selftest_sources()
     make = "make", "-C", sources, "CAN_BUILD_I386=1", "CAN_BUILD_X86_64=1"
-    run(*make, "CC=gcc -s", "all_64")
+    run(*make, "CC=/usr/bin/gcc -s", "all_64")
     run(*make, f"CC={compiler} -s", "all_32")
     for program in *sources.glob("*_32"), *sources.glob("*_64"):
         shutil.copy(program, directory)

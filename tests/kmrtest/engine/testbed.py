@@ -34,13 +34,12 @@ class Testbed(contextlib.ExitStack):
     """Stands for two hosts, the sides 0 and 1, that can run the VM `config`.
 
     The calling thread is in a new network namespace until close(), which also
-    kills all processes. Each QEMU gets the additional variables `env`, and
-    runs through the command `wrapper`.
+    kills all processes. Each QEMU gets the additional variables `env`.
     """
 
     __test__ = False
 
-    def __init__(self, directory, config, emulator=None, env=None, wrapper=()):
+    def __init__(self, directory, config, emulator=None, env=None):
         super().__init__()
         self.directory = Path(directory)
         self.config = config
@@ -48,7 +47,7 @@ class Testbed(contextlib.ExitStack):
         self.paths = []  # the StoragePath of each side
         self.qcow2_sockets = []
         self._clients = itertools.count()
-        self._command = [*wrapper, emulator or build.emulator()]
+        self._command = [emulator or build.emulator()]
         if env:
             self._command[:0] = ["env", *(f"{name}={value}"
                                           for name, value in env.items())]

@@ -123,7 +123,7 @@ def build_programs():
         words = [word if word.startswith("-") else f"{HERE}/{word}"
                  for word in sources]
         jobs.append((name, subprocess.Popen(
-            ["cc", "-std=c11", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra",
+            ["cc", "-std=c23", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra",
              "-o", f"{DATA}/bin/{name}"] + words,
             stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)))
     for name, job in jobs:
