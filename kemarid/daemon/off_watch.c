@@ -24,6 +24,17 @@ struct kmr_off_watch {
     struct kmr_timer pause; /* between two queries */
 };
 
+static bool libvirt_reboots(const struct kmr_vm *vm)
+{
+    struct kmr_live_domain live = {};
+    bool reboots;
+
+    kmr_live_domain_update(&live, vm->pair.vm);
+    reboots = live.reboots;
+    kmr_live_domain_clear(&live);
+    return reboots;
+}
+
 /*
  * `virsh reboot` presses the power button, and resets the guest when it is off.
  * libvirt clears its note of that only after the reset. So either the note is
@@ -31,13 +42,9 @@ struct kmr_off_watch {
  */
 void kmr_off_watch_on_power_off(struct kmr_vm *vm)
 {
-    struct kmr_live_domain live = { 0 };
-
     /* If kemarid has pressed the button, that was not the guest's decision. */
     if (kmr_pair_owns(&vm->pair) && !vm->pair.shutting_down) {
-        kmr_live_domain_update(&live, vm->pair.vm);
-        vm->off->cause = live.reboots ? CAUSE_REBOOT : CAUSE_SHUTDOWN;
-        kmr_live_domain_clear(&live);
+        vm->off->cause = libvirt_reboots(vm) ? CAUSE_REBOOT : CAUSE_SHUTDOWN;
     }
 }
 
@@ -77,28 +84,49 @@ static void on_verdict(const struct kmr_child_result *result, void *user)
     }
 }
 
-static void query(struct kmr_vm *vm)
+static void query(struct kmr_vm *vm, const char *cause, kmr_child_cb done)
+{
+    g_autofree char *node = g_strconcat("node=", vm->pair.node, NULL);
+    const char *argv[] = { "kemarictl", "resource", "off", vm->pair.vm,
+                           node,        cause,      NULL };
+    struct kmr_child_spec spec = { .argv = argv,
+                                   .timeout_ms = QUERY_TIMEOUT_MS,
+                                   .out_max = 1024 };
+
+    if (kmr_child_start(&spec, done, vm, &vm->off->child) != 0) {
+        kmr_timer_start(&vm->off->pause, INTERVAL_MS, on_pause_over, vm);
+    }
+}
+
+static void on_request_stored(const struct kmr_child_result *result, void *user)
+{
+    struct kmr_vm *vm = user;
+
+    vm->off->child = NULL;
+    if (result->err[0]) {
+        qb_log(LOG_WARNING, "pair %s: %s", vm->pair.vm, result->err);
+    }
+    kmr_off_watch_check(vm);
+}
+
+/*
+ * libvirt's note stays on this host, but the guest may finish its shutdown on
+ * another. The verdict waits for this child, and so finds the request.
+ */
+void kmr_off_watch_on_button(struct kmr_vm *vm)
+{
+    if (kmr_pair_owns(&vm->pair) && !vm->off->child && libvirt_reboots(vm)) {
+        query(vm, "cause=request", on_request_stored);
+    }
+}
+
+void kmr_off_watch_check(struct kmr_vm *vm)
 {
     static const char *const causes[] = {
         [CAUSE_NONE] = "cause=none",
         [CAUSE_SHUTDOWN] = "cause=shutdown",
         [CAUSE_REBOOT] = "cause=reboot",
     };
-    g_autofree char *node = g_strconcat("node=", vm->pair.node, NULL);
-    const char *argv[] = { "kemarictl", "resource", "off",
-                           vm->pair.vm, node,       causes[vm->off->cause],
-                           NULL };
-    struct kmr_child_spec spec = { .argv = argv,
-                                   .timeout_ms = QUERY_TIMEOUT_MS,
-                                   .out_max = 1024 };
-
-    if (kmr_child_start(&spec, on_verdict, vm, &vm->off->child) != 0) {
-        kmr_timer_start(&vm->off->pause, INTERVAL_MS, on_pause_over, vm);
-    }
-}
-
-void kmr_off_watch_check(struct kmr_vm *vm)
-{
     struct kmr_off_watch *watch = vm->off;
 
     /* QEMU's last events are known only when it has exited. */
@@ -111,7 +139,7 @@ void kmr_off_watch_check(struct kmr_vm *vm)
                (watch->cause != CAUSE_NONE ||
                 kmr_guest_off_needs_verdict(&vm->pair))) {
         /* A guest may also stay off on a node that is yet to be promoted. */
-        query(vm);
+        query(vm, causes[watch->cause], on_verdict);
     }
 }
 

@@ -14,6 +14,9 @@
 void kmr_off_watch_attach(struct kmr_vm *vm);
 void kmr_off_watch_detach(struct kmr_vm *vm);
 
+/* Stores a `virsh reboot` in the CIB, if that has pressed the power button. */
+void kmr_off_watch_on_button(struct kmr_vm *vm);
+
 /* Notes why the guest has powered off. Call it before the POWEROFF event. */
 void kmr_off_watch_on_power_off(struct kmr_vm *vm);
 

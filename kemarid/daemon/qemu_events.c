@@ -85,6 +85,12 @@ static void on_shutdown(struct kmr_vm *vm, const char *data)
     }
 }
 
+static void on_powerdown(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_off_watch_on_button(vm);
+}
+
 static void on_reset(struct kmr_vm *vm, const char *data)
 {
     (void)data;
@@ -157,6 +163,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "KEMARI_DISKS_IN_SYNC", on_in_sync },
         { "KEMARI_BITMAP_FILE", kmr_bitmap_file_on_event },
         { "KEMARI_MEMORY_COMPARED", kmr_memory_keeper_on_compared },
+        { "POWERDOWN", on_powerdown },
         { "SHUTDOWN", on_shutdown },
         { "RESET", on_reset },
         { "BLOCK_IO_ERROR", on_io_error },

@@ -89,6 +89,10 @@ const char *kmr_ctl_off_verdict(const char *vm, const char *node,
         kmr_ctl_error_set(ret_error, -EINVAL, "invalid VM or node");
         return NULL;
     }
+    if (strcmp(cause, "request") == 0) {
+        return kmr_ctl_on_poweroff_request_reboot(vm, ret_error) ? NULL
+                                                                 : "none";
+    }
     if (kmr_ctl_vm_resource_find(vm, &resource, ret_error) != 0 ||
         kmr_ctl_program_run(KMR_ARGV("cibadmin", "--query"), NULL,
                             QUERY_TIMEOUT_MS, &text, ret_error) != 0) {

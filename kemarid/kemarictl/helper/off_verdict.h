@@ -12,7 +12,8 @@
  *
  * The `cause` is "shutdown" if the guest has just powered itself off. Only then
  * may this function disable the resource (vm/on_poweroff.h). It is "reboot" if
- * libvirt had asked for one, and otherwise "none".
+ * libvirt had asked for one, and otherwise "none". With "request", the guest
+ * still runs, and this only stores that its next power-off is a reboot.
  *
  * Returns a static string, or NULL and a message to g_free(). Prints a line for
  * kemarid's log to stderr.

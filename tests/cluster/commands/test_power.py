@@ -128,6 +128,25 @@ def test_reboot_follows_a_failover(vm):
     vm.start_client()
 
 
+def test_reboot_by_virsh_follows_a_failover(vm):
+    """The guest is paused, so it sees the button only on the other host."""
+    assert_kemarictl(vm.third, "edit vm0 --on-poweroff destroy", 0)
+    vm.verify()
+    admin.run("virsh suspend vm0; virsh reboot vm0 --mode acpi", vm.primary)
+    wait_for("the request to be in the CIB", lambda: "kemari-reboot" in
+             admin.run("cibadmin --query --scope resources", vm.third), 30, 0.5)
+    faults.signal_qemu(vm.primary)
+    admin.wait_for_phase(vm.since_us, "PROTECTED")
+    admin.run("virsh resume vm0", vm.standby)
+    admin.wait_for_phase(vm.since_us, "BOOTING")
+    assert_powered_off(vm.since_us)
+    assert boots(vm.since_us) == [vm.standby]
+    pair.wait_protected()
+    assert "kemari-reboot" not in admin.run("cibadmin --query", vm.third)
+    admin.run("crm_resource --cleanup")
+    vm.start_client()
+
+
 def test_stop_by_force(vm):
     """A paused guest ignores its button, and so keeps `stop` waiting."""
     vm.verify()
