@@ -181,7 +181,7 @@ static void inspect_vm(json_t *survey, const xmlNode *primitive)
     struct kmr_ctl_vm_resource resource = kmr_ctl_vm_resource_parse(primitive);
     const xmlNode *root = xmlDocGetRootElement(doc), *n;
 
-    if (!root) {
+    if (!definition || !root) {
         if (resource.config[0]) {
             add_lack(survey, resource.id, "config", resource.config);
         }

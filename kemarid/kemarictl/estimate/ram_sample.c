@@ -125,6 +125,7 @@ static int find_regions(pid_t pid, uint64_t memory_bytes, GArray *regions)
             g_array_append_val(regions, region);
         }
     }
+    /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it misses g_autofree. */
     fclose(maps);
     g_array_sort(regions, larger_first);
     for (unsigned i = 0; i < regions->len; i++) {
