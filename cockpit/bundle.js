@@ -4,8 +4,9 @@
 import fs from "node:fs";
 import esbuild from "esbuild";
 
-const ICONS = `The icons of @patternfly/react-icons are from Font Awesome Free 5.
-Copyright Fonticons, Inc. They are unchanged, and licensed under CC BY 4.0:
+const ICONS = `The icons of @patternfly/react-icons are from Font Awesome Free 5,
+copyright Fonticons, Inc., and from the Red Hat Design System (@rhds/icons),
+copyright Red Hat, Inc. They are unchanged, and licensed under CC BY 4.0:
 https://creativecommons.org/licenses/by/4.0/
 `;
 // The first package has no license file. The second ships the same styles.
@@ -45,7 +46,8 @@ const { metafile } = await esbuild.build({
     metafile: true,
     jsx: "automatic",
     target: "es2022",
-    external: ["*.woff2"],
+    // The fonts are Cockpit's. Only themes that the page lacks have images.
+    external: ["*.woff2", "../assets/images/*"],
     plugins: [noImplicitStyles],
 });
 const bundled = Object.values(metafile.outputs)

@@ -3,20 +3,15 @@
 
 import js from "@eslint/js";
 import hooks from "eslint-plugin-react-hooks";
+import { defineConfig } from "eslint/config";
 import globals from "globals";
 
-export default [
+export default defineConfig([
     {
         files: ["**/*.{js,jsx,cjs,mjs}"],
         languageOptions: { parserOptions: { ecmaFeatures: { jsx: true } } },
-        plugins: { "react-hooks": hooks },
-        rules: {
-            ...js.configs.recommended.rules,
-            ...hooks.configs.recommended.rules,
-            eqeqeq: ["error", "smart"],
-            // ESLint does not see that JSX uses a component. tsc does.
-            "no-unused-vars": ["error", { varsIgnorePattern: "^[A-Z]" }],
-        },
+        extends: [js.configs.recommended, hooks.configs.flat.recommended],
+        rules: { eqeqeq: ["error", "smart"] },
     },
     {
         files: ["cockpit/src/**/*.{js,jsx}"],
@@ -28,4 +23,4 @@ export default [
         ignores: ["cockpit/src/**"],
         languageOptions: { globals: globals.node },
     },
-];
+]);

@@ -8,6 +8,9 @@ import {
     ExpandableSection,
     Form,
     Modal,
+    ModalBody,
+    ModalFooter,
+    ModalHeader,
 } from "@patternfly/react-core";
 import { createContext, useContext, useState } from "react";
 
@@ -118,11 +121,50 @@ export function Confirm({
             isOpen
             position="top"
             variant="medium"
-            title={title}
+            aria-labelledby="dialog-title"
             onClose={close}
-            actions={[
+        >
+            <ModalHeader title={title} labelId="dialog-title" />
+            <ModalBody>
+                <Form id="action" onSubmit={start}>
+                    {error && (
+                        <Alert
+                            isInline
+                            component="h2"
+                            variant="danger"
+                            title={error}
+                        />
+                    )}
+                    {refusal ? (
+                        <Alert
+                            isInline
+                            component="h2"
+                            variant="warning"
+                            title={refusal}
+                        />
+                    ) : (
+                        children
+                    )}
+                    {words && (
+                        <>
+                            <PlanView plan={plan} />
+                            {consents.map(checkbox)}
+                            {more.length > 0 && (
+                                <ExpandableSection toggleText="More options">
+                                    <div className="rows">
+                                        {more.map(checkbox)}
+                                    </div>
+                                </ExpandableSection>
+                            )}
+                            <pre id="command" className="subtle">
+                                # {["kemarictl", ...words].map(quote).join(" ")}
+                            </pre>
+                        </>
+                    )}
+                </Form>
+            </ModalBody>
+            <ModalFooter>
                 <Button
-                    key="confirm"
                     id="confirm"
                     type="submit"
                     form="action"
@@ -130,46 +172,11 @@ export function Confirm({
                     isDisabled={!ready}
                 >
                     {verb}
-                </Button>,
-                <Button key="close" id="close" variant="link" onClick={close}>
+                </Button>
+                <Button id="close" variant="link" onClick={close}>
                     Cancel
-                </Button>,
-            ]}
-        >
-            <Form id="action" onSubmit={start}>
-                {error && (
-                    <Alert
-                        isInline
-                        component="h2"
-                        variant="danger"
-                        title={error}
-                    />
-                )}
-                {refusal ? (
-                    <Alert
-                        isInline
-                        component="h2"
-                        variant="warning"
-                        title={refusal}
-                    />
-                ) : (
-                    children
-                )}
-                {words && (
-                    <>
-                        <PlanView plan={plan} />
-                        {consents.map(checkbox)}
-                        {more.length > 0 && (
-                            <ExpandableSection toggleText="More options">
-                                <div className="rows">{more.map(checkbox)}</div>
-                            </ExpandableSection>
-                        )}
-                        <pre id="command" className="subtle">
-                            # {["kemarictl", ...words].map(quote).join(" ")}
-                        </pre>
-                    </>
-                )}
-            </Form>
+                </Button>
+            </ModalFooter>
         </Modal>
     );
 }

@@ -4,7 +4,7 @@
 import "./patternfly.css";
 import "./page.css";
 
-import { Alert, Page, PageSection } from "@patternfly/react-core";
+import { Alert, Card } from "@patternfly/react-core";
 import { Component, useState } from "react";
 import { createRoot } from "react-dom/client";
 
@@ -52,18 +52,14 @@ function App() {
     const [dialog, setDialog] = useState(null);
 
     if (!overview) {
-        return (
-            <PageSection>
-                <Busy>Asking the cluster</Busy>
-            </PageSection>
-        );
+        return <Busy>Asking the cluster</Busy>;
     }
     return (
-        <OpenDialog.Provider value={setDialog}>
-            <PageSection variant="light" hasShadowBottom>
-                <Verdict overview={overview} />
-            </PageSection>
-            <PageSection className="rows" isFilled>
+        <OpenDialog value={setDialog}>
+            <div className="rows">
+                <Card>
+                    <Verdict overview={overview} />
+                </Card>
                 {admin && <Jobs />}
                 {overview.hosts.length === 0 ? (
                     <Doctor />
@@ -73,9 +69,9 @@ function App() {
                         <Columns overview={overview} />
                     </>
                 )}
-            </PageSection>
+            </div>
             {admin && dialog}
-        </OpenDialog.Provider>
+        </OpenDialog>
     );
 }
 
@@ -99,9 +95,9 @@ class ErrorBoundary extends Component {
 followStyle();
 followOverview();
 createRoot(document.getElementById("app")).render(
-    <Page>
+    <main tabIndex={-1}>
         <ErrorBoundary>
             <App />
         </ErrorBoundary>
-    </Page>,
+    </main>,
 );

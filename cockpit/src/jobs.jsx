@@ -53,9 +53,8 @@ function Job({ job: { title, state, output, began_ms }, newest, onDismiss }) {
                 aria-label={`Close ${title}`}
                 className={running ? "invisible" : ""}
                 onClick={onDismiss}
-            >
-                <TimesIcon />
-            </Button>
+                icon={<TimesIcon />}
+            />
             {expanded && (
                 <div className="output" tabIndex={0}>
                     <pre>{output}</pre>

@@ -14,11 +14,11 @@ const MIN_SPAN_S = 60;
 
 function options(element, format) {
     const style = getComputedStyle(element);
-    const color = (name) => style.getPropertyValue(`--pf-v5-global--${name}`);
+    const color = (name) => style.getPropertyValue(`--pf-t--global--${name}`);
     const axis = {
         font: `12px ${style.fontFamily}`,
-        stroke: color("Color--200"),
-        grid: { stroke: color("BorderColor--100"), width: 1 },
+        stroke: color("text--color--subtle"),
+        grid: { stroke: color("border--color--default"), width: 1 },
         ticks: { show: false },
     };
 
@@ -56,7 +56,7 @@ function options(element, format) {
         series: [
             {},
             {
-                stroke: color("primary-color--100"),
+                stroke: color("color--brand--default"),
                 fill: "#2b9af326",
                 width: 2,
                 points: { show: false },

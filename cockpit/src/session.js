@@ -44,7 +44,7 @@ function isDark() {
 }
 
 function applyStyle() {
-    document.documentElement.classList.toggle("pf-v5-theme-dark", isDark());
+    document.documentElement.classList.toggle("pf-v6-theme-dark", isDark());
 }
 
 export function followStyle() {

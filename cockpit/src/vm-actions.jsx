@@ -101,9 +101,8 @@ export function VmActions({ pair, disabled }) {
                     isExpanded={isOpen}
                     isDisabled={disabled}
                     onClick={onToggle}
-                >
-                    <EllipsisVIcon />
-                </MenuToggle>
+                    icon={<EllipsisVIcon />}
+                />
             )}
         />
     );

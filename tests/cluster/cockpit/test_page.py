@@ -324,12 +324,24 @@ def test_accessible_and_fits(page, npm, style, width):
     page.resize(width, 1000)
     page.driver.execute_script(
         "parent.localStorage.setItem('shell:style', arguments[0])", style)
-    (page.wait if style == "dark" else page.wait_gone)(".pf-v5-theme-dark")
+    (page.wait if style == "dark" else page.wait_gone)(".pf-v6-theme-dark")
     page.click(f"{ROW} [aria-label=Details]")
     main = page.wait("main")
     assert main.get_property("scrollWidth") == main.get_property("clientWidth")
+    # Only screen readers get the first column's title.
+    assert page.wait("#vms thead th > span").value_of_css_property(
+        "clip-path") == "inset(50%)"
     assert not page.driver.execute_async_script(
         (npm / "axe-core/axe.min.js").read_text() + AUDIT)
+
+
+def test_fonts_load(page):
+    assert page.driver.execute_async_script("""
+        Promise.all([...document.fonts].map(font => font.load())).then(
+            fonts => fonts.map(font => font.family), String).then(arguments[0])
+        """) == ["Red Hat Text"] * 2 + ["Red Hat Display", "Red Hat Mono"]
+    for part, font in ("main", "Red Hat Text"), ("h1", "Red Hat Display"):
+        assert font in page.wait(part).value_of_css_property("font-family")
 
 
 def test_source_is_formatted(npm):

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from selenium.webdriver.common.keys import Keys
 
+from kmrtest import build
 from kmrtest.component import kemarictl, program, run
 from kmrtest.wait import wait_for
 
@@ -276,3 +277,16 @@ def test_click_follows_a_button_that_moves(browser):
         "onclick=\"this.id='hit'\">x</button>")
     browser.click("button")
     assert browser.find_all("#hit")
+
+
+# ---- The build
+
+@pytest.mark.parametrize("node, finding", [
+    ("echo v25.9.0", "found Node.js v25.9.0"),
+    ("exit 127", "Node.js is missing")], ids=["old", "missing"])
+def test_build_needs_a_current_nodejs(built_page, fake_command, workdir, node,
+                                      finding):
+    """`built_page` has filled the cache, so npm itself is not run."""
+    fake_command("node", node)
+    assert f"{finding}: the page needs Node.js 26" in run(
+        build.TOP / "cockpit/build", workdir / "page", status=1)
