@@ -60,7 +60,8 @@ KMR_CFLAGS="m4_normalize([-std=gnu23 -Wall -Wextra -Wshadow -Wmissing-prototypes
     -Wpointer-arith -Wwrite-strings -Wformat=2 -Wundef -Wvla
     -fno-strict-aliasing -fstack-protector-strong -fstack-clash-protection
     -fcf-protection -fPIE -fzero-init-padding-bits=all])"
-KMR_LDFLAGS="-pie -Wl,-z,relro -Wl,-z,now -Wl,-z,noexecstack"
+# Not every GCC asks for a build ID, by which debuggers find the symbols.
+KMR_LDFLAGS="-pie -Wl,-z,relro,-z,now,-z,noexecstack,--as-needed,--build-id"
 AC_ARG_ENABLE([werror],
               [AS_HELP_STRING([--enable-werror], [warnings are errors])],
               [], [enable_werror=no])
