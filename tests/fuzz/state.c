@@ -86,6 +86,13 @@ struct kmr_vm *kmr_vm_lookup(struct kmr_daemon *of, const char *name,
     return &vm;
 }
 
+int kmr_vm_forget(struct kmr_daemon *of, const char *name)
+{
+    (void)of;
+    (void)name;
+    abort();
+}
+
 void kmr_vm_step(struct kmr_vm *of, struct kmr_event *event)
 {
     check(kmr_text_is_uuid(event->adopt.id), "an instance without an id");
