@@ -263,6 +263,7 @@ static void add_choices(GPtrArray *pool, const struct kmr_vm *vm,
      * - A QEMU uses this replica, and another process has written to it.
      * - The VM is down, and this replica was inspected (`stamp`) and has data.
      *   But the boot is blocked, or the images do not match their metadata.
+     *   A guest in plain libvirt is not down, and may be using the images.
      */
     if (is_kept(pair, entry)) {
         add_choice(pool, info, "to overwrite it, on %s: kemarictl discard %s",
@@ -279,6 +280,7 @@ static void add_choices(GPtrArray *pool, const struct kmr_vm *vm,
                    pair->vm);
     } else if (!is_running(&pair->consensus.record) && replica->stamp != 0 &&
                !replica->empty && replica->images != KMR_IMAGES_UNUSABLE &&
+               !kmr_pair_unmanaged_node(pair) &&
                (needs_choice(pair) || !kmr_replica_is_intact(replica))) {
         add_choice(pool, info, "to boot it, on %s: kemarictl force-boot %s",
                    node, pair->vm);

@@ -320,6 +320,28 @@ static void test_non_promotable_boot_expects_no_standby(void **state)
     "80 node1 quorate -> acquired (has quorum)\n"    \
     "81 node1 HOLDING -> DEGRADED (runs on)\n"
 
+static void test_guest_that_runs_on_has_not_shut_down(void **state)
+{
+#define BUTTON BOOT "20 node1 PROTECTED -> SHUTTING_DOWN/disabled (disabled)\n"
+    (void)state;
+    expect(BUTTON, BOOTED "2026-02-03 12:00:20 vm0: began to shut down on "
+                          "node1 (disabled)\n");
+    expect(BUTTON "50 node1 SHUTTING_DOWN -> KILLING/forced (x)\n",
+           BOOTED "2026-02-03 12:00:20 vm0: shut down on node1 (disabled); "
+                  "forced off after 30 s\n");
+    expect(BOOT "20 node1 PROTECTED -> KILLING/released (x)\n", BOOTED
+           "2026-02-03 12:00:20 vm0: released to plain libvirt on node1\n");
+}
+
+static void test_guest_of_a_fenced_host_is_not_held(void **state)
+{
+    (void)state;
+    expect_lines(BOOT "20 node2 host -> failed (lost power or crashed)\n"
+                      "21 node2 host -> booted (booted)\n"
+                      "23 node2 host -> fenced/node1 (was fenced)\n",
+                 true, "2026-02-03 12:00:20 vm0: is down (node1 was fenced)\n");
+}
+
 static void test_events_name_the_other_node(void **state)
 {
     (void)state;
@@ -513,6 +535,8 @@ int main(void)
         cmocka_unit_test(test_standby_lost),
         cmocka_unit_test(test_standby_lost_without_the_owners_report),
         cmocka_unit_test(test_handover_and_shutdown),
+        cmocka_unit_test(test_guest_that_runs_on_has_not_shut_down),
+        cmocka_unit_test(test_guest_of_a_fenced_host_is_not_held),
         cmocka_unit_test(test_non_promotable_boot_expects_no_standby),
         cmocka_unit_test(test_events_name_the_other_node),
         cmocka_unit_test(test_replaced_owner_adds_its_view),

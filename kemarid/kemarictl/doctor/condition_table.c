@@ -630,6 +630,17 @@ static const struct kmr_ctl_precondition incidents[] = {
         .action = "to boot it, run: {command}",
         .command = "kemarictl start {vm}",
     },
+    /* It has not shut down yet. */
+    {
+        .id = "guest-stopping",
+        .topic = "guests",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .check_vm = kmr_ctl_needs_guest_not_stopping,
+        .impact = "The guest runs until it powers off.",
+        .cause = "it is disabled, but still runs",
+        .action = "if it ignores its power button, run: {command}",
+        .command = "kemarictl stop {vm} --force",
+    },
     /* [Overload](performance.md#tuning) slows the guest down. */
     {
         .id = "guest-throttled",

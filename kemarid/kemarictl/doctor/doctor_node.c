@@ -96,11 +96,13 @@ static void check_nodes(json_t *findings, const json_t *nodes)
 
         if (strcmp(watched, "watched") != 0) {
             ok = false;
-            kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "hardware",
-                                  "the hardware of %s is not monitored (%s); "
-                                  "on that node, run: systemctl enable --now "
-                                  "kemari-mced",
-                                  kmr_ctl_json_str(node, "node"), watched);
+            kmr_ctl_diagnosis_add(
+                findings, KMR_DIAG_WARNING, "hardware",
+                "the hardware of %s is not monitored (%s); %s",
+                kmr_ctl_json_str(node, "node"), watched,
+                strcmp(watched, "no sources") == 0
+                    ? "to see what its kernel lacks, run: kemarictl health"
+                    : "on that node, run: systemctl enable --now kemari-mced");
         }
     }
     if (ok) {

@@ -421,6 +421,16 @@ void kmr_ctl_needs_guest_enabled(struct kmr_ctl_facts *facts,
     }
 }
 
+void kmr_ctl_needs_guest_not_stopping(struct kmr_ctl_facts *facts,
+                                      const struct kmr_info_pair *pair)
+{
+    if (*pair->primary.node && !has_no_guest(pair) &&
+        !kmr_ctl_needs_guest_operation(pair) &&
+        kmr_ctl_pacemaker_target(pair) == KMR_CTL_TARGET_STOPPED) {
+        KMR_CTL_UNMET(facts, .name = pair->name);
+    }
+}
+
 static char *overload_cause(const struct kmr_info_pair *pair)
 {
     const struct kmr_info_bottleneck *limit = &pair->bottleneck;

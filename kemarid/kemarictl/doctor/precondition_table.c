@@ -132,7 +132,7 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_STALLS_FENCING,
         .check = kmr_ctl_needs_fencing_working_device,
         .cause = "the fence device for {name} has failed to start",
-        .action = "correct its address and password, and run: {command}",
+        .action = "check its power, address and password, and run: {command}",
         .command = "pcs stonith cleanup",
     },
     /* While a guest or a standby waits for it, each lost node is fenced. */

@@ -281,6 +281,14 @@ static void on_node_event(struct guest *guest,
         }
         return;
     }
+    /* After a blackout, nobody has seen the owner leave. */
+    if (IS(event->to, "fenced") && is_owner && is_silent(guest) &&
+        !guest->owner_died) {
+        lose_owner(guest, event);
+        if (is_in(guest, KMR_PERIOD_DOWN)) {
+            guest->period->cause = event;
+        }
+    }
     /* If a pair's stream has broken, too, its other side reports that. */
     if (observed ? is_in(guest, KMR_PERIOD_PROTECTED)
                  : !IS(event->to, "failed") && !IS(event->to, "booted")) {

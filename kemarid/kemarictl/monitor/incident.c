@@ -225,6 +225,7 @@ static void on_qemu_gone(struct history *history, struct guest *guest,
         if (!find_open(guest, KMR_INCIDENT_SHUTDOWN)) {
             begin_incident(history, guest, KMR_INCIDENT_SHUTDOWN, e);
         }
+        guest->incident->end = e->record;
         guest->incident->closed = true;
     } else {
         /*

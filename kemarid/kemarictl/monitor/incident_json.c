@@ -8,6 +8,7 @@
 
 #include <glib.h>
 
+#include "core/guest_end.h"
 #include "core/text.h"
 #include "kemarictl/util/timestamp.h"
 
@@ -108,6 +109,26 @@ static void append_outage(GString *text, const struct kmr_incident *incident)
     }
 }
 
+/* A guest may ignore its power button, and a released one runs on. */
+static void append_shutdown(GString *text, const struct kmr_incident *incident,
+                            const char *node)
+{
+    const struct kmr_history_event *end = incident->end;
+
+    if (end && kmr_end_parse(end->object) == KMR_END_RELEASED) {
+        g_string_append_printf(text, "released to plain libvirt on %s", node);
+        return;
+    }
+    g_string_append_printf(text, "%sshut down on %s", end ? "" : "began to ",
+                           node);
+    append_reason(text, incident->reason);
+    if (end && end != incident->first &&
+        kmr_end_parse(end->object) == KMR_END_FORCED) {
+        append_duration(text, "; forced off after ",
+                        kmr_ctl_incident_seconds(end) - incident->start_s);
+    }
+}
+
 static void append_incident(GString *text, const struct kmr_incident *incident)
 {
     const char *node = incident->node ? incident->node : "an unknown node";
@@ -151,8 +172,7 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
                                incident->reason);
         break;
     case KMR_INCIDENT_SHUTDOWN:
-        g_string_append_printf(text, "shut down on %s", node);
-        append_reason(text, incident->reason);
+        append_shutdown(text, incident, node);
         break;
     case KMR_INCIDENT_FAILOVER:
         if (incident->reason) {

@@ -37,6 +37,7 @@ struct kmr_incident {
     /* These are the events at `start_s`, `running_s` and `protected_s`. */
     const struct kmr_history_event *first, *running, *protected;
     const struct kmr_history_event *cause; /* OUTAGE */
+    const struct kmr_history_event *end;   /* SHUTDOWN: its QEMU has ended. */
     const char *vm, *node, *reason;
     const char *new_primary, *standby; /* the nodes afterwards */
     const char *outcome;               /* a color, a decision, or the like */

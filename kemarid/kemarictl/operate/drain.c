@@ -544,16 +544,25 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
 
 static int set_standby_mode(const char *node, bool on, char **ret_error)
 {
-    int err =
-        kmr_ctl_program_run(KMR_ARGV("crm_attribute", "--node", node,
-                                     "--name=standby", "--lifetime=forever",
-                                     on ? "--update=on" : "--delete"),
-                            NULL, PACEMAKER_TIMEOUT_S * 1000, NULL, ret_error);
+    return kmr_ctl_program_run(KMR_ARGV("crm_attribute", "--node", node,
+                                        "--name=standby", "--lifetime=forever",
+                                        on ? "--update=on" : "--delete"),
+                               NULL, PACEMAKER_TIMEOUT_S * 1000, NULL,
+                               ret_error);
+}
 
-    if (!err) {
-        printf("%s is %s\n", node, on ? "in standby mode" : "back in service");
+static void print_return(const json_t *overview, const char *node)
+{
+    const json_t *host = find_host(overview, node);
+
+    if (kmr_ctl_json_is(host, "state", "standby") ||
+        kmr_ctl_json_is(host, "state", "online")) {
+        printf("%s is back in service\n", node);
+    } else {
+        printf("%s has left standby mode, but is not in service (%s); see: "
+               "kemarictl overview\n",
+               node, kmr_ctl_json_str(host, "state"));
     }
-    return err;
 }
 
 /*
@@ -573,7 +582,9 @@ static int cancel(struct kmr_ctl_operation *op, char **ret_error)
         return err;
     }
     request_moves(drain, drain->status, node, true);
-    err = set_standby_mode(node, false, ret_error);
+    if (!(err = set_standby_mode(node, false, ret_error))) {
+        print_return(drain->checked, node);
+    }
     /* The next drain needs this node's instances for its spares. */
     kmr_ctl_program_run(KMR_ARGV("crm_resource", "--wait"), NULL,
                         3 * PACEMAKER_TIMEOUT_S * 1000, NULL, NULL);
@@ -598,8 +609,10 @@ static int run(struct kmr_ctl_operation *op, char **ret_error)
           (err = ask(op, keep_moving, ret_error))) &&
         !(err = move_vms(op, ret_error))) {
         kmr_ctl_operation_hold_signals(false);
-        err = set_standby_mode(node, true, ret_error);
-        err = err ? err : wait_until_empty(op, ret_error);
+        if (!(err = set_standby_mode(node, true, ret_error))) {
+            printf("%s is in standby mode\n", node);
+            err = wait_until_empty(op, ret_error);
+        }
     }
     request_moves(drain, drain->status, node, true);
     return err;

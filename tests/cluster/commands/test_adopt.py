@@ -61,8 +61,11 @@ def test_connections_survive_adoption_and_release(lab, kind, record_property):
     assert plain.domains(standby, "--autostart") == ["vm0"]
     assert "vm0" not in pair.on(standby, "pcs", "config")
     assert_stopped_on_purpose(primary)
+    assert_kemarictl(primary, "events vm0", 0, "released to plain libvirt")
     client.wait_for_answers()
     client.verify()
+    status = pair.output(standby, "kemarictl status vm0")
+    assert "outside Kemari" in status and "force-boot" not in status
     record_property("blackout_ms", client.longest_gap_ms())
 
 

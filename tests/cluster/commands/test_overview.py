@@ -96,6 +96,18 @@ def test_drain(vm):
     vm.assert_recovers()
 
 
+def test_canceled_drain_names_a_node_that_is_off(vm):
+    assert_kemarictl(vm.primary, f"drain {vm.third}", 0, "is drained")
+    faults.vanish(vm.third)
+    wait_overview(vm.primary,
+                  lambda now: states(now)[vm.third] in ("unclean", "offline"))
+    with cluster.spawn(vm.primary, "kemarictl", "drain", vm.third,
+                       "--cancel") as cancel:
+        assert "is not in service" in cancel.stdout.readline()
+        faults.repair()
+    vm.assert_recovers()
+
+
 def test_simultaneous_drains_end_no_guest(vm):
     drains = {node: cluster.spawn(node, "kemarictl", "drain", node)
               for node in (vm.primary, vm.standby, vm.third)}

@@ -153,6 +153,8 @@ def test_stop_by_force(vm):
     admin.run("virsh suspend vm0", vm.primary)
     with cluster.spawn(vm.standby, "kemarictl", "stop", "vm0") as waiting:
         admin.wait_for_phase(vm.since_us, "SHUTTING_DOWN")
+        assert_kemarictl(vm.third, "status", 0, "is disabled, but still runs")
+        assert_kemarictl(vm.third, "events vm0", 0, "began to shut down")
         assert_kemarictl(vm.third, "stop vm0 --force", 0, "vm0 is stopped")
         assert "after 180 s" in waiting.stdout.read()
     assert waiting.returncode == 0
