@@ -65,15 +65,17 @@ FENCE_DEVICE = """<primitive id="{0}">
 TUNE_FENCING = "cibadmin --modify -X '<resources>{}</resources>'".format(
     "".join(FENCE_DEVICE.format(f"ipmi{n}") for n in (1, 2, 3)))
 TUNE_OPERATIONS = r"""
-cibadmin --query --xpath "//primitive[@id='vm0']" |
-    sed -E -e 's/ timeout="[0-9]+s?"/ timeout="400s"/' \
+cibadmin --query --xpath "//primitive[@id='vm0']/operations" |
+    sed -E -e '1i <primitive id="vm0">' -e '$a </primitive>' \
+        -e 's/ timeout="[0-9]+s?"/ timeout="400s"/' \
         -e 's/ interval="1([01])s"/ interval="3\1s"/' |
     cibadmin --modify --xml-pipe
 """
 # Pacemaker starts no resource until that has its longer timeouts.
 HOLD_RESOURCES = "crm_attribute --name stop-all-resources --update true"
 RELEASE_RESOURCES = "crm_attribute --name stop-all-resources --delete"
-# `adopt` creates the resource and waits for it, so it is tuned meanwhile.
+# `adopt` refuses a cluster that holds its resources. It creates the resource and
+# waits for it, so that is tuned meanwhile.
 AWAIT_RESOURCE = """
 until cibadmin --query --xpath "//primitive[@id='vm0']"; do sleep 2; done
 """
@@ -163,9 +165,10 @@ def create_vm(host, disks):
 
 
 def prepare_adoption():
+    ssh.run("node1", RELEASE_RESOURCES)
     ssh.on_each(HOSTS, ssh.run, PROBE_EMULATORS)
     ssh.run("node1", "cat >tune; setsid -f sh -e tune </dev/null &>tune.log",
-            AWAIT_RESOURCE + TUNE_OPERATIONS + RELEASE_RESOURCES)
+            AWAIT_RESOURCE + TUNE_OPERATIONS)
 
 
 def boot_plain_guest():
