@@ -19,7 +19,7 @@
  * message to g_free() in `ret_error` and a value that is not 0.
  */
 
-#include <stdbool.h>
+#include <stdint.h>
 
 #include <libxml/tree.h>
 
