@@ -85,8 +85,8 @@ def root(built, on_failure):
 def test_make_check_without_warnings(root):
     skipped = re.findall(r"^SKIP: (\S+)", root.run(MAKE_CHECK), re.M)
     # The text of the sources is checked with the tools of one release only.
-    assert set(skipped) <= {"tests/lint/format", "tests/lint/python",
-                            "tests/lint/shell"}
+    assert set(skipped) <= {f"tests/lint/{name}" for name in (
+        "format", "javascript", "mypy", "python", "shell", "tidy")}
 
 
 def test_components(root):
