@@ -68,7 +68,8 @@ static void print_line(const struct kmr_history_event *event, const char *when)
 /* The history has no control characters, and is valid UTF-8. */
 static void append_member(GString *json, const char *name, const char *text)
 {
-    g_string_append(g_string_append(json, name), ":\"");
+    g_string_append(json, name);
+    g_string_append(json, ":\"");
     for (const char *special; (special = strpbrk(text, "\"\\"));
          text = special + 1) {
         g_string_append_len(json, text, special - text);
