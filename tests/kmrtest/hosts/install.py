@@ -74,8 +74,8 @@ cibadmin --query --xpath "//primitive[@id='vm0']/operations" |
 # Pacemaker starts no resource until that has its longer timeouts.
 HOLD_RESOURCES = "crm_attribute --name stop-all-resources --update true"
 RELEASE_RESOURCES = "crm_attribute --name stop-all-resources --delete"
-# `adopt` refuses a cluster that holds its resources. It creates the resource and
-# waits for it, so that is tuned meanwhile.
+# `adopt` refuses a cluster that holds its resources. It creates the resource
+# and waits for it, so that is tuned meanwhile.
 AWAIT_RESOURCE = """
 until cibadmin --query --xpath "//primitive[@id='vm0']"; do sleep 2; done
 """
