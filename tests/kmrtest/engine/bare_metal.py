@@ -17,6 +17,8 @@ def assemble(source, output, link=MULTIBOOT, **defines):
     """Builds a guest for -kernel (MULTIBOOT) or -bios (ROM)."""
     subprocess.run([os.environ.get("CC", "gcc"), "-m32", "-nostdlib", "-static",
                     "-no-pie", f"-Wl,--build-id=none,{link}",
+                    # A note would become a part of the ROM.
+                    "-Wa,-mx86-used-note=no",
                     *(f"-D{name}={value}" for name, value in defines.items()),
                     "-o", output, source], check=True)
     return output
