@@ -94,7 +94,7 @@ def test_blackout(cluster):
     lines = third.run("kemarictl", "events")
     assert "node2: lost power or crashed\n" in lines
     assert "vm0: is down (node2 lost power or crashed)\n" in lines
-    assert f"vm0: failed: {CLEANED}\n" in lines
+    assert f"vm0: a command failed: {CLEANED}\n" in lines
     # 0.2 has documented that an event without a VM is about the health.
     assert {each["vm"] for each in third.json("events")} == {"vm0"}
     second.record("vm0", "disk", "mismatch", HOSTILE)
@@ -367,7 +367,7 @@ def test_failing_command(cluster, workdir):
     message, = wait_for("the message",
                         lambda: messages(mailbox, "backup-failed"), TIMEOUT)
     schema.parse("notification", json.dumps(message))
-    assert message["text"] == f"failed: {CLEANED}"
+    assert message["text"] == f"a command failed: {CLEANED}"
     assert notify_error(first, second)
 
     broken.unlink()
@@ -401,7 +401,8 @@ def test_backup_that_fails_or_dies(node, workdir):
              lambda: len(messages(mailbox, "backup-failed")) == 2, TIMEOUT)
     refused, killed = messages(mailbox, "backup-failed")
     assert "daemon ran on node1: kemarictl backup vm0 /run" in refused["text"]
-    assert killed["text"] == "failed: it was interrupted; systemd ran it"
+    assert killed["text"] == (
+        "a command failed: it was interrupted; systemd ran it")
 
 
 @cases("blackout", one_host=False, all_hosts=True)
@@ -435,8 +436,8 @@ def test_backup_whose_host_dies(cluster, workdir, blackout):
     assert_stays("one message for each backup", lambda: [
         (each["vm"], each["text"]) for each in
         messages(mailbox, "backup-failed")] == [
-            ("vm1", "failed: it was interrupted; it has ended"),
-            ("vm0", "failed: its host was lost; systemd ran it")], 6)
+            ("vm1", "a command failed: it was interrupted; it has ended"),
+            ("vm0", "a command failed: its host was lost; systemd ran it")], 6)
     assert len(second.incidents("command")) == 2
 
 

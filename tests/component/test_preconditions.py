@@ -191,7 +191,16 @@ def test_fence_device_must_have_started(cluster):
         for node in NODES))
     assert list(unmet()) == ["fence-device-stopped"]
     cluster(simulate=[f"--op-fail=ipmi_start_0@{node}=1" for node in NODES])
-    assert list(unmet())[0] == "fence-device-failed"
+    name, text = next(iter(unmet().items()))
+    assert name == "fence-device-failed" and "check its power" in text
+
+
+def test_host_whose_kemarid_answers_is_not_offline(cluster):
+    cluster()
+    run("cibadmin", "--modify", "--xml-text",
+        "<node_state id='3' join='pending'/>")
+    text = unmet()["no-next-standby"]
+    assert "has not joined" in text and "offline" not in text
 
 
 @cases("sets", plain="",

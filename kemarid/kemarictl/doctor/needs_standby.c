@@ -83,6 +83,14 @@ static bool node_has(const char *node, const char *condition)
                          "node[@name='%s'][%s]", node, condition);
 }
 
+/* After a blackout, kemarid answers long before Pacemaker has elected a DC. */
+static bool is_joining(const struct kmr_ctl_facts *facts, const char *node)
+{
+    const struct kmr_info_member *member = kmr_ctl_facts_member(facts, node);
+
+    return member && member->responsive && node_has(node, JOINING);
+}
+
 void kmr_ctl_needs_standby_online(struct kmr_ctl_facts *facts)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
@@ -91,8 +99,20 @@ void kmr_ctl_needs_standby_online(struct kmr_ctl_facts *facts)
         const struct kmr_info_member *member =
             kmr_ctl_facts_member(facts, *node);
 
-        if (kmr_ctl_pacemaker_is_down_on(*node) || node_has(*node, JOINING) ||
-            (member && !member->responsive)) {
+        if (!is_joining(facts, *node) &&
+            (kmr_ctl_pacemaker_is_down_on(*node) || node_has(*node, JOINING) ||
+             (member && !member->responsive))) {
+            KMR_CTL_UNMET(facts, .node = *node);
+        }
+    }
+}
+
+void kmr_ctl_needs_standby_joined(struct kmr_ctl_facts *facts)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+
+    for (char **node = nodes; *node; node++) {
+        if (is_joining(facts, *node)) {
             KMR_CTL_UNMET(facts, .node = *node);
         }
     }

@@ -7,6 +7,7 @@
 #include "kemarictl/doctor/facts.h"
 
 kmr_ctl_facts_check kmr_ctl_needs_standby_online;
+kmr_ctl_facts_check kmr_ctl_needs_standby_joined;
 kmr_ctl_facts_check kmr_ctl_needs_standby_in_service;
 kmr_ctl_facts_check kmr_ctl_needs_standby_port;
 kmr_ctl_facts_check kmr_ctl_needs_standby_instance;

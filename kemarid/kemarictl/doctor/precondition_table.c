@@ -491,6 +491,18 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .command = "pcs cluster start; systemctl restart kemarid",
         .at = "{node}",
     },
+    /* Its Pacemaker has joined the cluster. */
+    {
+        .id = "host-joining",
+        .topic = "nodes",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
+        .check = kmr_ctl_needs_standby_joined,
+        .cause = "its Pacemaker has not joined the cluster",
+        .action = "if that lasts over a minute, run there: {command}",
+        .command = "pcs cluster start",
+        .at = "{node}",
+    },
     /* It is neither drained nor in maintenance mode. */
     {
         .id = "host-out-of-service",

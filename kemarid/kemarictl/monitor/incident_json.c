@@ -167,7 +167,7 @@ static void append_incident(GString *text, const struct kmr_incident *incident)
     case KMR_INCIDENT_COMMAND:
         g_string_append_printf(text, "%s%s",
                                strcmp(incident->outcome, "failed") == 0
-                                   ? "failed: "
+                                   ? "a command failed: "
                                    : "",
                                incident->reason);
         break;

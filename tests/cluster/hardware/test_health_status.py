@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from kmrtest.lab import base, cluster, health
+from kmrtest.lab import base, cluster, health, pair
 
 pytestmark = [
     pytest.mark.ci,
@@ -31,6 +31,8 @@ def test_health_is_unknown_until_sources_are_watched(stubs):
 
     stubs["node1"].hello(sources={"tracefs": "not mounted"})
     health.wait_status("node1", "node2", watched="no sources")
+    pair.assert_kemarictl("node2", "doctor", None,
+                          "(no sources); to see what its kernel lacks")
     assert health.status("node1")["health"] == "unknown"
     assert health.attribute("node1") == ""
 
