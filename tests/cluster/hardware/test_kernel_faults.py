@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.lab import base, cluster, faults, pair, protected, timeline, vm
+from kmrtest.lab import (base, cluster, faults, nested, pair, protected,
+                         timeline, vm)
 from kmrtest.wait import assert_stays, now_us, wait_for
 
 NODE = "node3"
@@ -20,6 +21,7 @@ pytestmark = [
     pytest.mark.reuse_lab,
     pytest.mark.lab(**cluster.RELAXED_TIMEOUTS | {
         "why": "the faults need a kernel of their own; emulation is slow",
+        "settings": cluster.RELAXED_TIMEOUTS["settings"] + nested.SLOW_START,
         "vm_nodes": (NODE,)}),
 ]
 

@@ -11,6 +11,8 @@ HOSTS = ("node1", "node2")
 # This namespace node never runs the guest. It is fast, so queries go to it.
 QUORUM_NODE = "node3"
 TIMEOUT_S = 600
+# A VM node needs these [timeouts] to start a QEMU.
+SLOW_START = "qemu_start_ms = 120000\nstandby_ready_ms = 180000\n"
 # Heartbeats on the direct port would take a third of a VM node's time, and TLS
 # would run on emulated AES instructions.
 SETTINGS = """
@@ -22,9 +24,7 @@ tls = no
 stream_ms = 20000
 heartbeat_ms = 3000
 handover_ms = 60000
-qemu_start_ms = 120000
-standby_ready_ms = 180000
-"""
+""" + SLOW_START
 # These are options of the `lab` marker. Without KVM, a guest in a VM node does
 # not get through its boot.
 KVM_HOSTS = {
