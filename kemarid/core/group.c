@@ -49,6 +49,22 @@ struct kmr_member *kmr_group_by_name(struct kmr_group *group, const char *name)
     return NULL;
 }
 
+const struct kmr_member *kmr_group_next(const struct kmr_group *group,
+                                        uint32_t nodeid)
+{
+    const struct kmr_member *next = NULL;
+
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *member = &group->members[i];
+
+        if (member->nodeid > nodeid &&
+            (!next || member->nodeid < next->nodeid)) {
+            next = member;
+        }
+    }
+    return next;
+}
+
 unsigned kmr_group_online(const struct kmr_group *group)
 {
     unsigned count = 0;

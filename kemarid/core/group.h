@@ -97,6 +97,15 @@ struct kmr_changes {
 struct kmr_member *kmr_group_by_id(struct kmr_group *group, uint32_t nodeid);
 struct kmr_member *kmr_group_by_name(struct kmr_group *group, const char *name);
 
+/* Returns the known member with the lowest node ID above `nodeid`, or NULL. */
+const struct kmr_member *kmr_group_next(const struct kmr_group *group,
+                                        uint32_t nodeid);
+
+/* Use this for output, because each node fills its slots in another order. */
+#define KMR_GROUP_EACH(member, group)                                        \
+    for (const struct kmr_member *member = kmr_group_next(group, 0); member; \
+         member = kmr_group_next(group, member->nodeid))
+
 /* Returns the number of kemarids in the group, including this one. */
 unsigned kmr_group_online(const struct kmr_group *group);
 

@@ -225,9 +225,7 @@ void kmr_cluster_task_request(struct kmr_daemon *daemon,
     call->daemon = daemon;
     call->client = client;
     call->results = json_object();
-    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *node = &daemon->group.members[i];
-
+    KMR_GROUP_EACH(node, &daemon->group) {
         if (takes_part(node) && (!only || strcmp(only, node->name) == 0)) {
             json_object_set_new(call->results, node->name, json_null());
         }

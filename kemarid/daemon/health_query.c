@@ -43,10 +43,8 @@ static void add_problem(char *text, const char *format, ...)
 
 static void add_unreported_nodes(const struct kmr_daemon *daemon, char *text)
 {
-    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *node = &daemon->group.members[i];
-
-        if (node->nodeid == 0 || !node->present || node->reported) {
+    KMR_GROUP_EACH(node, &daemon->group) {
+        if (!node->present || node->reported) {
             continue;
         }
         if (node->refused) {
@@ -128,11 +126,10 @@ static char *health_json(struct kmr_daemon *daemon)
     /* The local node, which has the index -1, comes first. */
     json_array_append_new(nodes, node_json(daemon->config.node_name,
                                            kmr_host_health_get(daemon, -1)));
-    for (int i = 0; i < KMR_GROUP_MAX; i++) {
-        const struct kmr_member *node = &daemon->group.members[i];
+    KMR_GROUP_EACH(node, &daemon->group) {
+        int i = (int)(node - daemon->group.members);
 
-        if (node->nodeid && node->present &&
-            node->nodeid != daemon->group.nodeid) {
+        if (node->present && node->nodeid != daemon->group.nodeid) {
             json_array_append_new(nodes,
                                   node_json(node->name,
                                             kmr_host_health_get(daemon, i)));

@@ -6,6 +6,7 @@
 #include "daemon/rebalance_request.h"
 
 #include <jansson.h>
+#include <stddef.h>
 
 #include "common/json_text.h"
 #include "core/rebalance.h"
@@ -137,8 +138,8 @@ void kmr_rebalance_request_plan(struct kmr_daemon *daemon,
                g_strv_contains((const char *const *)names,
                                daemon->vms[i]->pair.vm));
     }
-    for (unsigned node = 0; node < KMR_GROUP_MAX; node++) {
-        const struct kmr_member *member = &daemon->group.members[node];
+    KMR_GROUP_EACH(member, &daemon->group) {
+        ptrdiff_t node = member - daemon->group.members;
 
         if (member->present) {
             cluster.loads[node] = member->load;

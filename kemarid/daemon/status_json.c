@@ -500,10 +500,8 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
             KMR_INFO_APPEND_COPY(status->pool, status->pairs, pair);
         }
     }
-    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        if (daemon->group.members[i].nodeid) {
-            add_member(status, daemon, &daemon->group.members[i]);
-        }
+    KMR_GROUP_EACH(member, &daemon->group) {
+        add_member(status, daemon, member);
     }
     json = kmr_info_status_write(status);
     return json_dumps(json, JSON_COMPACT);

@@ -105,6 +105,23 @@ static void test_synced(void **state)
     assert_false(group.synced);
 }
 
+static void test_order_ignores_who_joined_first(void **state)
+{
+    const uint32_t joined[] = { 7, UINT32_MAX, 1, 3 };
+    const uint32_t expected[] = { 1, 3, 7, UINT32_MAX };
+    uint32_t listed[KMR_GROUP_MAX] = {};
+    unsigned count = 0;
+
+    (void)state;
+    group = (struct kmr_group){ .nodeid = joined[0] };
+    kmr_group_set_members(&group, joined, 4, now_ms, 0, &changes);
+    KMR_GROUP_EACH(member, &group) {
+        listed[count++] = member->nodeid;
+    }
+    assert_int_equal(count, 4);
+    assert_memory_equal(listed, expected, sizeof(expected));
+}
+
 static void test_lowest_wire_version_is_used(void **state)
 {
     (void)state;
@@ -413,6 +430,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_synced, setup),
+        cmocka_unit_test(test_order_ignores_who_joined_first),
         cmocka_unit_test_setup(test_lowest_wire_version_is_used, setup),
         cmocka_unit_test_setup(test_refusal_voids_the_status, setup),
         cmocka_unit_test_setup(test_newest_release, setup),
