@@ -144,6 +144,22 @@ def test_constraint_gets_the_promoted_role(cluster, constraint, count, role):
     assert complete(20) == ""
 
 
+@cases("constraint, role",
+       preferred=(location("db", "node1", "INFINITY"), "Promoted"),
+       dependent=(location("app", "node1", "50", role="Started"), "Promoted"),
+       not_colocated=(location("dns", "node1", "INFINITY"), None),
+       avoided=(location("db", "node1", "-50"), None),
+       allowed=(location("db", "node1", "0"), None),
+       standby=(location("db", "node1", "50", role="Unpromoted"), "Unpromoted"))
+def test_only_a_colocated_preference_gets_a_role(cluster, constraint, role):
+    cib = cluster(APART, constraint)
+    Path("/run/stub-status.json").write_text(
+        json.dumps({"members": [{"protocol": 20}]}))
+    kemarictl("resource", "complete", "db", "resource=db")
+    cib.load()
+    assert cib.root.find(".//rsc_location").get("role") == role
+
+
 def test_vm_that_depends_on_another_can_be_protected(cluster):
     cib = cluster(Element("primitive", KIND, id="new"),
                   Element("rsc_order", {"first-action": "promote",

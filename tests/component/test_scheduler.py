@@ -49,6 +49,13 @@ def test_no_healthy_guest_ends(hosts, seed, runs, workdir):
     assert not failures, "\n".join(failures)
 
 
+def test_separated_guests_rest_although_they_prefer_one_node(hosts):
+    Trial(21777, hosts, Path(os.environ["CIB_file"])).run()
+    for vm in "db", "app":
+        assert (f"  The constraint {vm}-on-node1 now applies to the promoted "
+                "role.") in hosts.log
+
+
 def test_guest_rests_between_two_banned_nodes(hosts):
     trial = Trial(1, hosts, Path(os.environ["CIB_file"]), "replicated")
     trial.boot()

@@ -263,6 +263,9 @@ void kmr_ctl_constraints_rename(xmlNode *config, const char *from,
 #define ONLY_VMS "[resource_set][not(*/resource_ref[not(@id=" VMS ")])]"
 #define NO_STANDBY "[not(.//@*[.='Unpromoted' or .='Slave' or .='Stopped'])]"
 #define SET_WITHOUT_ROLE "resource_set[not(@role!='Started')]"
+#define COLOCATED                                              \
+    "(../rsc_colocation/@rsc | ../rsc_colocation/@with-rsc | " \
+    "../rsc_colocation//resource_ref/@id)"
 
 static void promote_both(xmlNode *constraint)
 {
@@ -325,6 +328,14 @@ static const struct {
       promote_both },
     { "rsc_colocation" ONLY_VMS NO_STANDBY "[" SET_WITHOUT_ROLE "]",
       promote_sets },
+    /*
+     * A colocation passes a preference without a role on to the placement of
+     * the other VM's instances. Pacemaker 2.1.5 can then swap them for ever.
+     */
+    { "rsc_location[@rsc=" VMS "][@rsc=" COLOCATED "][not(@role!='Started')]"
+      "[@score!='0'][not(starts-with(@score, '-'))]"
+      "[not(@resource-discovery or " OPT_IN ")]",
+      promote_both },
 };
 
 void kmr_ctl_constraints_complete(xmlNode *config, GString *changes)

@@ -101,7 +101,7 @@ class Trial:
         self.note(" ".join(f"{name}={value}"
                            for name, value in constraint.items()))
         self.cib.add(constraint)
-        self.pacemaker.incomplete |= constraint.tag != "rsc_location"
+        self.pacemaker.incomplete |= not constraint.get("id").startswith("cli-")
 
     def add_constraints(self, satisfiable: bool) -> None:
         """With `satisfiable`, each VM can boot."""
