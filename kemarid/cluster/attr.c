@@ -301,8 +301,9 @@ int kmr_attr_set_score(struct kmr_attr *attr, const char *resource,
     g_autofree char *value = score_value(score);
     struct entry *entry = find(attr, name);
 
-    /* Only lowering or deleting a score waits for KMR_ATTR_SETTLE_MS. */
-    if (!entry || !entry->value || (value && score >= atoi(entry->value))) {
+    /* Only the loss of a chance to be promoted waits for KMR_ATTR_SETTLE_MS. */
+    if (!entry || !entry->value || atoi(entry->value) < 0 ||
+        (value && score >= atoi(entry->value))) {
         return kmr_attr_set(attr, name, value);
     }
     g_free(entry->lower_score);

@@ -303,8 +303,17 @@ int32_t kmr_ocf_promotion_score(const struct kmr_pair *pair)
 {
     bool adopting = pair->phase == KMR_PHASE_ADOPTING;
 
-    if (pair->want == KMR_WANT_STOPPED || pair->nonpromotable) {
+    if (pair->nonpromotable) {
         return KMR_SCORE_NONE;
+    }
+    /*
+     * Without a score, a location for the promoted role would make Pacemaker
+     * promote this node right after its start, and again after each failure.
+     * A VM that has stopped everywhere leaves no attribute behind.
+     */
+    if (pair->want == KMR_WANT_STOPPED) {
+        return kmr_pair_has_active_peer(pair) ? KMR_SCORE_NEVER
+                                              : KMR_SCORE_NONE;
     }
     /* Until an adopted QEMU answers, the record tells its role. Even a short
      * drop of the score would move the guest. */

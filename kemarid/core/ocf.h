@@ -71,7 +71,7 @@ int kmr_ocf_monitor(const struct kmr_pair *pair, bool probe, char *ret_reason);
  * for a boot exceed those of four standbys, and are at most half of the
  * owner's. A VM never has a standby while it may boot.
  */
-#define KMR_SCORE_NONE INT32_MIN    /* not started, or non-promotable */
+#define KMR_SCORE_NONE INT32_MIN    /* stopped everywhere, or non-promotable */
 #define KMR_SCORE_OWNER 10000       /* This node runs the guest. */
 #define KMR_SCORE_SYNCHRONIZED 1000 /* This node has the standby. */
 #define KMR_SCORE_LAST_OWNER 5000   /* The VM may boot, and last ran here. */

@@ -183,14 +183,22 @@ uint32_t kmr_pair_settle_ms(const struct kmr_pair *pair)
     return pair->demand.idle_cpus ? KMR_SETTLE_SHORT_MS : KMR_SETTLE_MS;
 }
 
-bool kmr_pair_is_dormant(const struct kmr_pair *pair)
+bool kmr_pair_has_active_peer(const struct kmr_pair *pair)
 {
     for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
         const struct kmr_peer *peer = &pair->peers[i];
 
         if (peer->present && (peer->started || peer->has_qemu)) {
-            return false;
+            return true;
         }
+    }
+    return false;
+}
+
+bool kmr_pair_is_dormant(const struct kmr_pair *pair)
+{
+    if (kmr_pair_has_active_peer(pair)) {
+        return false;
     }
     /*
      * The resource is stopped here, too. No vote or metadata I/O is pending,

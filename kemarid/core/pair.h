@@ -277,6 +277,9 @@ bool kmr_pair_has_refused_peer(const struct kmr_pair *pair);
 /* Returns how long a guest that has just moved gets the CPU for itself. */
 uint32_t kmr_pair_settle_ms(const struct kmr_pair *pair);
 
+/* Returns true if another node has started the VM, or has a QEMU of it. */
+bool kmr_pair_has_active_peer(const struct kmr_pair *pair);
+
 /* Returns true if the VM is stopped on all nodes, and nothing is pending. */
 bool kmr_pair_is_dormant(const struct kmr_pair *pair);
 

@@ -12,6 +12,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.component import mount_tmpfs
+from kmrtest.scheduler.cib import NODES, after, colocation, location
 from kmrtest.scheduler.hosts import Hosts
 from kmrtest.scheduler.trial import Trial
 
@@ -49,11 +50,30 @@ def test_no_healthy_guest_ends(hosts, seed, runs, workdir):
     assert not failures, "\n".join(failures)
 
 
-def test_separated_guests_rest_although_they_prefer_one_node(hosts):
-    Trial(21777, hosts, Path(os.environ["CIB_file"])).run()
-    for vm in "db", "app":
-        assert (f"  The constraint {vm}-on-node1 now applies to the promoted "
-                "role.") in hosts.log
+# The outcome depends on the order of the actions, which the seed decides.
+@pytest.mark.parametrize("order", range(6))
+def test_separated_guests_rest_although_they_prefer_one_node(hosts, order):
+    trial = Trial(order, hosts, Path(os.environ["CIB_file"]), "replicated")
+    for vm, node in ("db", "node2"), ("app", "node3"), ("dns", "node2"):
+        hosts.send("init", vm, node, "replicated")
+    trial.boot()
+    for constraint in (colocation("db", "dns", "-INFINITY"), after("db", "app"),
+                       colocation("app", "db", "-INFINITY"),
+                       location("db", "node1", "INFINITY"),
+                       location("app", "node1", "INFINITY")):
+        trial.add(constraint)
+    trial.check()
+
+
+def test_preferred_node_is_not_promoted_at_its_start(hosts):
+    trial = Trial(1, hosts, Path(os.environ["CIB_file"]), "replicated")
+    trial.cib.set_property("no-quorum-policy", "stop")
+    trial.boot()
+    idle, = (node for node in NODES if not hosts.on("db", node)["qemu"])
+    trial.add(location("db", idle, "INFINITY", role="Promoted"))
+    trial.lose_quorum()
+    trial.check()
+    assert f"  promote db on {idle}" not in hosts.log
 
 
 def test_guest_rests_between_two_banned_nodes(hosts):

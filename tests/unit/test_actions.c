@@ -25,6 +25,8 @@ static void test_stop_hands_over(void **state)
     (void)state;
     move_away();
     assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_STOPPED);
+    assert_int_equal(kmr_ocf_promotion_score(scenario_pair(0)),
+                     KMR_SCORE_NEVER);
     assert_null(strstr(scenario_log(), "SHUTTING_DOWN"));
     assert_int_equal(sim.max_running, 1);
 }
@@ -61,6 +63,7 @@ static void test_cluster_stops(void **state)
         strstr(scenario_log(),
                "node2 SHUTTING_DOWN -> KILLING (the guest powered"));
     assert_int_equal(scenario_pair(1)->consensus.record.mode, KMR_MODE_DOWN);
+    assert_true(kmr_ocf_promotion_score(scenario_pair(0)) == KMR_SCORE_NONE);
 }
 
 /* A booting guest ignores the power button at first. */
