@@ -70,6 +70,34 @@ static bool bind_refused(struct rebalance *state, const json_t *plan)
     return false;
 }
 
+static void clear(void *data)
+{
+    struct rebalance *state = data;
+
+    g_clear_pointer(&state->bound, json_decref);
+    g_clear_pointer(&state->aligned, json_decref);
+}
+
+/* Fills `state` from the constraints and the present places of the QEMUs. */
+static int apply_constraints(struct rebalance *state, json_t **plan,
+                             char **ret_error)
+{
+    int err;
+
+    clear(state);
+    state->bound = json_array();
+    state->aligned = json_array();
+    err = kmr_ctl_consequences_place_standbys(state->bound, state->aligned,
+                                              ret_error);
+    if (err) {
+        return kmr_ctl_error_prefix(ret_error, err, "cannot rebalance: ");
+    }
+    do {
+        err = refresh_plan(state, plan, ret_error);
+    } while (!err && bind_refused(state, *plan));
+    return err;
+}
+
 static void print_nodes(const json_t *plan)
 {
     const json_t *node;
@@ -176,10 +204,16 @@ static int lock_and_move(struct kmr_ctl_operation *op, GHashTable *made,
     op->vm.name = kmr_ctl_json_str(move, "vm");
     if (!(err = kmr_ctl_operation_lock(op, ret_error)) &&
         !(err = refresh_plan(state, &plan, ret_error)) &&
-        json_equal(move, first_move(plan)) &&
-        !(err = note_move(made, op->vm.name, move, ret_error))) {
-        err = make_move(&op->vm, move, ret_error);
-        json_array_remove(state->aligned, 0);
+        json_equal(move, first_move(plan))) {
+        if (json_array_size(state->aligned) > 0 &&
+            !is_at(op->vm.pair, move, "from")) {
+            /* Pacemaker obeys a new constraint, too, and has moved the VM. */
+            err = kmr_ctl_protection_wait(&op->vm, ret_error);
+            err = err ? err : apply_constraints(state, &plan, ret_error);
+        } else if (!(err = note_move(made, op->vm.name, move, ret_error))) {
+            err = make_move(&op->vm, move, ret_error);
+            json_array_remove(state->aligned, 0);
+        }
     }
     kmr_ctl_operation_unlock(op);
     op->vm.name = NULL;
@@ -203,20 +237,9 @@ static void print_plan(const json_t *plan)
 /* A real run plans again after each move. */
 static int check(struct kmr_ctl_operation *op, char **ret_error)
 {
-    struct rebalance *state = op->state;
     json_auto_t *plan = NULL;
-    int err;
+    int err = apply_constraints(op->state, &plan, ret_error);
 
-    state->bound = json_array();
-    state->aligned = json_array();
-    err = kmr_ctl_consequences_place_standbys(state->bound, state->aligned,
-                                              ret_error);
-    if (err) {
-        return kmr_ctl_error_prefix(ret_error, err, "cannot rebalance: ");
-    }
-    do {
-        err = refresh_plan(state, &plan, ret_error);
-    } while (!err && bind_refused(state, plan));
     if (!err && op->dry_run) {
         print_plan(plan);
     }
@@ -249,14 +272,6 @@ static int rebalance(struct kmr_ctl_operation *op, char **ret_error)
         print_plan(plan);
     }
     return err;
-}
-
-static void clear(void *data)
-{
-    struct rebalance *state = data;
-
-    json_decref(state->bound);
-    json_decref(state->aligned);
 }
 
 KMR_CTL_COMMAND(rebalance) = {

@@ -12,6 +12,13 @@ pytestmark = [pytest.mark.parallel,
               pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
 VMS = ("vm0", "vm1")
+# This moves a standby after the first `rebalance` has read the status.
+MEDDLING_SCHEDULER = """#!/bin/sh
+if mkdir /run/meddled 2>/dev/null; then
+    kemarictl rebalance </dev/null >/run/meddled/log 2>&1
+fi
+exec /usr/sbin/crm_simulate "$@"
+"""
 
 
 def settle():
@@ -97,6 +104,13 @@ class TestRecipes:
         admin.run("kemarictl start vm0")
         (db, _), (app, _) = settle()
         assert db != app
+
+    def test_rebalance_plans_again_after_a_move(self, lab):
+        lab.discard()  # The wrapper stays.
+        faults.install_wrapper("node1", "crm_simulate", MEDDLING_SCHEDULER)
+        db, app = self.follow(1)
+        assert "Moving the standby" in admin.run("cat /run/meddled/log")
+        assert db == app
 
     def test_together_and_apart(self):
         began = now_us()
