@@ -17,7 +17,9 @@ STOP_ALL = {"stop": ALL}
 RESTART_ALL = {"stop": ALL, "start": ALL}
 STOP_HERE = {"stop": "node1"}
 NO_PARAMETERS = "f2317cad3d54cec5d7d7aa7d0bf35cf8"  # Pacemaker's digest
-NOW = int(time.time())
+OVERDUE = int(time.time()) - 1000
+# A shutdown waits for 900 s, and a test can run hours after its collection.
+NOW = int(time.time()) + 86400
 
 
 def nvset(kind, owner, values):
@@ -219,7 +221,7 @@ def test_guest_leaves(verdict, plan, cib):
            "transient": dict.fromkeys(NODES[:2], {"shutdown": NOW}),
            "offline": ["node3"]}),
        escalation=("node-shutdown", {
-           "transient": {"node1": {"shutdown": NOW - 1000}}}))
+           "transient": {"node1": {"shutdown": OVERDUE}}}))
 def test_guest_ends(verdict, reason, cib):
     assert verdict(STOP_ALL, **cib) == reason
     assert verdict(None, **cib) == reason
