@@ -19,7 +19,7 @@ STOP_HERE = {"stop": "node1"}
 NO_PARAMETERS = "f2317cad3d54cec5d7d7aa7d0bf35cf8"  # Pacemaker's digest
 OVERDUE = int(time.time()) - 1000
 # A shutdown waits for 900 s, and a test can run hours after its collection.
-NOW = int(time.time()) + 86400
+PENDING = int(time.time()) + 86400
 
 
 def nvset(kind, owner, values):
@@ -183,7 +183,7 @@ def test_guest_stays(verdict, plan, cib):
        ban_with_lifetime=({}, {"constraints": ban_rule(
            attribute("#uname", "eq", "node1"),
            until("2999-01-01 10:00:00 +01:00"))}),
-       shutdown=(STOP_HERE, {"transient": {"node1": {"shutdown": NOW}}}))
+       shutdown=(STOP_HERE, {"transient": {"node1": {"shutdown": PENDING}}}))
 def test_guest_leaves(verdict, plan, cib):
     assert verdict(plan, **cib) == "leave"
 
@@ -218,7 +218,7 @@ def test_guest_leaves(verdict, plan, cib):
            "<resource_ref id='db-clone'/><resource_ref id='vm0-clone'/>"
            "</resource_set></rsc_order>"}),
        cluster=("cluster-shutdown", {
-           "transient": dict.fromkeys(NODES[:2], {"shutdown": NOW}),
+           "transient": dict.fromkeys(NODES[:2], {"shutdown": PENDING}),
            "offline": ["node3"]}),
        escalation=("node-shutdown", {
            "transient": {"node1": {"shutdown": OVERDUE}}}))
@@ -269,7 +269,8 @@ def test_mistyped_parameter_ends_no_guest(verdict, typo):
        stop_is_pending=({"constraints": ban("node1", "vm0"),
                          "lrm": history("vm0", "stop", 193).replace(
                              "op-status='0'", "op-status='-1'")}, "relocated"),
-       shutdown=({"transient": {"node1": {"shutdown": NOW}}}, "node-shutdown"))
+       shutdown=({"transient": {"node1": {"shutdown": PENDING}}},
+                 "node-shutdown"))
 def test_primitive(verdict, cib, expected):
     assert verdict({}, "promotable=0", action="stop",
                    resources=primitive("vm0"), **cib) == expected
