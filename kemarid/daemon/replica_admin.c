@@ -43,7 +43,7 @@ struct entry {
 
 /*
  * Gets the replica of this node (`index` 0) or of a peer. Returns false if the
- * node is offline or has never had a replica.
+ * node is offline, has never had a replica, or is about to inspect it.
  */
 static bool entry_at(const struct kmr_pair *pair, unsigned index,
                      struct entry *ret_entry)
@@ -53,6 +53,10 @@ static bool entry_at(const struct kmr_pair *pair, unsigned index,
         peer ? &peer->replica : &pair->disks.replica;
 
     *ret_entry = (struct entry){ peer ? peer->node : pair->node, replica };
+    /* Each start discards the findings, and the peers then hear of none. */
+    if (replica->images == KMR_IMAGES_UNINSPECTED && !replica->meta.open) {
+        return false;
+    }
     /* A replica exists once it was inspected, or a QEMU has opened it. */
     return replica->stamp != 0 || replica->meta.instance != 0;
 }

@@ -8,6 +8,17 @@ from kmrtest.lab import admin, diagnosis, disks, ledger, pacemaker, pair
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
 
+# kemarid inspects a replica with `kemarictl replica`.
+HOLD_INSPECTIONS = """
+cp $(command -v kemarictl) /run/kemarictl
+cat >/run/hold <<'END'
+#!/bin/sh
+while [ "$1" = replica ] && [ -e /run/hold ]; do sleep 0.1; done
+exec /run/kemarictl "$@"
+END
+chmod +x /run/hold
+mount --bind /run/hold $(command -v kemarictl)"""
+
 
 def set_property(name, value):
     admin.run(f"crm_attribute --name {name} --update {value}")
@@ -79,12 +90,33 @@ def test_current_replicas_lack_their_images(site):
     for node in nodes:
         pair.shell(node, f"mount -t tmpfs none {guest.directory}")
     guest.start()
+    pacemaker.settle()  # Each node inspects its images again when it starts.
     site.screen(site.primary).asks_for("images-lost", "critical", *nodes,
                                        "mount its storage")
     for node in ledger.NODES:
         assert "provision" not in guest.output(node, "status")
     for node in nodes:
         pair.on(node, "umount", guest.directory)
+
+
+def test_start_casts_no_doubt_on_a_replica(site):
+    def phase(node):
+        status = site.screen(node).json(f"status {guest.name}")
+        return status["pairs"][0]["local"]["phase"].upper()
+
+    guest, node = site.guest, site.primary
+    guest.stop()
+    pacemaker.settle()
+    pair.shell(node, HOLD_INSPECTIONS)
+    try:
+        guest.start()
+        guest.wait("to start", lambda: phase(node) != "STOPPED")
+        text = guest.output(node, "status")
+    finally:
+        pair.shell(node, "umount -l $(command -v kemarictl); rm /run/hold")
+    assert "replicated" in text
+    assert "missing or unusable" not in text
+    assert "force-boot" not in text
 
 
 def test_boot_fails(site):
