@@ -77,6 +77,14 @@ def test_status_hides_vm_without_resource(pacemaker):
     assert "old  stopped" in kemarictl("status", "--all", status=1)
 
 
+def test_released_guest_is_shown_as_running(pacemaker):
+    pacemaker("")
+    Path("/run/stub-status.json").write_text(
+        '{"quorate": true, "pairs": [{"name": "vm0", "state": "stopped", '
+        '"unmanaged_on": "node3"}]}')
+    assert "runs on node3, outside Kemari" in kemarictl("status", "--all")
+
+
 def test_released_vm_is_not_shown_as_failed(pacemaker):
     pacemaker("")
     Path("/run/stub-status.json").write_text(

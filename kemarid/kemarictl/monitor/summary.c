@@ -41,6 +41,10 @@ char *kmr_ctl_summary_note(const struct kmr_info_pair *pair)
     if (pair->diagnosis) {
         return g_strdup(pair->diagnosis[0]->text);
     }
+    if (*pair->unmanaged_on) {
+        return g_strdup_printf("runs on %s, outside Kemari",
+                               pair->unmanaged_on);
+    }
     if (*pair->transport.fallback) {
         return g_strdup("tcp instead of smc-r");
     }
