@@ -405,6 +405,13 @@ def test_backup_that_fails_or_dies(node, workdir):
         "a command failed: it was interrupted; systemd ran it")
 
 
+def test_forwarded_backup_is_no_scheduled_one(node):
+    node.boot()
+    node.run("INVOCATION_ID=1", "kemarictl", "backup", "vm0", "/run",
+             "--forwarded", status=1)
+    assert "root ran on node1" in node.run("kemarictl", "events")
+
+
 @cases("blackout", one_host=False, all_hosts=True)
 def test_backup_whose_host_dies(cluster, workdir, blackout):
     first, second, _ = cluster

@@ -53,7 +53,9 @@ static void record(const struct kmr_ctl_args *args, const char *vm,
 {
     g_autofree char *login = login_name();
     g_autofree char *line = kmr_ctl_command_line(args);
-    bool scheduled = !login && getenv("INVOCATION_ID");
+    /* A forwarded backup runs in a unit, too, but no timer has started it. */
+    bool scheduled = !login && getenv("INVOCATION_ID") &&
+                     !kmr_ctl_command_flag(args, "--forwarded");
     g_autofree char *text =
         g_strdup_printf("%.*s%s%s ran on %s: %s%s",
                         error ? (int)MIN(strcspn(error, "\n"), ERROR_MAX) : 0,
