@@ -117,7 +117,13 @@ static void duplicate_tap(struct kmr_taps *taps, int pidfd, int number)
     tap->capture_fd = -1;
     tap->fd = (int)syscall(SYS_pidfd_getfd, pidfd, number, 0u);
     if (tap->fd < 0) {
-        return; /* QEMU has closed the descriptor meanwhile. */
+        /* EBADF and ESRCH mean that QEMU has closed it meanwhile. */
+        if (errno != EBADF && errno != ESRCH) {
+            qb_log(LOG_WARNING,
+                   "a guest's network stays unchecked: pidfd_getfd: %s",
+                   strerror(errno));
+        }
+        return;
     }
     if (query_tap(tap)) {
         taps->count++;

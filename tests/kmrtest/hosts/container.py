@@ -25,7 +25,7 @@ shift 2
 exec systemd-nspawn --directory=root --boot --register=no --keep-unit \
     --console=read-only --resolv-conf=off --link-journal=no \
     --network-bridge=lan --capability=CAP_IPC_LOCK \
-    --system-call-filter='bpf fanotify_init fanotify_mark' "$@"
+    --system-call-filter='bpf fanotify_init fanotify_mark pidfd_getfd' "$@"
 """
 
 
