@@ -116,7 +116,7 @@ struct kmr_replica {
 #define KMR_RELATIONS(X)                                        \
     X(EMPTY, true, "is empty")                                  \
     X(EARLIER, true, "has an older version of the data")        \
-    X(DISCARDED, true, "was discarded by an operator")          \
+    X(DISCARDED, true, "has data that a command has given up")  \
     X(UNUSABLE, false, "is missing or unusable")                \
     X(UNKNOWN, false, "has data that Kemari did not put there") \
     X(OTHER_VM, false, "belongs to a VM with another UUID")     \
