@@ -8,6 +8,7 @@ import pytest
 
 from kmrtest.engine import bare_metal, kills, nested, trial
 from kmrtest.engine.chain import Chain
+from kmrtest.engine.kept import keep_for
 from kmrtest.engine.vmconfig import VmConfig
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
@@ -25,14 +26,16 @@ KILLS = 20
 INTERVAL_MS = 500  # More checkpoints would starve the guest on an L1 host.
 
 
-@pytest.fixture(scope="module")
-def arguments(tmp_path_factory):
+@pytest.fixture(scope="module", params=["kvm", "kvm,dirty-ring-size=1024"],
+                ids=["bitmap", "dirty_ring"])
+def arguments(request, tmp_path_factory):
+    """With kept memory, a new primary goes on logging its writes."""
     firmware = bare_metal.assemble(
         Path(__file__).with_name("hyperv.S"),
         tmp_path_factory.mktemp("hyperv") / "firmware", bare_metal.ROM,
         COUNTERS=COUNTERS)
-    return ("-accel", "kvm", "-cpu", CPU, "-bios", firmware, "-m", "4",
-            "-global", "apic-common.vapic=off")
+    return ("-accel", request.param, "-cpu", CPU, "-bios", firmware, "-m", "4",
+            "-global", "apic-common.vapic=off", *keep_for())
 
 
 def assert_ticks(guest):

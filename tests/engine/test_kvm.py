@@ -163,6 +163,23 @@ def test_interrupted_reset_of_the_dirty_ring(qemu, firmware, workdir,
     guest.assert_standby_is_equal()
 
 
+@pytest.mark.parametrize("log", [(), RING], ids=["bitmap", "dirty_ring"])
+def test_memory_map_changes(qemu, firmware, log):
+    """QEMU reads the log of each memory slot before it replaces the slot."""
+    def map_ram_over_a_rom(pam_register):
+        guest.assert_writes()
+        guest.out(0xcf8, 0x80000058, "w")
+        guest.out(0xcfc + pam_register % 4, 0x33)
+        guest.assert_writes()
+
+    guest = Guest(qemu, firmware, *log, *keep_for(), mib=WRITER_MIB)
+    guest.out(COMMAND_PORT, CMD_WRITE)
+    guest.protect()
+    map_ram_over_a_rom(0x5a)
+    guest.assert_standby_is_equal()
+    map_ram_over_a_rom(0x5b)
+
+
 def assert_has_sent_parts(guest, pages_before):
     """The burst came all at once, and was larger than the staging buffer."""
     guest.primary.wait_checkpoints(2)
