@@ -9,7 +9,6 @@ from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import BLOCK, BUFFERS, MIB, OUT, Vm, two_nodes
 from kmrtest.qmp import QemuError
-from kmrtest.wait import assert_stays
 
 pytestmark = [pytest.mark.parallel, pytest.mark.ci]
 
@@ -37,11 +36,7 @@ def hang_a_write(nodes, disk, rule=HANG, **settings):
 
 
 def assert_output_is_held(vm):
-    """A checkpoint that was in flight may still commit."""
-    machine = vm.primary.machine
-    last = machine.kemari()["checkpoints"] + 1
-    assert_stays("held output",
-                 lambda: machine.kemari()["checkpoints"] <= last, 0.3)
+    vm.primary.machine.assert_commits_nothing_new(0.3)
 
 
 def has_block(vm, number):

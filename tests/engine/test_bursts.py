@@ -73,7 +73,7 @@ def test_vcpus_run_again(qemu):
     poll("the BIOS to start", lambda: bus("readl", BIOS_TICKS))
     synchronize(qemu, primary, standby, staging=STAGING)
     bus("memset", 16 * MIB, 80 * MIB, 1)
-    primary.wait_checkpoints(2)
+    primary.wait_committed()
     ticks = bus("readl", BIOS_TICKS)
     poll("the guest to run", lambda: bus("readl", BIOS_TICKS) != ticks)
     primary.command("stop")

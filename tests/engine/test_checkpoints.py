@@ -23,10 +23,10 @@ def test_serial_output_is_held_after_device_reset(qemu):
     port.connect()
     synchronize(qemu, primary, standby)
     submit(port.bus, PORT_QUEUE, ONE_BYTE)
-    primary.wait_checkpoints(2)
+    primary.wait_committed()
     submit(port.bus, PORT_QUEUE)
     primary.command("x-kemari-confirm", instance=primary.instance, generation=2)
-    primary.wait_checkpoints(2)
+    primary.wait_committed()
     standby.kill()
     primary.wait_state("holding")
     submit(port.bus, PORT_QUEUE, ONE_BYTE)
@@ -132,7 +132,7 @@ def test_unchanged_framebuffer_is_not_sent_again(qemu, record_property):
     def bytes_to_draw():
         before = primary.kemari()["bytes"]
         bus("memset", address, size, 0x55)
-        primary.wait_checkpoints(2)
+        primary.wait_committed()
         return primary.kemari()["bytes"] - before
 
     first, second = bytes_to_draw(), bytes_to_draw()

@@ -8,7 +8,7 @@ import pytest
 from kmrtest.engine.pair import SHORT_TIMEOUT_MS
 from kmrtest.engine.vmconfig import VmConfig
 from kmrtest.qmp import QemuError
-from kmrtest.wait import assert_stays, wait_for
+from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.parallel
 
@@ -179,9 +179,7 @@ def test_memory_dump_needs_a_paused_guest(pair, workdir):
 def test_internal_error_is_in_no_checkpoint(pair):
     old = pair.primary
     inject_internal_error(old)
-    last = old.kemari()["checkpoint"] + 1  # One may be in flight.
-    assert_stays("the primary takes no checkpoint",
-                 lambda: old.kemari()["checkpoint"] <= last, 0.5)
+    old.assert_commits_nothing_new(0.5)
     pair.take_over()
     wait_run_state(pair.primary, "running")
     old.kill()

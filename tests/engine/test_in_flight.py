@@ -1,18 +1,20 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Several checkpoints in flight, mostly with a long round trip."""
 
+import random
 import signal
 import socket
 import struct
+import threading
 import time
 
 import pytest
 
-from kmrtest.engine import link
+from kmrtest.engine import latency, link
 from kmrtest.engine.faulty_disk import HANG, ScriptedDisk
 from kmrtest.engine.machine import assert_same_memory
 from kmrtest.engine.qtest import TIMEOUT_S, poll
-from kmrtest.engine.replicated import BLOCK, MIB, OUT, Vm, two_nodes
+from kmrtest.engine.replicated import BLOCK, MIB, OUT, Node, Vm, two_nodes
 
 pytestmark = pytest.mark.parallel
 
@@ -40,8 +42,7 @@ class DistantVm(Vm):
             "migrate", uri=f"tcp:127.0.0.1:{link.delay(port, ROUND_TRIP_MS)}")
 
     def in_flight(self):
-        info = self.primary.machine.kemari()
-        return info["freeze-us"]["count"] - info["checkpoints"]
+        return self.primary.machine.in_flight()
 
     def write_until_two_in_flight(self, tries=20):
         """Writes until a write's checkpoint overlaps the previous checkpoint.
@@ -104,6 +105,31 @@ def test_capture_and_sending_overlap_the_standbys_flush(qemu):
         poll("both commits", lambda: a.machine.kemari()["checkpoint"] >=
              before["checkpoint"] + 2)
         assert_same_memory(a.machine, b.machine, a.memory_mib)
+
+
+@pytest.mark.ci
+def test_committed_flush_behind_two_checkpoints_is_durable(qemu):
+    """The flush follows both freezes, so neither commit waits for it."""
+    a, b = (Node(qemu, name, 4 * MIB, volatile_cache=True) for name in "ab")
+    with latency.preloaded():
+        vm = Vm(a)
+        vm.protect(b, clean_ms=60000)
+        # Once a flush was slow, each flush begins a checkpoint.
+        latency.set_ms(a.machine, 100)
+        vm.complete((OUT, 0, BLOCK))
+        vm.assert_in_sync()
+        latency.set_ms(b.machine, 200)
+
+        b.machine.freeze()
+        poll("a checkpoint in flight", a.machine.in_flight)
+        vm.complete((OUT, BLOCK, BLOCK))
+        vm.flush()
+        poll("a second one", lambda: a.machine.in_flight() == 2)
+        # The wait must begin while both are in flight.
+        threading.Timer(0.5, b.machine.thaw).start()
+        vm.wait_committed()
+        b.kill(random.Random(1))
+    assert b.read(BLOCK, BLOCK) == a.read(BLOCK, BLOCK) != bytes(BLOCK)
 
 
 @pytest.mark.quick

@@ -109,7 +109,7 @@ def test_guest_is_a_hypervisor(boot_guest, run_scenario, cpu, runs):
             pair.resume()
             pair.wait_replies()
             pair.primary.command("stop")
-            pair.primary.wait_checkpoints(2)
+            pair.primary.wait_committed()
             differing.extend(trial.differing_pages(pair.primary, pair.standby))
             pair.resume()
             run.work(0.05, 0.2)

@@ -104,7 +104,7 @@ class Guest(two_vcpus.Guest):
             schedule(threads, os.SCHED_FIFO, 3)
             schedule([second], os.SCHED_FIFO, 1)
             schedule([first], os.SCHED_FIFO, 2)
-            self.primary.wait_checkpoints(2)
+            self.primary.wait_committed()
             yield
         finally:
             schedule([first, second, *threads], os.SCHED_OTHER, 0)
@@ -158,7 +158,7 @@ def test_interrupted_reset_of_the_dirty_ring(qemu, firmware, workdir,
     guest.protect()
     trigger.touch()
     wait_for("the interruption", lambda: not trigger.exists(), EVENT_S)
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     assert "all memory counts as dirty" in guest.primary.stderr_text()
     guest.assert_standby_is_equal()
 
@@ -182,7 +182,7 @@ def test_memory_map_changes(qemu, firmware, log):
 
 def assert_has_sent_parts(guest, pages_before):
     """The burst came all at once, and was larger than the staging buffer."""
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     info = guest.primary.kemari()
     assert (info["pages"] - pages_before) * PAGE > STAGING
     assert info["overload"]["pauses"] > 0
@@ -315,7 +315,7 @@ def test_coalesced_writes(qemu, firmware, way):
     if way in ("handover", "postcopy"):
         guest.hand_over("synchronized" if way == "postcopy" else "primary-lost")
     else:
-        guest.primary.wait_checkpoints(2)
+        guest.primary.wait_committed()
         guest.take_over()
 
     guest.assert_coalesced_writes()
@@ -366,7 +366,7 @@ def test_init_in_checkpoint(guest):
     """A checkpoint has the INIT of a vCPU that has not run since the last."""
     with guest.second_vcpu_starved():
         guest.send(CMD_INIT, CMD_SIPI)
-        guest.primary.wait_checkpoints(2)
+        guest.primary.wait_committed()
         guest.primary.process.kill()
     guest.take_over()
     guest.expect("STARTS", 2)
@@ -383,9 +383,9 @@ def test_latched_init(guest):
 def test_smi_before_sipi(guest):
     """KVM refuses to restore a pending SMI of a vCPU that waits for a SIPI."""
     guest.send(CMD_INIT)
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     guest.send(CMD_SMI)
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     guest.take_over()
     guest.send(CMD_SIPI)
     guest.expect("SMIS", 1)

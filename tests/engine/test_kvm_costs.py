@@ -105,10 +105,10 @@ class Guest(Chain):
                     if each["name"] == "pf_fixed")
 
     def pages_captured_for_a_read(self):
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
         before = self.primary.kemari()["shadows"]["examined"]
         self.read()
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
         return self.primary.kemari()["shadows"]["examined"] - before
 
 
@@ -194,7 +194,7 @@ def test_interrupt_after_a_monitor_has_read_the_registers(qemu, firmware):
     guest.primary.command("human-monitor-command",
                           command_line="info registers")
     guest.send(PING)
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     guest.fail_over()
     assert guest.count(PING) == 0
     guest.primary.command("cont")
@@ -231,7 +231,7 @@ def test_takeover_repeats_the_interrupt_of_the_pit(qemu, firmware):
     guest = Guest(qemu, firmware)
     guest.call(START_PIT)
     guest.protect()
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     count = guest.count(PING)
     guest.primary.wait_checkpoints(3)
     assert guest.count(PING) == count > 0

@@ -154,7 +154,7 @@ def test_stop_and_cont(pair):
 
 def test_paused_guest_stays_paused_after_takeover(pair):
     pair.primary.command("stop")
-    pair.primary.wait_checkpoints(2)
+    pair.primary.wait_committed()
     pair.fail_over()
     assert not is_running(pair.primary)
     pair.primary.command("cont")
@@ -165,7 +165,7 @@ def change_run_state(machine, command):
     machine.command(command)
     changes = machine.checkpoints_for("run-state")
     # That checkpoint may be counted under another reason.
-    latest = machine.kemari()["checkpoint"] + 2
+    latest = machine.in_flight() + machine.kemari()["checkpoint"] + 1
     wait_for(f"a checkpoint after {command}",
              lambda: (machine.checkpoints_for("run-state") > changes
                       or machine.kemari()["checkpoint"] >= latest),

@@ -59,9 +59,9 @@ class Devices:
                     connect=recorder.connect)
         for data in DATA, b"delta":
             primary.bus.write(BUFFERS, data)
-            primary.machine.wait_checkpoints(2)
+            primary.machine.wait_committed()
         submit(primary.bus, PORT_QUEUE, (BUFFERS, 5, 0, 0))
-        primary.machine.wait_checkpoints(2)
+        primary.machine.wait_committed()
 
     def start_standby(self):
         self.port = self._start(*INCOMING)

@@ -69,7 +69,7 @@ def registers(machine):
 
 def kill_running(guest, rng):
     guest.protect()
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     time.sleep(rng.uniform(0, 0.2))
     guest.fail_over()
     assert_runs(guest.primary)
@@ -80,7 +80,7 @@ def kill_paused(guest, rng):
     guest.protect()
     time.sleep(rng.uniform(0.2, 0.5))
     guest.primary.command("stop")
-    guest.primary.wait_checkpoints(2)
+    guest.primary.wait_committed()
     memory, before = trial.ram_blocks(guest.primary), registers(guest.primary)
     guest.fail_over()
     assert not [name for name, data in trial.ram_blocks(guest.primary).items()

@@ -62,7 +62,7 @@ def kills(qemu, application, accel, rng):
         guest.protect(interval_ms=300)
         guest.primary.wait_checkpoints(rng.randrange(8))
         written, _ = bare_metal.counters(guest.primary, COUNTERS)
-        guest.primary.wait_checkpoints(2)
+        guest.primary.wait_committed()
         guest.kill()
         committed = newest_count(guest.standby.memory(size, FLASH))
         assert committed >= written, "a variable was lost"

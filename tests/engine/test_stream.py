@@ -305,7 +305,7 @@ def test_bad_compressed_stream_does_not_end_the_guest(peers, data, reason):
     peers.compress = True
     peers.protect(peers.listen_behind_proxy())
     peers.primary.command("stop")  # Each checkpoint is now one TCP segment.
-    peers.primary.wait_checkpoints(2)
+    peers.primary.wait_committed()
     peers.proxy.insert = data
     assert reason in peers.standby.wait_state("primary-lost")["reason"]
     peers.primary.wait_state("holding")

@@ -144,7 +144,7 @@ def test_each_replica_boots_with_the_last_state(qemu, start):
     synchronize(qemu, primary.qemu, standby.qemu, replicated=True)
     primary.command("confirm")
     primary.tpm.run(tpm.INCREMENT)
-    primary.qemu.wait_checkpoints(2)
+    primary.qemu.wait_committed()
     standby.qemu.kill()
     primary.qemu.kill()
     assert [start(image=image).tpm.counter() for image in images] == [2, 2]
@@ -173,7 +173,7 @@ def test_reset_does_not_wait_for_a_held_write(primary, standby, workdir):
 def test_takeover_hides_a_failure_of_swtpm(primary, standby, fault):
     primary.swtpm.process.send_signal(signal.SIGSTOP)
     primary.tpm.send(tpm.INCREMENT)
-    primary.qemu.wait_checkpoints(2)
+    primary.qemu.wait_committed()
     fault(primary.swtpm)
     primary.swtpm.process.send_signal(signal.SIGCONT)
     primary.wait_run_state("internal-error")

@@ -49,7 +49,7 @@ class Guest(Chain):
         self.primary.command("stop")  # The guest would take half of the host.
         super().protect(**settings)
         self.primary.command("cont")
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
 
     def assert_iterates(self):
         self._wait_count(self._count() + 2)
@@ -66,7 +66,7 @@ class Guest(Chain):
         def is_there():
             self.primary.command("cont")
             self.primary.command("stop")
-            self.primary.wait_checkpoints(2)
+            self.primary.wait_committed()
             esi, eip = re.findall(r"E(?:SI|IP)=(\w+)",
                                   self.primary.hmp("info registers"))
             return esi == eip
@@ -87,7 +87,7 @@ def test_msrs(qemu, machine, record_property):
         changed = len(wanted.items() - before.items())
         record_property(command.lower(), changed)
         assert changed >= 30
-        guest.primary.wait_checkpoints(2)
+        guest.primary.wait_committed()
         guest.fail_over()
         before = guest.run("READ")
         wrong += [f"{command}: {index} is {before[index]:#x}, not {value:#x}"

@@ -229,7 +229,7 @@ class Kemari(Unprotected):
             raise QemuError(f"not protected: {info['reason']}")
 
     def settle(self):
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
 
     def engine_counters(self):
         return numbers({**self.primary.kemari(),

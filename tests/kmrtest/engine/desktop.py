@@ -68,7 +68,7 @@ class DeviceChain(Chain):
 
     def fail_over(self):
         """Kills the primary after a trial load of its present state."""
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
         wait_trials(self.standby, 1)
         super().fail_over()
 

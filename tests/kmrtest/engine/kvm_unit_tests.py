@@ -49,7 +49,7 @@ def run(qemu, arguments, takeovers, timeout):
         chain.primary.command("stop")
         chain.protect(interval_ms=1)
         chain.primary.command("cont")
-        chain.primary.wait_checkpoints(2)
+        chain.primary.wait_committed()
 
     try:
         chain.primary.command("cont")

@@ -33,6 +33,12 @@ def _with_cpu(arguments):
     return arguments
 
 
+def _taken(info):
+    """Returns the number of checkpoints so far, committed or not."""
+    # A standby counts no freezes.
+    return max(info["freeze-us"]["count"], info["checkpoints"])
+
+
 class Machine(Monitor):
     """A QEMU process and its monitor.
 
@@ -116,20 +122,46 @@ class Machine(Monitor):
         return sum(each["count"] for each in self.kemari()["reasons"]
                    if each["reason"] == reason)
 
-    def wait_checkpoints(self, count, timeout=120):
-        """Waits until `count` more checkpoints are acknowledged."""
+    def in_flight(self):
+        """Returns how many checkpoints are taken, but not yet committed."""
+        info = self.kemari()
+        return _taken(info) - info["checkpoints"]
+
+    def _wait_commits(self, total, timeout):
         __tracebackhide__ = True
-        last = self.kemari()["checkpoint"] + count
 
         def is_reached():
             info = self.kemari()
-            if info["checkpoint"] < last and info["state"] == "holding":
+            if info["checkpoints"] < total and info["state"] == "holding":
                 raise QemuError(f"{self.name} has lost its standby: "
                                 f"{info['reason']}")
-            return info["checkpoint"] >= last
+            return info["checkpoints"] >= total
 
-        wait_for(f"checkpoint {last} of {self.name}", is_reached, timeout,
-                 0.003)
+        wait_for(f"commit {total} of {self.name}", is_reached, timeout, 0.003)
+
+    def wait_checkpoints(self, count, timeout=120):
+        """Waits until `count` new checkpoints are committed.
+
+        Those that are in flight already do not count.
+        """
+        __tracebackhide__ = True
+        self._wait_commits(_taken(self.kemari()) + count, timeout)
+
+    def wait_committed(self, timeout=120):
+        """Waits until a takeover would keep all that the guest has done."""
+        __tracebackhide__ = True
+        info = self.kemari()
+        # An idle pair takes a second checkpoint. That leaves an interval for
+        # what is asynchronous: a vCPU's reaction, and the release of output.
+        self._wait_commits(max(_taken(info) + 1, info["checkpoints"] + 2),
+                           timeout)
+
+    def assert_commits_nothing_new(self, duration):
+        """Only the checkpoints that are in flight may commit meanwhile."""
+        __tracebackhide__ = True
+        taken = _taken(self.kemari())
+        assert_stays(f"{self.name} commits no new checkpoint",
+                     lambda: self.kemari()["checkpoints"] <= taken, duration)
 
     def wait_state(self, *states, timeout=20):
         """Returns the first event since clear_events() with one of `states`."""

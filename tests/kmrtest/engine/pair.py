@@ -124,7 +124,7 @@ class Pair:
 
     def assert_replicas_equal(self):
         self.primary.command("stop")
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
         # A write that waited for the write-intent bitmap continues after the
         # stop, and is in a later checkpoint. A real difference stays.
         wait_for("the replicas of the paused guest to be equal",
@@ -134,7 +134,7 @@ class Pair:
     def resume(self):
         """Resumes the guest, and waits until a takeover would do so, too."""
         self.primary.command("cont")
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
 
     # The end of protection
 

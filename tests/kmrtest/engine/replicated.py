@@ -293,7 +293,7 @@ class Vm:
 
     def wait_committed(self):
         """Waits until a packet that the guest sends now would have left."""
-        self.primary.machine.wait_checkpoints(2)
+        self.primary.machine.wait_committed()
 
     def wait_unpaired(self):
         poll("the last migration to end", lambda: self.primary.machine.command(

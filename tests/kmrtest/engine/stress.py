@@ -91,7 +91,7 @@ class Guest(LinuxChain):
     def kill(self):
         """Half of the next standbys reuse the memory of this primary."""
         # After these, the standby has all that the test has seen of the guest.
-        self.primary.wait_checkpoints(2)
+        self.primary.wait_committed()
         time.sleep(self.rng.uniform(0, 0.2))
         info = self.primary.kemari()
         assert info["state"] == "protected", info.get("reason")

@@ -62,4 +62,4 @@ def assert_trials_keep_memory(primary, standby):
         wait_for("equal memory", is_equal, 20)
     assert not pages, f"{len(pages)} pages differ on the standby: {pages[:10]}"
     primary.command("cont")
-    primary.wait_checkpoints(2)
+    primary.wait_committed()
