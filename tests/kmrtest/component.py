@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest import build
+from kmrtest import build, crash
 from kmrtest.engine import network
 from kmrtest.wait import wait_for
 
@@ -42,6 +42,8 @@ def run(*command, status=0, input="", stderr=subprocess.STDOUT, **options):
     command = list(map(str, command))
     done = subprocess.run(command, input=input, stdout=subprocess.PIPE,
                           stderr=stderr, errors="replace", **options)
+    if status in (None, 0):
+        crash.check(done)
     if status != done.returncode and (status is not None
                                       or done.returncode < 0):
         pytest.fail(f"exit status {done.returncode}, not {status}: "

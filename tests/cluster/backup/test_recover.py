@@ -53,8 +53,9 @@ def test_cluster_is_rebuilt_from_the_backup_alone(clone, request, tmp_path):
     assert pair.on("node1", "sha256sum", "/etc/corosync/authkey") != key
     for node in ledger.NODES:
         assert clone.name not in pair.on(node, "cibadmin", "--query")
-        assert clone.name not in pair.output(
-            node, f"ls -R /var/lib/kemari {disks.IMAGE_DIR}")
+        assert clone.name not in pair.shell(
+            node, f"mkdir -p {disks.IMAGE_DIR}; "
+            f"ls -R /var/lib/kemari {disks.IMAGE_DIR}")
     assert_kemarictl(stale, command, 0, "its drive is empty")
     recovered = RecoveredVM(clone.name, clone.ledger)
     recovered.kemarictl("node1", "start")

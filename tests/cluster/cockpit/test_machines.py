@@ -326,7 +326,9 @@ def test_shared_disk_is_not_added_to_another_vm(vm, page):
     attach = ("dbus-send --system --print-reply --dest=org.libvirt "
               "/org/libvirt/QEMU/domain/_other org.libvirt.Domain.AttachDevice")
     page.open_pool(vm.third)
-    assert DENIED not in pair.output(vm.third, attach)
+    # The call has no arguments, so it fails even if it is allowed.
+    answer = pair.output(vm.third, attach)
+    assert answer.startswith("Error org.") and DENIED not in answer
     admin.pcs("resource create vm1 ocf:kemari:vm config=/etc/kemari/vm1.xml "
               "--disabled")
     pair.wait_for_output(vm.third, attach, DENIED)

@@ -47,7 +47,7 @@ def test_connections_survive_adoption_and_release(lab, kind, record_property):
     primary, standby = pair.sides()
     assert primary == "node2"
     assert_kemarictl("node3", "events", 0, "adopted on node2 while it ran")
-    assert not pair.output("node2", "find /etc/libvirt -name 'vm0*'")
+    assert not pair.shell("node2", "find /etc/libvirt -name 'vm0*'")
     pacemaker.settle()
     assert not pair.failed_actions()
 

@@ -211,7 +211,7 @@ def test_delete_ends_a_blocked_guest(syncing_node):
     admin.pcs("resource delete vm0 --force")
     admin.wait_stopped()
     wait("Pacemaker to forget vm0",
-         lambda: "vm0" not in output(syncing_node, "crm_mon -1"))
+         lambda: "vm0" not in pair.on(syncing_node, "crm_mon", "-1"))
     configure.kemarid(syncing_node)
     admin.pcs(f"node unstandby {syncing_node}")
     admin.pcs(CREATE)

@@ -132,7 +132,8 @@ def test_names_that_pacemaker_or_virsh_would_mistake(lab):
         vm.write()
     pacemaker.settle()
     assert not pair.failed_actions()
-    assert "cannot boot" not in pair.output("node1", "kemarictl doctor")
+    assert "cannot boot" not in pair.assert_kemarictl("node1", "doctor", None,
+                                                      " warning")
     number.release()
     clone.run("node2", "stop")
     web.write()

@@ -166,7 +166,8 @@ def test_blackout_loses_the_caches(lab):
 
         faults.repair()
         pair.wait_protected()
-        assert "cached" not in pair.output(vm.primary, f"cat {unsynced}")
+        assert "cached" not in pair.shell(
+            vm.primary, f"[ ! -e {unsynced} ] || cat {unsynced}")
         for node in pair.sides():
             assert acknowledged and not acknowledged - records_on(node)
         vm.start_client()

@@ -12,7 +12,7 @@ import select
 import signal
 import subprocess
 
-from kmrtest import build
+from kmrtest import build, crash
 
 HERE = str(build.TESTS / "lab")
 # Labs with different names run side by side.
@@ -165,10 +165,14 @@ def start(name, argv, env=None, own_session=True):
 
 
 def run(argv, check=True, text=None, env=None, timeout=None):
-    """Runs a command with `text` as its input, and captures its output."""
+    """Runs a command with `text` as its input, and captures its output.
+
+    Without `check`, the command may fail, but it must not crash.
+    """
     done = subprocess.run(argv, input=text, capture_output=True, text=True,
                           errors="replace", env=env, timeout=timeout,
                           check=False)
+    crash.check(done)
     if check and done.returncode != 0:
         raise LabError(f"{' '.join(map(str, argv[:8]))}: "
                        f"{done.stderr.strip() or done.returncode}")

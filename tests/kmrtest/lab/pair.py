@@ -27,11 +27,12 @@ def shell(node, script):
 
 
 def output(node, script):
-    """Returns all that a script prints, whatever its exit status is.
+    """Returns all that a script prints. It may fail, but not crash.
 
-    A crash prints nothing, so this cannot show that some text is absent.
+    A refusal lacks most texts, too. So use on(), shell() or assert_kemarictl()
+    to show that some text is absent.
     """
-    done = cluster.in_node(node, "bash", "-c", script)
+    done = cluster.in_node(node, "bash", "-o", "pipefail", "-c", script)
     return done.stdout + done.stderr
 
 
