@@ -4,7 +4,6 @@
 The guest is always the test's Linux. fit_to_lab() has all changes to the XML.
 """
 
-import functools
 import shutil
 from pathlib import Path
 from xml.etree import ElementTree
@@ -16,12 +15,14 @@ from kmrtest.engine import testbed
 from kmrtest.lab import base, cluster, configure, disks, faults, pair, plain
 from kmrtest.lab.client import Client, mac
 from kmrtest.lab.protected import ProtectedVM
+from kmrtest.wait import now_us, wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)]
 
 IMAGE = f"{disks.IMAGE_DIR}/vm0.qcow2"
 NVRAM = "/var/lib/libvirt/qemu/nvram/vm0_VARS.fd"
 BOOT_S = 300
+LARGE_KIB = 17 << 20
 
 
 class AdoptedVM(ProtectedVM):
@@ -78,17 +79,29 @@ def pci_devices(root):
             if device.find("target[@dev='vdtpm']") is None]
 
 
-@pytest.mark.parametrize("release, system", virt_install.DISTINCT)
-def test_default_machine_fails_over(lab, release, system, workdir):
-    on_node1 = functools.partial(pair.on, "node1")
+def on_node1(*words):
+    return pair.on("node1", *words)
+
+
+def define_machine(release, system, workdir, memory_kib=None):
+    """Defines vm0 in node1's libvirt, and returns its XML."""
     root = ElementTree.fromstring(virt_install.print_xml(
         release, system, virt_install.kvm_uri(on_node1, workdir), workdir))
     fit_to_lab(root)
+    if memory_kib:
+        for tag in "memory", "currentMemory":
+            root.find(tag).text = str(memory_kib)
     if release == "trixie":  # This resolves "q35" as that release's QEMU does.
         root.find("devices/emulator").text = str(build.emulator())
     ElementTree.ElementTree(root).write(disks.live_path("node1", "/run/vm.xml"))
     on_node1("qemu-img", "create", "-f", "qcow2", IMAGE, disks.SIZE)
     on_node1("virsh", "define", "/run/vm.xml")
+    return root
+
+
+@pytest.mark.parametrize("release, system", virt_install.DISTINCT)
+def test_default_machine_fails_over(lab, release, system, workdir):
+    root = define_machine(release, system, workdir)
     _, devices = guest_hardware("node1")
 
     if root.find("devices/video/model[@type='qxl']") is None:
@@ -113,6 +126,48 @@ def test_default_machine_fails_over(lab, release, system, workdir):
     vm.wait_for_failover()
     assert guest_hardware(vm.standby) == (pinned.findtext("os/loader"), devices)
     pair.wait_protected()
+    vm.verify()
+
+
+def reset_and_serve(vm):
+    """The guest reboots, and keeps its standby. The client starts again."""
+    vm.verify()
+    since_us = now_us()
+    pair.assert_kemarictl(pair.sides()[0], "reset vm0", 0)
+    vm.start_client(first_s=BOOT_S)
+    assert not pair.transitions(since_us, "DEGRADED")
+
+
+@pytest.mark.timeout(1800)
+def test_life_of_a_large_guest(lab, workdir):
+    """kemarid chooses by the real size. The guest uses little of its memory."""
+    def balloon_kib(node):
+        return pair.qmp(node, "query-balloon")["actual"] >> 10
+
+    for node in base.nodes():  # The nodes share this machine's memory.
+        configure.kemarid(node, "[node]", "vm_memory_mib = 65536")
+    define_machine("bookworm", "debian11", workdir, LARGE_KIB)
+    pair.assert_kemarictl("node1", "adopt vm0", 0)
+    vm = AdoptedVM("replicated")
+    vm.start_client(first_s=BOOT_S)
+    assert pair.qmp(vm.primary, "query-migrate")["ram"]["multifd-bytes"] > 0
+    staging = pair.qmp(vm.primary, "query-kemari")["overload"]["staging"]
+    assert staging == (LARGE_KIB << 10) // 128
+    reset_and_serve(vm)
+
+    smaller_kib = LARGE_KIB - (256 << 10)
+    pair.on(vm.primary, "virsh", "setmem", "vm0", str(smaller_kib), "--live")
+    wait_for("the balloon to inflate",
+             lambda: balloon_kib(vm.primary) == smaller_kib, BOOT_S, 1)
+    vm.client.wait_for_answers()
+    faults.signal_qemu(vm.primary)
+    vm.wait_for_failover()
+    vm.assert_recovers(on=vm.standby)
+    assert balloon_kib(vm.standby) == smaller_kib
+
+    reset_and_serve(vm)
+    pair.assert_kemarictl(vm.primary, "handover vm0", 0)
+    vm.assert_recovers(on=vm.standby)
     vm.verify()
 
 
