@@ -13,8 +13,11 @@ from kmrtest.qmp import QemuError
 
 pytestmark = pytest.mark.timeout(1800)  # The first run builds that emulator.
 
+each_peer = pytest.mark.parametrize(
+    "release", sorted(build.RELEASES.keys() - {"0.1.0"}))
 
-@pytest.mark.parametrize("release", sorted(build.RELEASES.keys() - {"0.1.0"}))
+
+@each_peer
 def test_guest_moves_from_a_release(qemu, release):
     new, old = qemu.emulator, build.release_emulator(release)
     a, b = two_nodes(qemu, 32 * REGION)
@@ -41,10 +44,11 @@ def test_guest_moves_from_a_release(qemu, release):
     vm.hand_over()
 
     qemu.emulator = old
-    with pytest.raises(QemuError, match="the standby has an old emulator"):
-        vm.protect(a)
-    a.kill()
-    qemu.emulator = new
+    if release == "0.2.0":
+        with pytest.raises(QemuError, match="the standby has an old emulator"):
+            vm.protect(a)
+        a.kill()
+        qemu.emulator = new
     vm.protect(a)
     vm.complete((OUT, 0, BLOCK))
     vm.assert_in_sync()
@@ -59,8 +63,9 @@ def test_spare_in_the_old_emulator_is_refused(qemu):
     vm.assert_in_sync()
 
 
-def test_old_primary_feeds_a_new_spare(qemu):
-    new, qemu.emulator = qemu.emulator, build.release_emulator("0.2.0")
+@each_peer
+def test_old_primary_feeds_a_new_spare(qemu, release):
+    new, qemu.emulator = qemu.emulator, build.release_emulator(release)
     vm = SpareVm(qemu, size=MIB)
     qemu.emulator = new
     vm.add_spare()

@@ -16,8 +16,13 @@ CACHE = Path(os.environ.get("KEMARI_CACHE", "/var/cache/kemari"))
 REPOSITORY = os.environ.get("KEMARI_REPOSITORY", TOP)
 
 RELEASES = {"0.1.0": "7dcdb7a43d815ac481b6337c36c528f4f01bb9cd",
-            "0.2.0": "cdd6ce9bd5645b021962ab76d7b188b7c385ae4e"}
-RELEASE = "0.2.0"  # The benchmarks compare this build with it.
+            "0.2.0": "cdd6ce9bd5645b021962ab76d7b188b7c385ae4e",
+            "0.3.0": "00dcda103b6de88ce55a9e7ac5ec1e9a87ac54a7"}
+# The upgrade tests begin with this release, and the benchmarks compare with it.
+RELEASE = "0.3.0"
+
+# In a run of a prepared tier, this is the set of its calls; see prepared().
+allowed_calls = None
 
 
 def _from_environment(name):

@@ -16,10 +16,10 @@ from pathlib import Path
 
 from bench.common import argument_parser
 from bench.native import emulator, model, pairs, recording, report, traces
+from kmrtest.build import RELEASE
 from kmrtest.qmp import QemuError
 from kmrtest.wait import Timeout
 
-RELEASE = "0.2.0"
 ENGINES = "this", RELEASE, "colo", "unprotected"
 # kemarid's arguments of x-kemari-prepare, where they are not QEMU's defaults
 SETTINGS = {"this": {"staging": 128 << 20}, RELEASE: {"staging": 128 << 20}}

@@ -44,7 +44,7 @@ def install(node, release, stage):
     """Replaces the files of `release`. The old kemarid still runs."""
     assert release in pair.on(node, "kemarid", "-V")
     pair.on(node, "cp", "-a", "--remove-destination", f"{stage}/usr", "/")
-    assert release not in pair.on(node, "kemarid", "-V")
+    pair.on(node, "cmp", f"{stage}/usr/sbin/kemarid", "/usr/sbin/kemarid")
 
 
 def upgrade(node, release, stage):
@@ -81,7 +81,7 @@ def copy_files(source):
     assert_kemarictl(source, define, 1, "cd.iso differs between")
 
 
-@pytest.mark.parametrize("release", ["0.2.0"])
+@pytest.mark.parametrize("release", ["0.2.0", build.RELEASE])
 def test_upgrade_from_release(release, new_stage, vm):
     def fail_over(fault):
         primary, standby = pair.sides()
@@ -96,6 +96,11 @@ def test_upgrade_from_release(release, new_stage, vm):
         assert node not in pair.sides()
         assert_kemarictl(second, f"drain {node} --cancel", 0)
         vm.assert_recovers()
+
+    def assert_old_emulator_is_refused():
+        if release == "0.2.0":  # A later one can be a new emulator's standby.
+            assert_kemarictl(second, "upgrade vm0", 1,
+                             f"kemari-qemu-10.0 of Kemari 0.3 on {first}")
 
     first, second, third = vm.primary, vm.standby, vm.third
     upgrade(second, release, new_stage)
@@ -117,10 +122,9 @@ def test_upgrade_from_release(release, new_stage, vm):
 
     before = qemus()
     emulators.install(build.emulator(), nodes=[second, third])
-    refusal = f"kemari-qemu-10.0 of Kemari 0.3 on {first}"
-    assert_kemarictl(second, "upgrade vm0", 1, refusal)
+    assert_old_emulator_is_refused()
     upgrade(first, release, new_stage)
-    assert_kemarictl(second, "upgrade vm0", 1, refusal)
+    assert_old_emulator_is_refused()
     assert qemus() == before
 
     emulators.install(build.emulator(), nodes=[first])
