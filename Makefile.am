@@ -36,8 +36,8 @@ EXTRA_DIST += cockpit
 EXTRA_DIST += tests/bench tests/cluster tests/component tests/engine \
 	tests/formats tests/fuzz tests/guest tests/harness tests/kmrtest tests/lab \
 	tests/model tests/system tests/tools
-EXTRA_DIST += tests/README.md tests/conftest.py tests/expected-skips \
-	tests/gate.list tests/pytest.ini tests/sandbox
+EXTRA_DIST += tests/README.md tests/campaigns.list tests/conftest.py \
+	tests/expected-skips tests/gate.list tests/pytest.ini tests/sandbox
 
 # Programs that pytest runs are noinst_PROGRAMS, so that no test calls make.
 # Programs in a fragment name their libraries themselves, as in
@@ -99,6 +99,7 @@ AM_DISTCHECK_CONFIGURE_FLAGS = --enable-werror
 # files that tests have left there.
 dist-hook:
 	find $(distdir) \( -name '*.log' -o -name '*.trs' \) -exec rm -f {} +
+	find $(distdir) -name __pycache__ -prune -exec rm -rf {} +
 
 # Text with @...@ becomes the installed file.
 edit = $(SED) \

@@ -12,6 +12,7 @@ pytest_plugins = [
     "kmrtest.plugin.report",
     "kmrtest.plugin.scheduling",
     "kmrtest.plugin.nested",
+    "kmrtest.plugin.offline",
     "kmrtest.component",
     "kmrtest.engine.fixtures",
     "kmrtest.engine.guest_fixtures",

@@ -12,12 +12,14 @@ from signal import SIGABRT
 
 import pytest
 
+from kmrtest import fuzzers
 from kmrtest.component import run
 
 pytestmark = [pytest.mark.parallel, pytest.mark.timeout(1800)]
 
-# A peer must not be able to allocate memory that it does not fill.
-OPTIONS = "-timeout=60", "-rss_limit_mb=768", "-malloc_limit_mb=16"
+# A peer must not be able to allocate memory that it does not fill. At idle
+# priority, any input can take minutes.
+OPTIONS = "-timeout=1200", "-rss_limit_mb=768", "-malloc_limit_mb=16"
 
 # A zstd frame with one byte, and a frame of zstd 0.7 with a window of 128 MiB
 SHORT_FRAME = bytes.fromhex("28b52ffd 20 01 090000") + b"K"
@@ -26,16 +28,9 @@ LEGACY_FRAME = bytes.fromhex("27b52ffd 00 88 400001") + b"K"
 SKIPPED = 77  # an exit status of word_diff.c
 
 
-@pytest.fixture(scope="module")
-def build_directory(tmp_path_factory):
-    return tmp_path_factory.mktemp("fuzz")
-
-
-@pytest.fixture(scope="module",
-                params=["stream", "delta", "wire", "state", "history", "mced"])
-def fuzzer(request, build_directory):
-    run(Path(__file__).with_name("build"), request.param, build_directory)
-    return build_directory / request.param
+@pytest.fixture(scope="module", params=fuzzers.FUZZERS)
+def fuzzer(request):
+    return fuzzers.program(request.param)
 
 
 def accepted(output):
@@ -93,10 +88,9 @@ def test_many_mutations(fuzzer, fuzz, runs):
 
 
 @pytest.fixture(scope="module")
-def word_diff(build_directory):
+def word_diff():
     """Checks a property, and returns the message of a failure, or ""."""
-    program = build_directory / "word_diff"
-    run(Path(__file__).with_name("build"), program.name, build_directory)
+    program = fuzzers.program("word_diff")
 
     def check(*arguments):
         done = subprocess.run([program, *map(str, arguments)], text=True,
@@ -126,7 +120,7 @@ def test_word_that_is_read_twice_is_noticed(word_diff, seed):
 
 
 @pytest.mark.ci
-def test_clang_tidy(word_diff, build_directory):
+def test_clang_tidy():
     """tests/lint/tidy lacks the stubs that these files need."""
     here = Path(__file__).parent
     exempt = (here.parent / "lint/exempt.list").read_text().split()
@@ -134,5 +128,5 @@ def test_clang_tidy(word_diff, build_directory):
              if '#include "qemu/osdep.h"' in file.read_text()
              and f"tests/fuzz/{file.name}" not in exempt]
     run("clang-tidy-22", "--quiet", *files, "--", "-std=gnu23", f"-I{here}",
-        "-isystem", build_directory / "include",
+        "-isystem", fuzzers.program("word_diff").with_name("include"),
         *run("pkg-config", "--cflags", "glib-2.0").split())

@@ -29,6 +29,7 @@ def run(pytester, monkeypatch):
         shutil.copy(build.TESTS / name, pytester.path)
     (pytester.path / "expected-skips").write_text("*::test_listed no network")
     (pytester.path / "gate.list").write_text("sample/restore")
+    (pytester.path / "campaigns.list").touch()
     (pytester.path / "manifest").write_text("1  kemarid/main.c")
     monkeypatch.setenv("KEMARI_MANIFEST", str(pytester.path / "manifest"))
     monkeypatch.setenv("PYTHONPATH", str(build.TESTS))
@@ -59,13 +60,24 @@ def test_tier_includes_the_shorter_ones(run, tier, count):
     assert_ends(run(TIERED, "--tier", tier), passed=count)
 
 
+def test_campaigns_have_a_run_of_their_own(run, pytester, monkeypatch):
+    """The file's tests of the shorter tiers stay there."""
+    (pytester.path / "campaigns.list").write_text("sample")
+    for tier, count in ("full", 3), ("campaign", 1):
+        monkeypatch.setenv("KEMARI_RESULTS", str(pytester.path / tier))
+        assert_ends(run(TIERED, "--tier", tier), passed=count)
+        run(TIERED, "--report=report.md")
+        assert (pytester.path / tier / "complete").exists()
+    assert "| all | 4 | 0 |" in (pytester.path / "report.md").read_text()
+
+
 def test_gate_fails_without_a_listed_test_or_over_its_budget(run):
     assert_ends(run(TIERED.replace("restore", "renamed"), "--tier=gate"),
                 failed=1)
     assert_ends(run(TIERED, "--tier=gate", "--budget=0"), passed=3, failed=1)
 
 
-def test_all_tests_of_the_gate_exist(pytester, monkeypatch):
+def test_all_listed_tests_exist(pytester, monkeypatch):
     monkeypatch.chdir(build.TESTS)
     assert pytester.runpytest_subprocess("--assert=plain", "--tier=gate",
                                          "--list").ret == 0
@@ -280,3 +292,40 @@ def test_meets_the_other():
         source.format("IDLE", "OTHER"))
     assert_ends(run(source.format("OTHER", "IDLE"), "--tier=ci", "-n2",
                     "--dist=loadfile"), passed=2)
+
+
+def test_no_file_waits_behind_the_batch(run, pytester):
+    source = """
+import pathlib, pytest
+from kmrtest.wait import wait_for
+pytestmark = [pytest.mark.ci, pytest.mark.parallel]
+def test_it(): {}
+"""
+    (pytester.mkdir("sim") / "test_long.py").write_text(source.format(
+        "wait_for('the others', lambda: all(pathlib.Path(name).exists() "
+        "for name in 'abc'), 300)"))
+    for name in "abc":
+        (pytester.path / f"test_{name}.py").write_text(
+            source.format(f"pathlib.Path('{name}').touch()"))
+    assert_ends(run("", "--tier=ci", "-n2", "--dist=loadfile"), passed=4)
+
+
+def test_prepared_tier_fetches_nothing_else(run):
+    source = """
+import socket
+from kmrtest import build
+from kmrtest.component import run
+from kmrtest.lab import cluster
+pytestmark = pytest.mark.quick
+def test_prepared(): assert cluster.programs().is_dir()
+def test_release():
+    with pytest.raises(RuntimeError, match="preparation.py"):
+        build.release_stage()
+def test_apt():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        url = f"http://127.0.0.1:{server.getsockname()[1]}/package"
+        assert "must-not-download" in run(
+            "/usr/lib/apt/apt-helper", "-oAcquire::http::Proxy=DIRECT",
+            "download-file", url, "package", status=100, timeout=60)
+"""
+    assert_ends(run(source, "--tier=quick", "--prepared"), passed=3)

@@ -4,6 +4,8 @@
 import contextlib
 import errno
 import functools
+import hashlib
+import inspect
 import os
 import subprocess
 import tempfile
@@ -59,6 +61,17 @@ def ccache_environment(name="ccache"):
             "CCACHE_SLOPPINESS": "include_file_ctime,include_file_mtime"}
 
 
+def digest(*directories):
+    """Returns a cache key for the names and contents of all their files."""
+    total = hashlib.sha256()
+    for directory in directories:
+        for path in sorted(directory.rglob("*")):
+            if path.is_file() and "__pycache__" not in path.parts:
+                total.update(bytes(path.relative_to(directory)))
+                total.update(hashlib.sha256(path.read_bytes()).digest())
+    return total.hexdigest()[:16]
+
+
 @contextlib.contextmanager
 def making(target):
     """Yields a path in an empty directory, and then renames it to `target`.
@@ -76,6 +89,31 @@ def making(target):
                 raise
 
 
+def describe_call(function, *arguments):
+    bound = inspect.signature(function).bind(*arguments)
+    bound.apply_defaults()
+    words = ", ".join(repr(str(each)) for each in bound.args)
+    return f"{function.__module__}.{function.__name__}({words})"
+
+
+def prepared(function):
+    """Marks a function that downloads or builds something into the cache.
+
+    A test of the quick or the ci tier may call it only as kmrtest.preparation
+    has. The cache's content does not matter, so a warm cache hides no omission.
+    """
+    @functools.wraps(function)
+    def checked(*arguments):
+        call = describe_call(function, *arguments)
+        if allowed_calls is not None and call not in allowed_calls:
+            raise RuntimeError(f"{call} may download or build: add it to "
+                               "NEEDS in tests/kmrtest/preparation.py")
+        return function(*arguments)
+
+    return checked
+
+
+@prepared
 def release_stage(release=RELEASE):
     """Returns the DESTDIR of one of the RELEASES, which is built once."""
     revision = RELEASES[release]
@@ -101,6 +139,7 @@ def unpack_engine(release, target):
                    cwd=target, check=True)
 
 
+@prepared
 @functools.cache
 def release_emulator(release=RELEASE):
     """Returns the emulator of one of the RELEASES, which is built once."""

@@ -74,6 +74,7 @@ def write_pid_file(**fields):
                                 for name, value in fields.items()))
 
 
+@build.prepared
 def unpacked_program(path, *packages):
     """Returns a program of the first Debian package that can be downloaded.
 
@@ -93,6 +94,7 @@ def unpacked_program(path, *packages):
     pytest.skip(f"{package} can't be downloaded: {output}")
 
 
+@build.prepared
 def unpacked_packages(*packages):
     """Unpacks Debian packages into one cached directory, and returns it.
 

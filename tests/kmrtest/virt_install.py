@@ -38,6 +38,7 @@ DOWNLOAD = """
     for archive in *.deb; do dpkg-deb --extract "$archive" "$3"; done"""
 
 
+@build.prepared
 def unpack(release):
     """Returns the /usr/share of the release's packages."""
     root = build.CACHE / f"virt-install-{release}"

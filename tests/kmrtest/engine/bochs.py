@@ -45,6 +45,7 @@ PT_LOAD, PT_NOTE = 1, 4
 PVH_NOTE = b"\x12\0\0\0Xen\0"  # XEN_ELFNOTE_PHYS32_ENTRY
 
 
+@build.prepared
 @functools.cache
 def programs():
     """Returns the directory with Bochs, and builds it if necessary."""

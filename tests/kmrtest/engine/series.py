@@ -35,6 +35,7 @@ def stream_versions():
                  for name in ("OLDEST_VERSION", "VERSION"))
 
 
+@build.prepared
 def run_build(*options):
     """Runs qemu-patches/build, and returns what it prints."""
     return subprocess.run([DIRECTORY / "build", *options], check=True,

@@ -17,6 +17,7 @@ from kmrtest.engine.vmconfig import flash_arguments
 SIDES = 0, 1
 
 
+@build.prepared
 @functools.cache
 def generic_guest():
     """Builds the guest whose kernel has the e1000 and AHCI drivers."""

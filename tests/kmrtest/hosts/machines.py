@@ -228,7 +228,7 @@ def up(release, packages, saved=None, containers=0):
         {"nodes": containers or len(HOSTS), "containers": bool(containers),
          "release": release, "image": image,
          "emulator": str(build.emulator())}))
-    cluster.build_programs()
+    cluster.install_programs()
     start_switch()
     # nbdkit exits with its parent, so it gets a shell as a parent that stays.
     base.start("nbdkit", in_switch(

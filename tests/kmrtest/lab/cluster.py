@@ -8,7 +8,9 @@ import shutil
 import subprocess
 import time
 import xml.etree.ElementTree as ElementTree
+from pathlib import Path
 
+from kmrtest import build
 from kmrtest.lab import base, net, power, quorum, vm
 from kmrtest.lab.base import (DATA, HERE, LOGS, PIDS, POWER, RECORDS, RUN,
                               LabError)
@@ -116,20 +118,25 @@ def resolve_settings(options):
     return chosen
 
 
-def build_programs():
-    os.makedirs(DATA + "/bin")
-    jobs = []
-    for name, sources in PROGRAMS.items():
-        words = [word if word.startswith("-") else f"{HERE}/{word}"
-                 for word in sources]
-        jobs.append((name, subprocess.Popen(
-            ["cc", "-std=c23", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra",
-             "-o", f"{DATA}/bin/{name}"] + words,
-            stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)))
-    for name, job in jobs:
-        error = job.communicate()[1]
-        if job.returncode != 0:
-            raise LabError(f"{name}: {error}")
+@build.prepared
+def programs():
+    """Returns a directory with the PROGRAMS, which all labs share."""
+    lab = Path(HERE)
+    directory = build.CACHE / "lab" / build.digest(lab / "relay",
+                                                   lab / "storage")
+    if not directory.is_dir():
+        with build.making(directory) as new:
+            new.mkdir()
+            for name, sources in PROGRAMS.items():
+                base.run(["cc", "-std=c23", "-D_GNU_SOURCE", "-O2", "-Wall",
+                          "-Wextra", "-o", new / name,
+                          *(word if word.startswith("-") else lab / word
+                            for word in sources)])
+    return directory
+
+
+def install_programs():
+    shutil.copytree(programs(), DATA + "/bin")
 
 
 def is_up():
@@ -159,7 +166,7 @@ def up(options=Options()):
         for path in (POWER, LOGS, RECORDS, DATA + "/nodes"):
             os.makedirs(path)
         base.write_atomically(RUN + "/settings.json", json.dumps(chosen))
-        build_programs()
+        install_programs()
         net.start_namespaces()
         if options.qdevice:
             quorum.start_qnetd()

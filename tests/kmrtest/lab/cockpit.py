@@ -4,6 +4,8 @@
 The packages and the accounts exist only in the node's overlay.
 """
 
+import hashlib
+import re
 import secrets
 import socket
 import subprocess
@@ -34,16 +36,30 @@ while sh -c 'LISTEN_FDS=1 LISTEN_PID=$$ exec "$0" --no-tls' \
 """
 
 
+@build.prepared
+def archives(*packages):
+    """Returns the files of Debian packages, and of what this machine lacks."""
+    install = ["apt-get", "install", "--yes", "--no-install-recommends",
+               "-qq", "-oDebug::NoLocking=1", *packages]
+    # The lines name each package with its version.
+    wanted = re.findall(r"(?m)^Inst .*",
+                        base.run([*install, "--simulate"]).stdout)
+    key = hashlib.sha256(str(wanted).encode()).hexdigest()[:16]
+    directory = build.CACHE / "archives" / key
+    if not directory.is_dir():
+        with build.making(directory) as new:
+            new.mkdir()
+            base.run([*install, "--download-only",
+                      f"-oDir::Cache::archives={new}"])
+    return sorted(directory.glob("*.deb"))
+
+
 def install(node, *packages):
     """Installs Debian packages in a node, which cannot reach the mirror."""
-    with tempfile.TemporaryDirectory(dir=build.CACHE) as directory:
-        base.run(["apt-get", "install", "--yes", "--download-only",
-                  "--no-install-recommends", "-oDebug::NoLocking=1",
-                  f"-oDir::Cache::archives={directory}", *packages])
-        if archives := sorted(Path(directory).glob("*.deb")):
-            pair.on(node, "env", "DEBIAN_FRONTEND=noninteractive", "dpkg",
-                    "--install", "--no-triggers", "--force-unsafe-io",
-                    "--force-depends", "--force-confold", *archives)
+    if files := archives(*packages):
+        pair.on(node, "env", "DEBIAN_FRONTEND=noninteractive", "dpkg",
+                "--install", "--no-triggers", "--force-unsafe-io",
+                "--force-depends", "--force-confold", *files)
 
 
 def install_page(node):

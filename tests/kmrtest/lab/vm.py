@@ -11,6 +11,7 @@ import shlex
 import socket
 import threading
 
+from kmrtest import build
 from kmrtest.engine import network
 from kmrtest.lab import base
 from kmrtest.lab.base import DATA, HERE, LINKS, LOGS, RUN, LabError
@@ -27,6 +28,7 @@ def is_vm(node):
     return node in base.settings().get("vm_nodes", [])
 
 
+@build.prepared
 def kernel(package=""):
     """Returns the directory with the kernel, and builds it if necessary.
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Lists the tests, and writes the report of the full tier."""
+"""Lists the tests, and writes the report of their results."""
 
 import collections
 import itertools
@@ -11,7 +11,7 @@ import pytest
 
 from kmrtest import build, coverage
 from kmrtest.plugin import results
-from kmrtest.plugin.selection import TIERS, normalize, tier_of
+from kmrtest.plugin.selection import CAMPAIGN, TIERS, normalize, tier_of
 
 RESULTS = ("passed", "failed", "skipped", "outdated", "not run")
 NOT_RUN = {"result": "not run", "seconds": 0, "revision": "", "inputs": "",
@@ -22,11 +22,11 @@ COVERAGE = re.compile(r"\n## Line coverage.*?a run of (\d+) tests.*?\n", re.S)
 INTRODUCTION = """\
 # Test report
 
-`./quickstart test --gate` and `--full` generate this page. It shows the last
-result of each test, its revision, and a hash of its inputs. A test is
-*outdated* if it has passed, but its inputs have changed since. Durations
-include setup. Their sum exceeds the duration of a run, because some tests run
-side by side.
+`./quickstart test --gate`, `--full` and `--campaigns` generate this page. It
+shows the last result of each test, its revision, and a hash of its inputs. A
+test is *outdated* if it has passed, but its inputs have changed since.
+Durations include setup. Their sum exceeds the duration of a run, because some
+tests run side by side.
 
 The figures are single measurements under emulation. With `--full`, Kemari's
 programs have coverage counters. A figure's name ends with its unit.
@@ -56,7 +56,7 @@ class Reporter:
         items = sorted(session.items, key=lambda item: item.path)
         if config.option.list:
             for item in items:
-                print(f"{tier_of(item):5}  {normalize(item.nodeid)}")
+                print(f"{tier_of(item):8}  {normalize(item.nodeid)}")
         elif not session.testsfailed:  # A collection error hides tests.
             write_report(config, items)
         return True
@@ -104,10 +104,14 @@ def write_report(config, items):
     path.write_text(render(records, tests_in_run, previous))
     if config.option.manual:
         update_tables(config.option.manual, recorded.values())
-    # This file tells ./quickstart that there is nothing left to resume.
+    # This file tells ./quickstart that there is nothing left to resume. The
+    # tiers and the campaigns have separate runs.
     complete = config.option.results / "complete"
     complete.unlink(missing_ok=True)
-    if all(record["result"] in ("passed", "skipped") for record in records):
+    in_run = {tier_of(item) == CAMPAIGN for item in items
+              if item.nodeid in recorded}
+    if all(record["result"] in ("passed", "skipped") for record in records
+           if (record["tier"] == CAMPAIGN) in in_run):
         complete.touch()
 
 
@@ -146,7 +150,7 @@ def render(records, tests_in_run, previous):
     columns = [*RESULTS, "minutes"]
     text = INTRODUCTION + table("## Summary", ["tier", *columns], [
         *(totals(tier, [each for each in records if each["tier"] == tier])
-          for tier in TIERS), totals("all", records)])
+          for tier in (*TIERS, CAMPAIGN)), totals("all", records)])
     if tests_in_run < len(records):
         text += (f"\nThe last run had {tests_in_run} of these tests. All other "
                  "results are from earlier runs.\n")
@@ -155,7 +159,8 @@ def render(records, tests_in_run, previous):
                       if any(each["result"] != "passed" for each in group)]:
         text += table("## Files that have not passed", ["file", *columns],
                       incomplete)
-    text += coverage_section(previous, tests_in_run, len(records))
+    text += coverage_section(previous, tests_in_run, sum(
+        record["tier"] != CAMPAIGN for record in records))
     text += "\n## Tests\n"
     for file, group in files.items():
         columns = ["tier", "result", "seconds", "revision", "inputs"]

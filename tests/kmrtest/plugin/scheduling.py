@@ -4,10 +4,11 @@
 pytest-xdist distributes whole files. A worker holds a lock while it runs a
 file: shared if the file has the `parallel` marker, and exclusive otherwise.
 
-An exclusive test leaves about one core idle. So one worker meanwhile runs the
-files that only compute, with the scheduling policy SCHED_IDLE.
+A cluster test mostly waits. So the files that only compute are one batch, which
+a worker of its own runs all along, with the scheduling policy SCHED_IDLE.
 """
 
+import collections
 import contextlib
 import fcntl
 import os
@@ -18,7 +19,8 @@ from xdist.scheduler import LoadFileScheduling
 
 LOCK = pytest.StashKey()
 BATCH = ("engine/test_series.py", "fuzz/", "model/", "sim/",
-         "system/test_distcheck.py")
+         "system/test_distcheck.py", "unit/test_make_check.py::test_lint")
+BATCH_TIMEOUT_S = 7200  # On a busy machine, the batch stalls until the end.
 AUTOGROUP = Path("/proc/self/autogroup")
 
 
@@ -28,13 +30,21 @@ def is_parallel(item):
 
 def is_batch(config, nodeid):
     """The full tier has no batch, because its exclusive tests measure speed."""
-    return config.option.tier in ("ci", "gate") and nodeid.startswith(BATCH)
+    return (config.option.tier in ("quick", "ci", "gate")
+            and nodeid.startswith(BATCH))
 
 
 class Scheduling(LoadFileScheduling):
     def _split_scope(self, nodeid):
         return ("batch" if is_batch(self.config, nodeid)
                 else super()._split_scope(nodeid))
+
+    def _reschedule(self, node):
+        """No file may wait behind the batch, or be one more beside the rest."""
+        if "batch" not in self.assigned_work[node] or self.numnodes == 1:
+            super()._reschedule(node)
+        elif not node.shutting_down:
+            node.shutdown()
 
 
 def pytest_xdist_make_scheduler(config, log):
@@ -50,15 +60,21 @@ def pytest_configure(config):
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
-    """The order is: parallel files, the longest first; the batch; the rest."""
-    longest = {}
+    """The order is: the batch; parallel files, the longest first; the rest.
+
+    A worker takes files in advance. If long ones came last, the other workers
+    would wait for it.
+    """
+    length = collections.defaultdict(lambda: (False, 0))
     for item in filter(is_parallel, items):
         marker = item.get_closest_marker("timeout")
-        longest[item.path] = max(longest.get(item.path, 1),
-                                 marker.args[0] if marker else 1)
-    items.sort(key=lambda item: (not is_parallel(item),
-                                 is_batch(config, item.nodeid),
-                                 -longest.get(item.path, 0)))
+        length[item.path] = max(length[item.path], (
+            "lab" in item.fixturenames, marker.args[0] if marker else 0))
+    for item in items:
+        if is_batch(config, item.nodeid) and not config.option.runs:
+            item.add_marker(pytest.mark.timeout(BATCH_TIMEOUT_S), append=False)
+    items.sort(reverse=True, key=lambda item: (
+        is_batch(config, item.nodeid), is_parallel(item), length[item.path]))
 
 
 @contextlib.contextmanager

@@ -7,15 +7,19 @@ import re
 
 import pytest
 
+# Each tier includes those before it. The campaigns are apart from all.
 TIERS = ("quick", "ci", "gate", "full")
+CAMPAIGN = "campaign"
+LISTS = {"gate": "gate.list", CAMPAIGN: "campaigns.list"}
 MARKED_TIERS = TIERS[:2]
 UNPRIVILEGED = ("check/", "component/")
 
 
 def pytest_addoption(parser):
     group = parser.getgroup("kemari")
-    group.addoption("--tier", choices=TIERS, default="full",
-                    help="run this tier and the shorter ones")
+    group.addoption("--tier", choices=(*TIERS, CAMPAIGN),
+                    help="run this tier and the shorter ones, or only the "
+                    "campaigns (default: all tests)")
     group.addoption("--only", action="append", default=[], metavar="NAME",
                     help="run this test, file or directory")
     group.addoption("--unprivileged", action="store_true",
@@ -30,7 +34,7 @@ def pytest_addoption(parser):
 
 @functools.cache
 def listed_names(path):
-    """Returns the names in gate.list or root.list."""
+    """Returns the names in a file such as gate.list."""
     lines = path.read_text().splitlines()
     return {line for line in lines if line and not line.startswith("#")}
 
@@ -43,7 +47,17 @@ def tier_of(item):
     for tier in MARKED_TIERS:
         if item.get_closest_marker(tier):
             return tier
-    return "gate" if is_listed(item, "gate.list") else "full"
+    for tier, file in LISTS.items():
+        if is_listed(item, file):
+            return tier
+    return "full"
+
+
+def included_in(tier):
+    """Returns the tiers whose tests run with the option --tier=`tier`."""
+    if tier in TIERS:
+        return TIERS[:TIERS.index(tier) + 1]
+    return (tier,) if tier else (*TIERS, CAMPAIGN)
 
 
 def needs_root(item):
@@ -83,7 +97,7 @@ def check_known(name, known):
     near += [each for each in alike if wanted in each and each not in near]
     hint = f" Did you mean: {', '.join(near[:8])}?" if near else ""
     raise pytest.UsageError(f"no test is named {name}.{hint} "
-                            "`./quickstart test --full --list` shows all.")
+                            "`./quickstart test --list` shows all.")
 
 
 def keep(config, items, is_wanted):
@@ -96,16 +110,17 @@ def keep(config, items, is_wanted):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     known = set().union(*map(names_of, items))
-    if config.option.tier == "gate":
-        # A renamed test must not drop out of the gate.
-        for name in listed_names(config.rootpath / "gate.list"):
-            check_known(name, known)
+    if config.option.tier in LISTS:
+        # A renamed test must not drop out of its list.
+        for file in LISTS.values():
+            for name in listed_names(config.rootpath / file):
+                check_known(name, known)
     if config.option.only:
         for name in config.option.only:
             check_known(name, known)
         wanted = set(map(normalize, config.option.only))
         keep(config, items, lambda item: wanted & names_of(item))
-    tiers = TIERS[:TIERS.index(config.option.tier) + 1]
+    tiers = included_in(config.option.tier)
     keep(config, items, lambda item: tier_of(item) in tiers)
     if config.option.only and not items:
         raise pytest.UsageError(
