@@ -181,6 +181,7 @@ def up(options=Options()):
         for node in base.nodes():
             power.command(f"on {node}")
         wait_for_cluster()
+        restore_dc_deadtime()
     finally:
         base.forget("up")
     print(f"lab: {options.nodes} nodes, quorate, in "
@@ -237,6 +238,13 @@ def wait_for_cluster():
     timeout, interval = (300, 1) if base.settings()["vm_nodes"] else (90, 0.2)
     wait_for("all nodes to be online", lambda: is_complete("node1"), timeout,
              interval)
+
+
+def restore_dc_deadtime():
+    """The short one speeds up the first election, but causes needless ones."""
+    done = in_node("node1", "crm_attribute", "--name=dc-deadtime", "--delete")
+    if done.returncode != 0:
+        raise LabError(f"cannot restore dc-deadtime: {done.stderr.strip()}")
 
 
 def down():

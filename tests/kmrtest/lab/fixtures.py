@@ -3,8 +3,11 @@
 
 import pytest
 
-from kmrtest.lab import cluster, evidence, pacemaker
+from kmrtest.lab import cluster, evidence, inspection, pacemaker
 from kmrtest.lab.protected import ProtectedVM
+from kmrtest.wait import Timeout, wait_for
+
+SETTLE_S = 10  # A node that is booting is back sooner than a new lab.
 
 
 class Lab:
@@ -13,17 +16,31 @@ class Lab:
     def __init__(self):
         self._key = None
         self._done = {}
+        self._intended = set()  # the defects that belong to the setup
 
     def acquire(self, options, vm_options):
-        if self._key != (options, vm_options):
+        if self._key != (options, vm_options) or not self._is_clean():
             self.close()
             cluster.up(options)
             self._key = options, vm_options
+            self._intended = inspection.defects()
+
+    def _is_clean(self):
+        def left():
+            return inspection.defects() - self._intended
+
+        try:
+            wait_for("a clean lab", lambda: not left(), SETTLE_S, 0.5)
+        except Timeout:
+            print("lab: replaced, because of:", "; ".join(sorted(left())))
+            return False
+        return True
 
     def once(self, setup, *arguments):
         """Calls setup(*arguments) once per cluster, and returns its result."""
         if (setup, arguments) not in self._done:
             self._done[setup, arguments] = setup(*arguments)
+            self._intended |= inspection.defects()
         return self._done[setup, arguments]
 
     def discard(self):
@@ -70,7 +87,8 @@ def lab(request, _lab, on_failure):
     """A quorate cluster: node1 to node3, with fencing and without a VM.
 
     With the `reuse_lab` marker, a test gets the cluster as the test before it
-    left it, if that one has passed and has the same markers.
+    left it, if that one has passed, has the same markers, and has left no
+    defect that inspection.py finds.
     """
     def keep_evidence(logs):
         _lab.discard()
