@@ -11,8 +11,7 @@ from kmrtest import build
 from kmrtest.lab import cluster
 
 
-@pytest.mark.parametrize("disks", [
-    pytest.param("replicated", marks=pytest.mark.quick), "shared", "reserved"])
+@pytest.mark.parametrize("disks", ["replicated", "shared", "reserved"])
 def test_three_failovers(disks, workdir, record_property, request):
     request.addfinalizer(cluster.down)
     output = workdir / "demo.json"

@@ -83,7 +83,6 @@ def test_cut_replication_link_moves_nothing(vm, side):
     wait_for_both_links(node)
 
 
-@pytest.mark.ci
 def test_suspended_standby_node_moves_nothing(vm):
     # The signals reach only the node's PID namespace.
     pair.shell(vm.standby, "kill -STOP -1; sleep 0.4; kill -CONT -1")
@@ -96,7 +95,6 @@ def test_busy_processors_move_nothing(vm):
     assert_guest_stayed(vm)
 
 
-@pytest.mark.ci
 def test_guest_runs_while_fencing_fails(vm, runs, on_failure):
     """Each of --runs is 5 s without fencing, so 720 make an hour."""
     on_failure(lambda _: guest_state(vm.standby))

@@ -27,19 +27,16 @@ exec /run/wrapper/vm "$@"
 """
 
 
-@pytest.mark.quick
 def test_primary_qemu_killed(vm):
     faults.signal_qemu(vm.primary)
     vm.assert_recovers(on=vm.standby)
 
 
-@pytest.mark.ci
 def test_primary_qemu_hangs(vm):
     faults.signal_qemu(vm.primary, SIGSTOP)
     vm.assert_recovers(on=vm.standby)
 
 
-@pytest.mark.ci
 def test_standby_qemu_killed(vm):
     faults.signal_qemu(vm.standby)
     vm.assert_recovers(on=vm.primary)
@@ -50,7 +47,6 @@ def test_standby_qemu_hangs(vm):
     vm.assert_recovers(on=vm.primary)
 
 
-@pytest.mark.quick
 def test_primary_node_loses_power(vm):
     faults.power_off(vm.primary)
     vm.assert_fenced_before_takeover()

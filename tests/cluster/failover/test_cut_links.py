@@ -10,7 +10,6 @@ from kmrtest.lab import admin, base, faults, net, pair
 pytestmark = pytest.mark.reuse_lab
 
 
-@pytest.mark.ci
 @pytest.mark.disks("shared")
 def test_replication_link_cut(vm):
     """Both QEMUs live and reach the storage, but only one may write."""
@@ -18,7 +17,6 @@ def test_replication_link_cut(vm):
     vm.assert_recovers()
 
 
-@pytest.mark.ci
 @pytest.mark.disks("shared")
 def test_primary_cluster_link_cut(vm):
     net.cut(vm.primary, "cluster")

@@ -12,7 +12,6 @@ from kmrtest.lab import admin, base, faults, pair
 pytestmark = pytest.mark.reuse_lab
 
 
-@pytest.mark.ci
 def test_all_kemarids_killed(vm):
     for node in base.nodes():
         faults.signal_service(node, "kemarid")

@@ -224,11 +224,10 @@ def in_browser(kind, client):
     return [failover], owners
 
 
-def run(kind, scenario):
+def run(kind, scenario, options):
     began = time.monotonic()
     step("a cluster of three nodes")
-    # On real hosts, the other nodes' Corosync would not preempt the guest.
-    cluster.up(cluster.Options(token_rotations=cluster.FEW_ROTATIONS))
+    cluster.up(options)
     step("the protected VM")
     create_resource(kind)
     print(pair.on("node1", "crm_mon", "-1A"))
@@ -250,9 +249,14 @@ def on_signal(_number, _frame):
 
 def run_and_explain(arguments):
     """Returns the exit status, and keeps the logs of a failure."""
+    timeouts = cluster.RELAXED_TIMEOUTS if arguments.long_timeouts else {}
+    # On real hosts, the other nodes' Corosync would not preempt the guest.
+    options = cluster.Options(
+        token_rotations=cluster.FEW_ROTATIONS,
+        **{name: value for name, value in timeouts.items() if name != "why"})
     try:
         result = run(arguments.disks,
-                     in_browser if arguments.cockpit else in_terminal)
+                     in_browser if arguments.cockpit else in_terminal, options)
         if arguments.json:
             base.write_atomically(arguments.json,
                                   json.dumps(result, indent=1) + "\n")
@@ -272,6 +276,8 @@ def main():
     parser.add_argument("--cockpit", action="store_true",
                         help="watch a failover in a browser")
     parser.add_argument("--keep", action="store_true", help="leave the lab up")
+    parser.add_argument("--long-timeouts", action="store_true",
+                        help="for a test on a busy machine")
     parser.add_argument("--json", metavar="FILE", help="write the results")
     parser.add_argument("--disks", choices=protected.DISK_PARAMETERS,
                         default="replicated")
