@@ -70,7 +70,6 @@ def boot_on(node):
     pacemaker.enable("vm0")
 
 
-@pytest.mark.ci
 def test_variables_follow_boots_migrations_and_failures():
     create()
     first = wait_running()

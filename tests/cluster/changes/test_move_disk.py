@@ -107,7 +107,6 @@ def test_guest_crashes_at_each_step(clone):
     assert_kemarictl("node2", f"status {clone.name}", 0)
 
 
-@pytest.mark.ci
 def test_cancel_returns_to_the_old_images(clone):
     """The guest already runs on a new image."""
     path = new_storage(clone)

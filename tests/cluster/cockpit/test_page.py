@@ -138,7 +138,6 @@ def test_unfinished_operation_is_shown(page):
     assert not page.find_all(UNFINISHED)
 
 
-@pytest.mark.ci
 def test_vanished_host_is_shown_without_reload(page):
     move_to("node1")
     _, standby = pair.sides(VM)
@@ -351,7 +350,6 @@ def test_source_is_formatted(npm):
 
 # ---- Old data
 
-@pytest.mark.ci
 def test_hung_kemarictl(page):
     choose(page, "Hand over")
     page.wait("#confirm:enabled")

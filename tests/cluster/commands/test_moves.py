@@ -19,7 +19,6 @@ def test_pcs_cluster_stop(vm):
     vm.assert_recovers(on=vm.standby)
 
 
-@pytest.mark.ci
 def test_pcs_resource_move(vm):
     pacemaker.settle()  # pcs refuses to move a resource in a changing cluster.
     admin.pcs("resource move vm0-clone --promoted", vm.third)

@@ -116,7 +116,6 @@ def domain(request, guest):
     return ManagedDomain(guest, getattr(request, "param", guest.name))
 
 
-@pytest.mark.ci
 def test_adoption_and_release(domain, guest):
     domain.run("adopt", 0, "replaces the VirtualDomain resource")
     domain.assert_undisturbed()

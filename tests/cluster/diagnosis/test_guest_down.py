@@ -37,9 +37,7 @@ def test_vm_is_disabled(site):
     screen.type(remark)
 
 
-@pytest.mark.parametrize("name", [
-    pytest.param("maintenance-mode", marks=pytest.mark.ci),
-    "stop-all-resources"])
+@pytest.mark.parametrize("name", ["maintenance-mode", "stop-all-resources"])
 def test_cluster_boots_nothing(site, name):
     site.guest.stop()
     set_property(name, "true")

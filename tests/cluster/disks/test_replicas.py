@@ -119,7 +119,6 @@ def test_truncated_image_ends_standby(guest):
     guest.write()
 
 
-@pytest.mark.ci
 def test_overwritten_primary_moves_and_is_kept_until_discard(guest):
     guest.deploy()
     restore = guest.backup("node1")
@@ -222,7 +221,6 @@ def test_image_restored_with_its_metadata_does_not_boot(guest):
     guest.write()
 
 
-@pytest.mark.ci
 def test_resized_replicas_need_force_boot(guest):
     guest.deploy()
     guest.stop()
@@ -234,7 +232,6 @@ def test_resized_replicas_need_force_boot(guest):
     guest.write()
 
 
-@pytest.mark.ci
 def test_force_boot_of_stale_replica_names_the_loss(guest):
     guest.deploy()
     old_ledger = guest.ledger

@@ -40,8 +40,7 @@ def tamper(node, command):
     faults.systemctl(node, "start", "kemarid")
 
 
-@pytest.mark.parametrize("role", [
-    pytest.param("third", marks=pytest.mark.ci), "primary"])
+@pytest.mark.parametrize("role", ["third", "primary"])
 def test_state_file_lost(vm, role):
     """The primary's kemarid must also find its running QEMU again."""
     node = getattr(vm, role)

@@ -126,7 +126,6 @@ def test_level_2_fences_a_node_without_kemarid(vm):
     recover()
 
 
-@pytest.mark.ci
 def test_level_2_fences_a_node_whose_kemarid_hangs(vm):
     logs = kemarid.Logs()
     faults.signal_service(vm.primary, "kemarid", signal.SIGSTOP)
@@ -188,7 +187,7 @@ def test_level_1_waits_for_the_settle_time(vm):
     recover()
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 def test_agent_answers_queries():
     def output(*arguments):
         return pair.on("node1", "fence_kemari", "-o", *arguments)
@@ -198,7 +197,7 @@ def test_agent_answers_queries():
     assert "Status: ON" in output("status", "-n", "node2")
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 @pytest.mark.parametrize("arguments, message", [
     pytest.param("-o reboot -n node9", "unknown node",
                  id="reboot_unknown_node"),

@@ -112,7 +112,6 @@ def wait_roles(primary, standby):
              lambda: pair.roles() == (primary, standby), 150, 0.3)
 
 
-@pytest.mark.ci
 def test_standby_leaves_a_red_node(vm, mced):
     at_us = mced[vm.standby].report("move-node", "red", "a DIMM")
     wait_roles(vm.primary, vm.third)
@@ -123,7 +122,6 @@ def test_standby_leaves_a_red_node(vm, mced):
     assert f"Unpromoted: [ {' '.join(pair.others(vm.primary))} ]" in report
 
 
-@pytest.mark.ci
 def test_guest_leaves_a_red_node(vm, mced, assert_moves):
     at_us = mced[vm.primary].report("move-node", "red", "a DIMM")
     assert_moves(at_us, vm.standby)
@@ -141,7 +139,6 @@ def test_promoting_a_node_without_a_standby_does_nothing(vm, mced):
     pair.shell(vm.primary, "crm_resource --clear --resource vm0-clone")
 
 
-@pytest.mark.ci
 def test_guest_stays_until_another_node_is_better(vm, mced, assert_moves):
     for node in vm.third, vm.standby:
         mced[node].report("degrade", "red", "a DIMM")
@@ -152,14 +149,13 @@ def test_guest_stays_until_another_node_is_better(vm, mced, assert_moves):
     assert_moves(at_us, vm.standby)
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 def test_damaged_memory_is_not_handed_over(vm, mced, assert_moves):
     at_us = mced[vm.primary].report("takeover", "red", "an uncorrected error")
     assert_moves(at_us, vm.standby)
     assert not pair.transitions(at_us, "HANDING_OVER")
 
 
-@pytest.mark.ci
 def test_only_a_device_in_use_moves_the_guest(vm, mced, assert_moves):
     stub = mced[vm.primary]
     at_us = stub.report("move-pair", "yellow", "unused link", "link:nothing")
