@@ -26,6 +26,7 @@ kemari_core_sources = \
 	kemarid/core/lineage.c kemarid/core/lineage.h \
 	kemarid/core/liveness.c kemarid/core/liveness.h \
 	kemarid/core/load.h \
+	kemarid/core/memory_meter.c kemarid/core/memory_meter.h \
 	kemarid/core/message.c kemarid/core/message.h \
 	kemarid/core/migration.h \
 	kemarid/core/move.c kemarid/core/move.h \
@@ -117,6 +118,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/main.c \
 	kemarid/daemon/host_survey.c kemarid/daemon/host_survey.h \
 	kemarid/daemon/memory_keeper.c kemarid/daemon/memory_keeper.h \
+	kemarid/daemon/memory_watch.c kemarid/daemon/memory_watch.h \
 	kemarid/daemon/membership.c kemarid/daemon/membership.h \
 	kemarid/daemon/move_request.c kemarid/daemon/move_request.h \
 	kemarid/daemon/network_watch.c kemarid/daemon/network_watch.h \
@@ -127,6 +129,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/nvram_watch.c kemarid/daemon/nvram_watch.h \
 	kemarid/daemon/off_watch.c kemarid/daemon/off_watch.h \
 	kemarid/daemon/online_verify.c kemarid/daemon/online_verify.h \
+	kemarid/daemon/oom_score.c kemarid/daemon/oom_score.h \
 	kemarid/daemon/overdue_fencing.c kemarid/daemon/overdue_fencing.h \
 	kemarid/daemon/peer_fence.c kemarid/daemon/peer_fence.h \
 	kemarid/daemon/peer_messages.c kemarid/daemon/peer_messages.h \

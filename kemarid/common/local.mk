@@ -7,6 +7,7 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/clock.h \
 	kemarid/common/config.c kemarid/common/config.h \
 	kemarid/common/file.c kemarid/common/file.h \
+	kemarid/common/file_holder.c kemarid/common/file_holder.h \
 	kemarid/common/format.c kemarid/common/format.h \
 	kemarid/common/health_limits.c kemarid/common/health_limits.h \
 	kemarid/common/info.c kemarid/common/info.h \

@@ -3,6 +3,7 @@
 #include "common/proc.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -324,6 +325,38 @@ void kmr_proc_watch_stop(struct kmr_proc_watch *watch)
     }
 }
 
+int kmr_proc_get_oom_score(const struct kmr_proc *proc, int *ret_score)
+{
+    char text[16];
+    ssize_t n = kmr_file_read(text, sizeof(text), "/proc/%d/oom_score_adj",
+                              (int)proc->pid);
+
+    if (n < 0) {
+        return (int)n;
+    }
+    *ret_score = atoi(text);
+    return 0;
+}
+
+int kmr_proc_set_oom_score(const struct kmr_proc *proc, int score)
+{
+    g_autofree char *path =
+        g_strdup_printf("/proc/%d/oom_score_adj", (int)proc->pid);
+    int fd = open(path, O_WRONLY | O_CLOEXEC), err = 0;
+
+    if (fd < 0) {
+        return -errno;
+    }
+    /* The open file is tied to its process, so this rules out pid reuse. */
+    if (kmr_proc_alive(proc) != 1) {
+        err = -ESRCH;
+    } else if (dprintf(fd, "%d", score) < 0) {
+        err = -errno;
+    }
+    close(fd);
+    return err;
+}
+
 static long long field_kib(const char *text, const char *name)
 {
     const char *line = strstr(text, name);
@@ -331,12 +364,12 @@ static long long field_kib(const char *text, const char *name)
     return line ? atoll(line + strlen(name)) : 0;
 }
 
-long long kmr_proc_huge_pages_kib(const struct kmr_proc *proc)
+long long kmr_proc_status_kib(const struct kmr_proc *proc, const char *name)
 {
     char text[4096];
 
     kmr_file_read(text, sizeof(text), "/proc/%d/status", (int)proc->pid);
-    return field_kib(text, "\nHugetlbPages:");
+    return field_kib(text, name);
 }
 
 long long kmr_proc_meminfo_kib(const char *name)

@@ -82,8 +82,15 @@ bool kmr_proc_hangs(const struct kmr_proc *proc);
  */
 int kmr_proc_disconnect(const struct kmr_proc *proc);
 
-/* Returns how much of the huge page pool the process has mapped, in KiB. */
-long long kmr_proc_huge_pages_kib(const struct kmr_proc *proc);
+/* With this oom_score_adj, the OOM killer prefers a process to all others. */
+#define KMR_PROC_OOM_FIRST 1000
+
+/* These get and set oom_score_adj. They return 0 or -errno. */
+int kmr_proc_get_oom_score(const struct kmr_proc *proc, int *ret_score);
+int kmr_proc_set_oom_score(const struct kmr_proc *proc, int score);
+
+/* Returns a field of /proc/PID/status, such as "RssAnon:", in KiB, or 0. */
+long long kmr_proc_status_kib(const struct kmr_proc *proc, const char *name);
 
 /* Returns a field of /proc/meminfo, such as "MemTotal:", in KiB, or 0. */
 long long kmr_proc_meminfo_kib(const char *name);

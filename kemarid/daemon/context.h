@@ -21,6 +21,7 @@
 #include "common/loop.h"
 #include "core/event.h"
 #include "core/group.h"
+#include "core/memory_meter.h"
 #include "hypervisor/qmp_client.h"
 
 #define KMR_VMS_MAX 256 /* VMs in memory at a time */
@@ -121,6 +122,8 @@ struct kmr_daemon {
     struct kmr_timer watchdog_timer;             /* main.c */
     struct kmr_timer memory_timer;               /* memory_keeper.c */
     bool memory_is_short;                        /* memory_keeper.c */
+    struct kmr_memory_watch *memory_watch;       /* memory_watch.c */
+    struct kmr_memory_meter memory_meter;        /* memory_watch.c */
     struct kmr_timer membership_timer;           /* membership.c */
     uint64_t connected_mono_us;                  /* membership.c */
     struct kmr_timer network_timer;              /* network_watch.c */

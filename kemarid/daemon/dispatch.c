@@ -47,6 +47,7 @@
 #include "daemon/nvram_watch.h"
 #include "daemon/off_watch.h"
 #include "daemon/online_verify.h"
+#include "daemon/oom_score.h"
 #include "daemon/pending_request.h"
 #include "daemon/persist.h"
 #include "daemon/qemu_binary.h"
@@ -340,6 +341,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     kmr_timer_start_at(&vm->dispatch->tick, kmr_pair_deadline(&vm->pair),
                        TICK_MIN_MS, on_tick, vm);
     kmr_engine_driver_ensure_polling(vm);
+    kmr_oom_score_update(vm);
     kmr_memory_keeper_update(vm);
     kmr_nvram_watch_update(vm);
     check_phase(vm);

@@ -170,6 +170,12 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
     json_object_set_new(survey, "memory_mib",
                         json_integer(MAX(kmr_proc_normal_memory_kib() / 1024,
                                          load.memory_mib)));
+    if (daemon->config.vm_memory_mib == 0) {
+        uint64_t mib = kmr_memory_meter_others_mib(&daemon->memory_meter);
+
+        json_object_set_new(survey, "others_mib",
+                            json_integer((json_int_t)mib));
+    }
     json_object_set_new(survey, "displays", displays_json(daemon));
     json_object_set_new(survey, "uncopied_nvram", uncopied_nvram_json(daemon));
     json_object_set_new(survey, "notify_error",

@@ -46,6 +46,7 @@
 #include "daemon/host_health.h"
 #include "daemon/host_survey.h"
 #include "daemon/membership.h"
+#include "daemon/memory_watch.h"
 #include "daemon/network_watch.h"
 #include "daemon/notify.h"
 #include "daemon/overdue_fencing.h"
@@ -254,6 +255,7 @@ static int start(struct kmr_daemon *daemon)
         (err = kmr_self_fence_resume(daemon))) {
         return err;
     }
+    kmr_memory_watch_start(daemon);
     /* 3. Join the cluster, unless this boot of the node was fenced. */
     if (!daemon->starts_inhibited) {
         join_cluster(daemon);
@@ -295,6 +297,7 @@ static void stop(struct kmr_daemon *daemon)
     kmr_storage_watch_stop(daemon);
     kmr_host_health_stop(daemon);
     kmr_host_survey_stop(daemon);
+    kmr_memory_watch_stop(daemon);
     kmr_cluster_task_stop(daemon);
     kmr_base_digest_stop(daemon);
     kmr_peer_fence_stop(daemon);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * This file holds a descriptor of the guest's RAM while QEMU runs, because a
- * crash gives no warning. core/kept_memory.c decides when it is closed.
+ * This file has the guest's RAM held while QEMU runs, because a crash gives no
+ * warning. core/kept_memory.c decides when it is released.
  */
 #include "daemon/memory_keeper.h"
 
@@ -15,6 +15,7 @@
 #include <qb/qblog.h>
 
 #include "common/clock.h"
+#include "common/file_holder.h"
 #include "common/loop.h"
 #include "common/proc.h"
 #include "core/kept_memory.h"
@@ -37,7 +38,7 @@
 #define MEMORY_POLL_MS 1000
 
 struct kmr_memory_keeper {
-    int fd; /* the guest's RAM, or -1 */
+    struct kmr_file_holder *ram; /* the guest's, or NULL */
     struct kmr_kept_memory kept;
     struct kmr_timer expiry;
     enum kmr_phase phase; /* the VM's phase at the last update */
@@ -57,17 +58,14 @@ static void report(struct kmr_vm *vm, const char *node, const char *what,
 
 static void release(struct kmr_memory_keeper *keeper)
 {
-    if (keeper->fd >= 0) {
-        kmr_guest_ram_close(keeper->fd);
-    }
-    keeper->fd = -1;
+    g_clear_pointer(&keeper->ram, kmr_file_holder_stop);
     keeper->kept = (struct kmr_kept_memory){ 0 };
     kmr_timer_stop(&keeper->expiry);
 }
 
 static void discard(struct kmr_vm *vm, const char *reason)
 {
-    if (vm->keeper->fd >= 0) {
+    if (vm->keeper->ram) {
         release(vm->keeper);
         /* Nobody expects the memory of a stopped guest to be kept. */
         if (vm->pair.consensus.record.mode != KMR_MODE_DOWN) {
@@ -82,24 +80,42 @@ void kmr_memory_keeper_distrust(struct kmr_vm *vm, const char *reason)
     discard(vm, reason);
 }
 
+/* The next step holds the memory again, unless the host is still short. */
+static void give_up(struct kmr_vm *vm, const char *reason)
+{
+    discard(vm, reason);
+    vm->keeper->inspected = vm->pair.demand.keeps_memory = false;
+}
+
+/* The OOM killer will choose a standby next, and that must free its memory. */
+static void on_holder_killed(void *data)
+{
+    struct kmr_vm *vm = data;
+
+    vm->daemon->memory_is_short = true;
+    give_up(vm, "its process was killed");
+}
+
 /* Opens the current QEMU's memory once, unless the keeper has it already. */
 static void open_memory(struct kmr_vm *vm)
 {
-    int fd;
+    int fd, err;
 
-    if (vm->keeper->fd >= 0 || vm->keeper->inspected ||
+    if (vm->keeper->ram || vm->keeper->inspected ||
         vm->daemon->memory_is_short || kmr_kept_memory_ms(&vm->pair) == 0) {
         return;
     }
-    fd = kmr_guest_ram_open(&vm->proc);
+    err = fd = kmr_guest_ram_open(&vm->proc);
     vm->keeper->inspected = true;
     if (fd >= 0) {
-        vm->keeper->fd = fd;
-    } else if (fd == -ENOENT) {
+        err = kmr_file_holder_start(fd, on_holder_killed, vm, &vm->keeper->ram);
+        close(fd);
+    }
+    if (fd == -ENOENT) {
         report(vm, vm->pair.node, "unavailable",
                "QEMU's log names a memory or disk option that rules this out");
-    } else if (fd != -ESRCH) {
-        report(vm, vm->pair.node, "unavailable", strerror(-fd));
+    } else if (err && fd != -ESRCH) {
+        report(vm, vm->pair.node, "unavailable", strerror(-err));
     }
 }
 
@@ -112,10 +128,10 @@ static void discard_excess(struct kmr_daemon *daemon)
         struct kmr_vm *vm = daemon->vms[i];
         uint32_t mib;
 
-        if (vm->keeper->fd < 0 || kmr_phase_has_qemu(vm->pair.phase)) {
+        if (!vm->keeper->ram || kmr_phase_has_qemu(vm->pair.phase)) {
             continue;
         }
-        mib = (uint32_t)(lseek(vm->keeper->fd, 0, SEEK_END) >> 20);
+        mib = (uint32_t)(kmr_file_holder_size(vm->keeper->ram) >> 20);
         if (kmr_load_spare_lacks_mib(&load, mib) != 0) {
             discard(vm, "other VMs need the memory");
         } else {
@@ -125,9 +141,9 @@ static void discard_excess(struct kmr_daemon *daemon)
 }
 
 /*
- * Killing a QEMU frees none of its guest's RAM while kemarid holds that open,
- * so the kernel's OOM killer would go on to the next guest. Under pressure,
- * the memory of running QEMUs is therefore released, too.
+ * Killing a QEMU frees none of its guest's RAM while that is held. The OOM
+ * killer takes the holders, too, but it may take large standbys first. Under
+ * pressure, the memory of running QEMUs is therefore released in advance.
  */
 static void check_host_memory(struct kmr_daemon *daemon)
 {
@@ -140,9 +156,8 @@ static void check_host_memory(struct kmr_daemon *daemon)
     for (unsigned i = 0; daemon->memory_is_short && i < daemon->vm_count; i++) {
         struct kmr_vm *vm = daemon->vms[i];
 
-        if (vm->keeper->fd >= 0) {
-            discard(vm, "the host is short of memory");
-            vm->keeper->inspected = vm->pair.demand.keeps_memory = false;
+        if (vm->keeper->ram) {
+            give_up(vm, "the host is short of memory");
         }
     }
 }
@@ -159,7 +174,7 @@ static void poll_host_memory(void *data)
         if (was_short) {
             kmr_memory_keeper_update(daemon->vms[i]);
         }
-        needed |= daemon->vms[i]->keeper->fd >= 0;
+        needed |= daemon->vms[i]->keeper->ram != NULL;
     }
     if (needed) {
         kmr_timer_start(&daemon->memory_timer, MEMORY_POLL_MS, poll_host_memory,
@@ -187,13 +202,13 @@ void kmr_memory_keeper_update(struct kmr_vm *vm)
     } else if (kmr_kept_memory_is_due(&vm->pair)) {
         open_memory(vm);
     }
-    vm->pair.demand.keeps_memory = keeper->fd >= 0;
-    if ((keeper->fd >= 0 || vm->daemon->memory_is_short) &&
+    vm->pair.demand.keeps_memory = keeper->ram != NULL;
+    if ((keeper->ram || vm->daemon->memory_is_short) &&
         !vm->daemon->memory_timer.due_ms) {
         kmr_timer_start(&vm->daemon->memory_timer, MEMORY_POLL_MS,
                         poll_host_memory, vm->daemon);
     }
-    if (keeper->fd < 0) {
+    if (!keeper->ram) {
         return;
     }
     reason = kmr_kept_memory_step(&keeper->kept, &vm->pair, kmr_now_ms());
@@ -226,7 +241,7 @@ void kmr_memory_keeper_pass(struct kmr_vm *vm)
         return;
     }
     kmr_kept_memory_reuse(&vm->keeper->kept);
-    fd = kmr_guest_ram_reopen(vm->keeper->fd);
+    fd = kmr_file_holder_open(vm->keeper->ram);
     err =
         fd < 0 ? fd : kmr_qemu_monitor_send_fd(vm, FD_COMMAND("getfd", ""), fd);
     if (!err) {
@@ -237,9 +252,14 @@ void kmr_memory_keeper_pass(struct kmr_vm *vm)
     }
 }
 
+pid_t kmr_memory_keeper_holder(const struct kmr_vm *vm)
+{
+    return vm->keeper->ram ? kmr_file_holder_pid(vm->keeper->ram) : 0;
+}
+
 bool kmr_memory_keeper_can_compare(const struct kmr_vm *vm)
 {
-    return vm->keeper->fd >= 0;
+    return vm->keeper->ram != NULL;
 }
 
 static void on_compare_reply(const struct kmr_qmp_client_reply *reply,
@@ -302,7 +322,6 @@ void kmr_memory_keeper_on_compared(struct kmr_vm *vm, const char *data)
 void kmr_memory_keeper_attach(struct kmr_vm *vm)
 {
     vm->keeper = g_new0(struct kmr_memory_keeper, 1);
-    vm->keeper->fd = -1;
 }
 
 void kmr_memory_keeper_detach(struct kmr_vm *vm)

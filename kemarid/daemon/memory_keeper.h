@@ -22,6 +22,9 @@ void kmr_memory_keeper_update(struct kmr_vm *vm);
 /* Gives up the memory, and does not keep that of the current QEMU. */
 void kmr_memory_keeper_distrust(struct kmr_vm *vm, const char *reason);
 
+/* Returns the process that holds the VM's memory, or 0. */
+pid_t kmr_memory_keeper_holder(const struct kmr_vm *vm);
+
 /*
  * Queues the QMP commands that pass any kept memory to the new local standby.
  * They must precede migrate-incoming.

@@ -17,19 +17,15 @@
 #include "daemon/qemu_monitor.h"
 #include "hypervisor/qmp.h"
 
-/* By default, the rest is left to the host and to the QEMUs' own data. */
-#define VM_MEMORY_PERCENT 90u
-
 /* A guest that has just moved, a starting QEMU and Pacemaker want one each. */
 #define IDLE_CPUS 3
 
-static uint32_t memory_limit_mib(const struct kmr_config *config)
+static uint32_t memory_limit_mib(const struct kmr_daemon *daemon)
 {
-    if (config->vm_memory_mib != 0) {
-        return config->vm_memory_mib;
+    if (daemon->config.vm_memory_mib != 0) {
+        return daemon->config.vm_memory_mib;
     }
-    return (uint32_t)(kmr_proc_normal_memory_kib() / 1024 * VM_MEMORY_PERCENT /
-                      100);
+    return kmr_memory_meter_limit_mib(&daemon->memory_meter);
 }
 
 struct kmr_sync_queue kmr_node_load_queue(const struct kmr_daemon *daemon)
@@ -38,7 +34,7 @@ struct kmr_sync_queue kmr_node_load_queue(const struct kmr_daemon *daemon)
     const struct kmr_config *config = &daemon->config;
     struct kmr_sync_queue queue = {
         .group = &daemon->group,
-        .limits.memory_mib = memory_limit_mib(config),
+        .limits.memory_mib = memory_limit_mib(daemon),
         .limits.max_syncs = config->max_syncs,
         .pairs = pairs,
         .count = daemon->vm_count,
@@ -115,7 +111,8 @@ static void on_memory_size(const struct kmr_qmp_client_reply *reply, void *data)
 
     if (reply->err == 0) {
         set_memory(vm, kmr_qmp_parse_memory_bytes(reply->text),
-                   (uint64_t)kmr_proc_huge_pages_kib(&vm->proc) * 1024);
+                   (uint64_t)kmr_proc_status_kib(&vm->proc, "HugetlbPages:") *
+                       1024);
     }
 }
 

@@ -61,6 +61,8 @@ struct kmr_vm {
     bool has_fault;                 /* chronicle.c */
     struct kmr_boot_result boot;    /* dispatch.c */
     bool health_attr_cleared;       /* host_health.c */
+    pid_t oom_pid;                  /* oom_score.c */
+    int oom_score;                  /* oom_score.c */
     uint64_t stuck_ms;              /* overdue_fencing.c */
     unsigned used_percent;          /* replica_watch.c */
     bool first_monitor;             /* resource_action.c */

@@ -3,26 +3,22 @@
 #define KMR_HYPERVISOR_GUEST_RAM_H
 
 /*
- * Opens the memfd with a guest's RAM, which then outlives its QEMU. kemarid
+ * Finds the memfd with a guest's RAM, which can outlive its QEMU. kemarid
  * never reads or maps it.
  */
+
+#include <sys/stat.h>
 
 #include "common/proc.h"
 
 /*
- * Returns a descriptor for the RAM of the QEMU `proc`, or -errno. -ENOENT means
- * that QEMU does not keep its memory (docs/design/checkpoints.md), and -ESRCH
- * that it has exited.
+ * Returns an O_PATH descriptor for the RAM of the QEMU `proc`, or -errno.
+ * -ENOENT means that QEMU does not keep its memory
+ * (docs/design/checkpoints.md), and -ESRCH that it has exited.
  */
 int kmr_guest_ram_open(const struct kmr_proc *proc);
 
-/*
- * Returns another descriptor for the same memory, or -errno. Unlike one from
- * dup(2), it shares no lock with `fd`.
- */
-int kmr_guest_ram_reopen(int fd);
-
-/* Closes `fd` in a thread, because freeing the memory can take seconds. */
-void kmr_guest_ram_close(int fd);
+/* Describes the RAM that the process has open. Returns 0 or -errno. */
+int kmr_guest_ram_stat(pid_t pid, struct stat *ret_status);
 
 #endif

@@ -17,6 +17,7 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/hw_usage.c kemarid/hypervisor/hw_usage.h \
 	kemarid/hypervisor/live_domain.c kemarid/hypervisor/live_domain.h \
 	kemarid/hypervisor/macvtap.c kemarid/hypervisor/macvtap.h \
+	kemarid/hypervisor/memory_use.c kemarid/hypervisor/memory_use.h \
 	kemarid/hypervisor/ovs.c kemarid/hypervisor/ovs.h \
 	kemarid/hypervisor/port_data.c kemarid/hypervisor/port_data.h \
 	kemarid/hypervisor/qmp.c kemarid/hypervisor/qmp.h \

@@ -130,6 +130,18 @@ def test_old_emulator_is_named(cluster, reason):
     assert row["action"] == "install the emulator of Kemari 0.3 on node2"
 
 
+def test_other_users_of_memory_are_named(cluster):
+    cluster()
+    run("crm_resource", "--resource=vm0-clone", "--meta",
+        "--set-parameter=promotable", "--parameter-value=true")
+    set_status({"node1": {"others_mib": 500}, "node2": {"others_mib": 9000}},
+               state="unprotected", standby=None, reason_code="no-memory",
+               reason="no node for a standby: node2 lacks 24 MiB of memory")
+    row = first_condition()
+    assert (row["id"], row["verdict"]) == ("standby-memory-taken", "warning")
+    assert "9000 MiB on node2" in row["cause"]
+
+
 def define(workdir):
     xml = workdir / "new.xml"
     xml.write_text("<domain type='qemu'><name>new</name><memory>16384</memory>"

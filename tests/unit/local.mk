@@ -59,6 +59,7 @@ unit_tests = \
 	tests/unit/test_process \
 	tests/unit/test_links \
 	tests/unit/test_loop \
+	tests/unit/test_memory_meter \
 	tests/unit/test_mismatch \
 	tests/unit/test_move_history \
 	tests/unit/test_nodefence \
@@ -118,6 +119,7 @@ tests_unit_test_health_random_LDADD = $(core_test_libs)
 tests_unit_test_group_LDADD = $(core_test_libs)
 tests_unit_test_health_LDADD = $(core_test_libs)
 tests_unit_test_process_LDADD = $(core_test_libs)
+tests_unit_test_memory_meter_LDADD = $(core_test_libs)
 tests_unit_test_move_history_LDADD = $(core_test_libs)
 tests_unit_test_nodefence_LDADD = $(core_test_libs)
 tests_unit_test_reason_LDADD = $(core_test_libs)

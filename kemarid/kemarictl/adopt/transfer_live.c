@@ -267,12 +267,12 @@ static uint8_t *map_new_ram(int fd, uint64_t bytes)
     return ram;
 }
 
-static void set_oom_score(const char *score)
+static void set_oom_score(int score)
 {
-    g_autoptr(FILE) file = fopen("/proc/self/oom_score_adj", "we");
+    struct kmr_proc self;
 
-    if (file) {
-        fputs(score, file);
+    if (kmr_proc_read(getpid(), &self) == 0) {
+        kmr_proc_set_oom_score(&self, score);
     }
 }
 
@@ -302,10 +302,10 @@ static int receive(struct kmr_ctl_transfer *transfer, xmlDoc *live, int ram_fd,
     }
     holder = holder_in(split);
     /* If the host runs out of memory, the copy must die and not a guest. */
-    set_oom_score("1000");
+    set_oom_score(KMR_PROC_OOM_FIRST);
     err = migrate(transfer->vm, needs_one_pass(transfer, live), stream, &holder,
                   &error);
-    set_oom_score("0");
+    set_oom_score(0);
     return err ? kmr_ctl_error_set(ret_error, err,
                                    "the live migration of %s has failed: %s; "
                                    "to pause the guest instead, add --save",

@@ -288,6 +288,24 @@ static const struct kmr_ctl_precondition incidents[] = {
         .cause = "{name} has an old emulator, to which the guest cannot return",
         .action = "install the emulator of Kemari 0.3 on {name}",
     },
+    /*
+     * Other guests or programs use the
+     * [memory](maintenance.md#memory) that a standby needs.
+     */
+    {
+        .id = "standby-memory-taken",
+        .topic = "memory",
+        .severity = KMR_CTL_PRECONDITION_REMARK,
+        .flags = KMR_CTL_PRECONDITION_REPLACES_ADVICE,
+        .explains = KMR_CTL_PLIGHT_NO_STANDBY,
+        .check_vm = kmr_ctl_needs_guest_standby_memory,
+        .cause = "guests and programs outside Kemari need {value} MiB on "
+                 "{name}, which leaves too little for a standby",
+        .action = "stop some of them, or set vm_memory_mib there; to list the "
+                  "guests, run there: {command}",
+        .command = "virsh list",
+        .at = "{name}",
+    },
     /* Each other host is excluded. */
     {
         .id = "no-standby-host",

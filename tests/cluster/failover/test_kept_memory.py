@@ -51,8 +51,7 @@ def kill_standby(primary, standby):
 
 
 def keeps_memory(node):
-    return "kemari-ram" in pair.output(
-        node, "read -r pid _ </run/lab/kemarid; ls -l /proc/$pid/fd")
+    return bool(pair.memory_keepers(node))
 
 
 def assert_memory_is_reused(vm, fault):

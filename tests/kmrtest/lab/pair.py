@@ -156,6 +156,11 @@ def qemu_pid(node, vm="vm0"):
     raise base.LabError(f"{node}: no pid in /run/kemari/{vm}.pid")
 
 
+def memory_keepers(node):
+    """Returns the pids of the processes that hold kept memory."""
+    return [int(pid) for pid in output(node, "pgrep -x kemari-keeper").split()]
+
+
 def qmp(node, command, vm="vm0"):
     """Returns the result of a QMP command that has no arguments."""
     return json.loads(on(node, "virsh", "qemu-monitor-command", vm,

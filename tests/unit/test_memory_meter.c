@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: GPL-2.0-or-later */
+/* Tests the memory limit that follows from a host's other users. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "core/memory_meter.h"
+
+#define TOTAL_MIB 100000u
+#define SAMPLE_MS 3000u
+
+struct host {
+    struct kmr_memory_meter meter;
+    uint64_t now_ms;
+    uint64_t programs_mib, qemus_mib, claimed_mib;
+};
+
+static uint32_t sample(struct host *host)
+{
+    const struct kmr_memory_sample sample = {
+        .total_mib = TOTAL_MIB,
+        .used_mib = host->programs_mib + host->qemus_mib,
+        .qemus_mib = host->qemus_mib,
+        .claimed_mib = host->claimed_mib,
+    };
+
+    host->now_ms += SAMPLE_MS;
+    kmr_memory_meter_add(&host->meter, &sample, host->now_ms);
+    return kmr_memory_meter_limit_mib(&host->meter);
+}
+
+static void assert_stays(struct host *host, uint32_t limit_mib, uint64_t ms)
+{
+    for (uint64_t end_ms = host->now_ms + ms; host->now_ms < end_ms;) {
+        assert_int_equal(sample(host), limit_mib);
+    }
+}
+
+static void test_usual_daemons_leave_nine_tenths(void **)
+{
+    struct host host = { .programs_mib = 1000 };
+
+    assert_int_equal(sample(&host), 90000);
+    host.programs_mib = 4000;
+    host.qemus_mib = 80000;
+    assert_int_equal(sample(&host), 90000);
+}
+
+static void test_plain_guest_counts_with_its_size(void **)
+{
+    struct host host = { .programs_mib = 1000, .claimed_mib = 40000 };
+
+    assert_int_equal(sample(&host), 54000);
+    host.qemus_mib = 40000;
+    assert_int_equal(sample(&host), 54000);
+    host.qemus_mib = host.claimed_mib = 0;
+    assert_int_equal(sample(&host), 90000);
+}
+
+static void test_overcommitted_host_still_has_a_limit(void **)
+{
+    struct host host = { .claimed_mib = 2ull * TOTAL_MIB };
+
+    assert_int_equal(sample(&host), 1);
+}
+
+static void test_varying_program_counts_with_its_peak(void **)
+{
+    struct host host = { 0 };
+
+    for (int i = 0; i < 10; i++) {
+        host.programs_mib = 30000;
+        assert_int_equal(sample(&host), 65000);
+        host.programs_mib = 10000;
+        assert_stays(&host, 65000, KMR_MEMORY_METER_HOLD_MS - 2 * SAMPLE_MS);
+    }
+    host.programs_mib = 20000;
+    assert_int_equal(sample(&host), 65000);
+    host.programs_mib = 10000;
+    assert_stays(&host, 75000, KMR_MEMORY_METER_HOLD_MS);
+    host.programs_mib = 9500;
+    assert_stays(&host, 85000, 10ull * KMR_MEMORY_METER_HOLD_MS);
+}
+
+/* Linux frees it slowly, or at once. Neither may change the limit. */
+static void test_memory_of_an_ended_qemu_is_no_program(void **)
+{
+    struct host host = { .programs_mib = 10000, .qemus_mib = 80000 };
+
+    assert_int_equal(sample(&host), 85000);
+    host.qemus_mib = 0;
+    for (uint64_t left_mib = 80000; left_mib != 0; left_mib -= 5000) {
+        host.programs_mib = 10000 + left_mib;
+        assert_int_equal(sample(&host), 85000);
+    }
+    host.programs_mib = 10000;
+    host.qemus_mib = 80000;
+    assert_stays(&host, 85000, 2ull * KMR_MEMORY_METER_HOLD_MS);
+    host.qemus_mib = 0;
+    assert_stays(&host, 85000, 2ull * KMR_MEMORY_METER_HOLD_MS);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_usual_daemons_leave_nine_tenths),
+        cmocka_unit_test(test_plain_guest_counts_with_its_size),
+        cmocka_unit_test(test_overcommitted_host_still_has_a_limit),
+        cmocka_unit_test(test_varying_program_counts_with_its_peak),
+        cmocka_unit_test(test_memory_of_an_ended_qemu_is_no_program),
+    };
+
+    return cmocka_run_group_tests(tests, nullptr, nullptr);
+}
