@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Tests how `kemarictl estimate` reads a guest's memory and its packets. */
 #include <errno.h>
+#include <fcntl.h>
 #include <net/ethernet.h>
 #include <netinet/in.h>
 #include <setjmp.h>
@@ -9,6 +10,7 @@
 #include <stdint.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -93,6 +95,52 @@ static void test_sample_finds_the_words_and_allocates_nothing(void **state)
                      0);
     assert_int_equal(sample.resident_bytes, USED_PAGES * PAGE);
     assert_int_equal(sample.working_pages, 0);
+    munmap(ram, PAGES * PAGE);
+}
+
+static size_t count_exclusive_pages(const char *ram)
+{
+    const uint64_t exclusive = 1ull << 56;
+    static uint64_t entries[USED_PAGES];
+    int pagemap = open("/proc/self/pagemap", O_RDONLY);
+    size_t count = 0;
+
+    assert_int_equal(pread(pagemap, entries, sizeof(entries),
+                           (off_t)((uintptr_t)ram / PAGE * sizeof(*entries))),
+                     sizeof(entries));
+    close(pagemap);
+    for (size_t i = 0; i < USED_PAGES; i++) {
+        count += (entries[i] & exclusive) != 0;
+    }
+    return count;
+}
+
+/* A fork shares pages as KSM does, but needs no setting of the host. */
+static void test_shared_pages_stay_shared(void **state)
+{
+    char *ram = mmap(NULL, PAGES * PAGE, PROT_READ | PROT_WRITE,
+                     MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    struct kmr_ctl_cost_sample sample = { 0 };
+    int ends[2];
+    pid_t child;
+
+    (void)state;
+    assert_true(ram != MAP_FAILED);
+    madvise(ram, PAGES * PAGE, MADV_NOHUGEPAGE);
+    memset(ram, 1, USED_PAGES * PAGE);
+    assert_int_equal(count_exclusive_pages(ram), USED_PAGES);
+    assert_int_equal(pipe(ends), 0);
+    if ((child = fork()) == 0) {
+        close(ends[1]);
+        _exit((int)read(ends[0], &sample, 1));
+    }
+    assert_int_equal(kmr_ctl_ram_sample(getpid(), PAGES * PAGE, PAGES, &sample),
+                     0);
+    assert_int_equal(sample.resident_bytes, USED_PAGES * PAGE);
+    assert_int_equal(count_exclusive_pages(ram), 0);
+    close(ends[0]);
+    close(ends[1]);
+    waitpid(child, NULL, 0);
     munmap(ram, PAGES * PAGE);
 }
 
@@ -186,6 +234,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_change_has_the_size_of_the_engine),
         cmocka_unit_test(test_sample_finds_the_words_and_allocates_nothing),
+        cmocka_unit_test(test_shared_pages_stay_shared),
         cmocka_unit_test(test_process_without_that_memory_is_refused),
         cmocka_unit_test(test_clients_are_counted),
         cmocka_unit_test(test_download_is_no_dialog),

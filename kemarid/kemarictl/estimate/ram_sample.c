@@ -19,7 +19,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/uio.h>
 
 #include <glib.h>
 
@@ -46,7 +45,7 @@
 #define PROBE_BUDGET_US 40000 /* for each interval */
 #define PROBE_US_PER_PAGE 2   /* Reading must not outlast the interval. */
 #define TIMER_US 100          /* An idle host ends a sleep at most so late. */
-#define PROBE_PAGES_MAX 1024  /* IOV_MAX */
+#define PROBE_PAGES_MAX 1024
 
 #define BUFFER_BYTES ((COPIES + 2 * PROBE_PAGES_MAX) * PAGE)
 
@@ -60,11 +59,10 @@ struct page {
 };
 
 struct sampler {
-    pid_t pid;
-    int pagemap;
-    GArray *pages;  /* by address */
-    size_t stride;  /* Each one stands for so many. */
-    size_t spacing; /* Each page whose index is a multiple has a copy. */
+    int memory, pagemap; /* the process's files in /proc */
+    GArray *pages;       /* by address */
+    size_t stride;       /* Each one stands for so many. */
+    size_t spacing;      /* Each page whose index is a multiple has a copy. */
     char *copies, *before, *after;
     size_t fresh_copies, fresh_bytes;
     uint64_t scan_us, scan_cpu_us, sleeps, late_us;
@@ -167,18 +165,28 @@ static struct page *page_at(const struct sampler *sampler, size_t index)
     return &g_array_index(sampler->pages, struct page, index);
 }
 
-static struct iovec vector_of(const struct page *page)
-{
-    return (struct iovec){ (void *)(uintptr_t)page->address, PAGE };
-}
-
-static int read_pages(const struct sampler *sampler, const struct iovec *remote,
+/*
+ * process_vm_readv() would need fewer calls, but it pins each page. A pin makes
+ * a private copy of a page that KSM has merged.
+ */
+static int read_pages(const struct sampler *sampler, const uint64_t *addresses,
                       size_t count, char *buffer)
 {
-    const struct iovec local = { buffer, count * PAGE };
-    ssize_t done = process_vm_readv(sampler->pid, &local, 1, remote, count, 0);
+    for (size_t i = 0, run; i < count; i += run) {
+        ssize_t done;
 
-    return done < 0 ? -errno : (size_t)done == local.iov_len ? 0 : -EFAULT;
+        run = 1;
+        while (i + run < count &&
+               addresses[i + run] == addresses[i] + run * PAGE) {
+            run++;
+        }
+        done = pread(sampler->memory, buffer + i * PAGE, run * PAGE,
+                     (off_t)addresses[i]);
+        if ((size_t)done != run * PAGE) {
+            return done < 0 ? -errno : -ESRCH;
+        }
+    }
+    return 0;
 }
 
 /* A page of zeroes has the hash 0, like one that was never used. */
@@ -219,7 +227,7 @@ static void note_page(struct sampler *sampler, size_t index, const char *data)
 static int scan_batch(struct sampler *sampler, size_t first)
 {
     uint64_t base = page_at(sampler, first)->address, entries[SPAN_PAGES];
-    struct iovec remote[BATCH_PAGES];
+    uint64_t remote[BATCH_PAGES];
     size_t end = first + 1, count = 0, bytes;
     int err;
 
@@ -240,7 +248,7 @@ static int scan_batch(struct sampler *sampler, size_t first)
         page->changed = false;
         page->present = entries[(page->address - base) / PAGE] & PRESENT;
         if (page->present) {
-            remote[count++] = vector_of(page);
+            remote[count++] = page->address;
         }
     }
     if (count && (err = read_pages(sampler, remote, count, sampler->after))) {
@@ -289,8 +297,8 @@ static void sleep_until(struct sampler *sampler, uint64_t time_us)
 }
 
 /* Reads `count` pages twice. They stand for `weight` times as many. */
-static int probe(struct sampler *sampler, const struct iovec *pages,
-                 size_t count, double weight, uint64_t interval_us,
+static int probe(struct sampler *sampler, const uint64_t *pages, size_t count,
+                 double weight, uint64_t interval_us,
                  struct kmr_ctl_cost_sample *sample)
 {
     struct kmr_ctl_cost_point *point = sample->points;
@@ -326,11 +334,11 @@ static int probe(struct sampler *sampler, const struct iovec *pages,
 /* Moves `count` random pages to the front. */
 static void draw(GArray *hot, size_t count)
 {
-    struct iovec *pages = (struct iovec *)hot->data;
+    uint64_t *pages = (uint64_t *)hot->data;
 
     for (size_t i = 0; i < count; i++) {
         size_t other = i + g_random_int() % (hot->len - i);
-        struct iovec page = pages[other];
+        uint64_t page = pages[other];
 
         pages[other] = pages[i];
         pages[i] = page;
@@ -340,17 +348,16 @@ static void draw(GArray *hot, size_t count)
 static int probe_hot_pages(struct sampler *sampler,
                            struct kmr_ctl_cost_sample *sample)
 {
-    g_autoptr(GArray) hot = g_array_new(false, false, sizeof(struct iovec));
+    g_autoptr(GArray) hot = g_array_new(false, false, sizeof(uint64_t));
     uint64_t interval_us = PROBE_FIRST_US;
     int err = 0;
 
     for (size_t i = 0; i < sampler->pages->len; i++) {
         struct page *page = page_at(sampler, i);
-        struct iovec vector = vector_of(page);
 
         page->hot = page->changed;
         if (page->hot) {
-            g_array_append_val(hot, vector);
+            g_array_append_val(hot, page->address);
         }
     }
     if (hot->len == 0) {
@@ -364,7 +371,7 @@ static int probe_hot_pages(struct sampler *sampler,
 
         while (!err && kmr_now_us() < end_us) {
             draw(hot, count);
-            err = probe(sampler, (struct iovec *)hot->data, count,
+            err = probe(sampler, (uint64_t *)hot->data, count,
                         (double)(sampler->stride * hot->len) / (double)count,
                         interval_us, sample);
         }
@@ -414,23 +421,32 @@ static int take_sample(struct sampler *sampler,
     return 0;
 }
 
+/* Returns a descriptor, or -errno. */
+static int open_proc(pid_t pid, const char *name)
+{
+    g_autofree char *path = g_strdup_printf("/proc/%d/%s", (int)pid, name);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+
+    return fd < 0 ? -errno : fd;
+}
+
 int kmr_ctl_ram_sample(pid_t pid, uint64_t memory_bytes, size_t pages,
                        struct kmr_ctl_cost_sample *sample)
 {
-    g_autofree char *path = g_strdup_printf("/proc/%d/pagemap", (int)pid);
     g_autoptr(GArray) regions =
         g_array_new(false, false, sizeof(struct region));
     g_autoptr(GArray) chosen = g_array_new(false, false, sizeof(struct page));
-    KMR_CTL_FD_AUTO int pagemap = open(path, O_RDONLY | O_CLOEXEC);
-    int err = pagemap < 0 ? -errno : find_regions(pid, memory_bytes, regions);
+    KMR_CTL_FD_AUTO int memory = open_proc(pid, "mem");
+    KMR_CTL_FD_AUTO int pagemap = open_proc(pid, "pagemap");
+    int err = MIN(memory, pagemap);
     struct sampler sampler = {
-        .pid = pid,
+        .memory = memory,
         .pagemap = pagemap,
         .pages = chosen,
         .stride = (memory_bytes / PAGE + pages - 1) / pages,
     };
 
-    if (err) {
+    if (err < 0 || (err = find_regions(pid, memory_bytes, regions))) {
         return err;
     }
     /* Page faults would distort the probes. */

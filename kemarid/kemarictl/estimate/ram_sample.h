@@ -5,7 +5,8 @@
 /*
  * Measures how a guest's memory changes, by reading it from any QEMU process.
  * QEMU is neither stopped nor asked, so a killed caller leaves nothing behind.
- * Only resident pages are read, so that QEMU's memory does not grow.
+ * Only resident pages are read, and shared ones stay shared, so that QEMU's
+ * memory does not grow.
  */
 
 #include <stdint.h>
