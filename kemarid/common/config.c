@@ -147,6 +147,26 @@ static char *find_invisible(const char *text)
     return NULL;
 }
 
+/*
+ * A line that does not end as it seems to would hide the settings behind it, if
+ * it began with a comment. Returns what is wrong with its end, or NULL.
+ */
+static const char *find_bad_line_end(const char *line, FILE *file)
+{
+    const char *carriage_return = strchr(line, '\r');
+
+    if (carriage_return &&
+        carriage_return[strspn(carriage_return, "\r\n\t ")] != '\0') {
+        return "a carriage return (CR) ends no line; convert the line ends to "
+               "LF or CR LF";
+    }
+    if (!strchr(line, '\n') && strlen(line) < KMR_CONFIG_LINE_MAX &&
+        !feof(file)) {
+        return "the line is not UTF-8 text, because it has a NUL byte";
+    }
+    return NULL;
+}
+
 int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
                      char *ret_error, size_t size)
 {
@@ -158,15 +178,20 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
 
     while (fgets(line, sizeof(line), file)) {
         bool too_long = strcspn(line, "\n") == KMR_CONFIG_LINE_MAX;
+        const char *bad_end = find_bad_line_end(line, file);
         g_autofree char *invisible = NULL;
         char *text, *equals, why[512];
         int err;
 
         number++;
-        bytes += MAX(strlen(line), 1u);
+        bytes += strlen(line);
         text = g_strstrip(line);
         if (bytes > FILE_MAX_BYTES) {
             snprintf(ret_error, size, "%s is larger than 1 MiB", path);
+            return -EBADMSG;
+        }
+        if (bad_end) {
+            snprintf(ret_error, size, "%s:%u: %s", path, number, bad_end);
             return -EBADMSG;
         }
         if (too_long) {

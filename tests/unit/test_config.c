@@ -14,6 +14,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <glib.h>
+
 #include "common/config.h"
 
 static struct kmr_config config;
@@ -321,8 +323,11 @@ static void texts_as_people_type_them(void **state)
         { "[libvirt]\nuri = \"qemu:///system\"", "without quotes" },
         { "\357\273\277# comment", ":1: remove the invisible character "
                                    "U+FEFF, a byte order mark" },
+        { "# comment\r[node]\rvote_only = yes\r", ":1: a carriage return" },
+        { "[node]\n; off\rvote_only = yes\n", ":2: a carriage return" },
         { "\377\376[", ":1: the line is not UTF-8 text" },
     };
+    g_autofree char *blanks = NULL;
 
     (void)state;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
@@ -340,7 +345,10 @@ static void texts_as_people_type_them(void **state)
     assert_int_equal(kmr_config_read("/dev/zero", &config, error,
                                      sizeof(error)),
                      -EBADMSG);
-    assert_non_null(strstr(error, "larger than 1 MiB"));
+    assert_non_null(
+        strstr(error, ":1: the line is not UTF-8 text, because it has a NUL"));
+    blanks = g_strnfill((1 << 20) + 1, '\n');
+    assert_rejected(blanks, "larger than 1 MiB");
 }
 
 static void guest_size(void **state)
