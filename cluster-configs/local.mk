@@ -20,7 +20,8 @@ nodist_systemdsystemunit_DATA = $(systemd_units)
 dist_systemdsystemunit_DATA = cluster-configs/kemari-metrics.timer \
 	cluster-configs/kemari-backup.timer \
 	cluster-configs/kemari-site.timer \
-	cluster-configs/kemari-verify.timer
+	cluster-configs/kemari-verify.timer \
+	cluster-configs/run-kemari-ram.mount
 EXTRA_DIST += cluster-configs/kemarid.service.in \
 	cluster-configs/kemari-backup.service.in \
 	cluster-configs/kemari-mced.service.in \

@@ -126,6 +126,7 @@ fi
 %{_unitdir}/kemari-verify.service
 %{_unitdir}/kemari-verify.timer
 %{_unitdir}/kemarid.service
+%{_unitdir}/run-kemari-ram.mount
 %{_datadir}/bash-completion/completions/kemarictl
 %{_datadir}/kemari
 %{_mandir}/man5/kemari.conf.5*

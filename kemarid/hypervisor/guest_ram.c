@@ -4,19 +4,43 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/sysmacros.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <glib.h>
 
 #include "common/file.h"
 
-#define RAM_LINK "/memfd:kemari-ram (deleted)"
+#define DIRECTORY "/run/kemari/ram"
+#define NAME "kemari-ram"
+#define DELETED " (deleted)"
 
+/* Anybody can give a file that name, also on a file system that hangs. */
+static bool is_in_directory(const char *path)
+{
+    struct stat directory;
+    struct statx file;
+
+    return stat(DIRECTORY, &directory) == 0 &&
+           statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE, &file) == 0 &&
+           S_ISREG(file.stx_mode) &&
+           makedev(file.stx_dev_major, file.stx_dev_minor) == directory.st_dev;
+}
+
+/* The link has no directory if the first QEMU's mount namespace is gone. */
 static bool links_to_ram(const char *path)
 {
     g_autofree char *target = g_file_read_link(path, NULL);
 
-    return g_strcmp0(target, RAM_LINK) == 0;
+    if (!target || !g_str_has_suffix(target, DELETED)) {
+        return false;
+    }
+    return strcmp(target, "/memfd:" NAME DELETED) == 0 ||
+           (strstr(target, "/" NAME "-") && is_in_directory(path));
 }
 
 /* QEMU could replace its descriptor, so pin the file and check it again. */
@@ -75,4 +99,27 @@ int kmr_guest_ram_stat(pid_t pid, struct stat *ret_status)
     err = fstat(fd, ret_status) == 0 ? 0 : -errno;
     close(fd);
     return err;
+}
+
+static int create_in_tmpfs(void)
+{
+    g_autofree char *uuid = g_uuid_string_random();
+    g_autofree char *path = g_strconcat(DIRECTORY "/" NAME "-", uuid, NULL);
+    struct statfs fs;
+    int fd;
+
+    if (statfs(DIRECTORY, &fs) != 0 || fs.f_type != TMPFS_MAGIC ||
+        fs.f_blocks != 0) {
+        return -1;
+    }
+    fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    unlink(path);
+    return fd;
+}
+
+int kmr_guest_ram_create(bool in_tmpfs)
+{
+    int fd = in_tmpfs ? create_in_tmpfs() : -1;
+
+    return fd >= 0 ? fd : memfd_create(NAME, MFD_CLOEXEC | MFD_ALLOW_SEALING);
 }

@@ -3,8 +3,11 @@
 #define KMR_HYPERVISOR_GUEST_RAM_H
 
 /*
- * Finds the memfd with a guest's RAM, which can outlive its QEMU. kemarid
- * never reads or maps it.
+ * Finds the deleted file with a guest's RAM, which can outlive its QEMU.
+ * kemarid never reads or maps it.
+ *
+ * The file is on the tmpfs of run-kemari-ram.mount, which gives it transparent
+ * huge pages. Without that, or with the emulator of 0.3, it is a memfd.
  */
 
 #include <sys/stat.h>
@@ -20,5 +23,11 @@ int kmr_guest_ram_open(const struct kmr_proc *proc);
 
 /* Describes the RAM that the process has open. Returns 0 or -errno. */
 int kmr_guest_ram_stat(pid_t pid, struct stat *ret_status);
+
+/*
+ * Creates such a file, as the engine's ram-file.c does. With `in_tmpfs`, it
+ * prefers the tmpfs. Returns a descriptor, or -1 and errno.
+ */
+int kmr_guest_ram_create(bool in_tmpfs);
 
 #endif

@@ -6,7 +6,9 @@ import re
 
 import pytest
 
-from kmrtest.lab import admin, cluster, disks, faults, pair, spares
+from kmrtest.engine import kept
+from kmrtest.lab import admin, cluster, disks, faults, pair, plain, spares
+from kmrtest.lab.client import Client
 from kmrtest.wait import now_us, wait_for
 
 pytestmark = [pytest.mark.parallel, pytest.mark.lab(
@@ -98,3 +100,35 @@ def test_untouched_plain_guest_counts(vm):
     pair.on(vm.third, "virsh", "destroy", "plain")
     pair.wait_protected()
     assert pair.sides() == (vm.standby, vm.third)
+
+
+def test_guest_has_huge_pages_from_adoption_to_release(lab):
+    def assert_huge_pages(node):
+        smaps = pair.on(node, "cat",
+                        f"/proc/{plain.qemu_pid(node)}/smaps_rollup")
+        assert kept.huge_bytes(smaps) > 0, smaps
+
+    spares.configure_all("[replication]", "spare = no")
+    plain.start("node1")
+    client = Client()
+    client.start()
+    pair.assert_kemarictl("node1", "adopt vm0", 0)
+    pair.wait_protected()
+    primary, standby = pair.sides()
+    assert_huge_pages(primary)
+    assert_huge_pages(standby)
+
+    # A new kemarid finds a file that has outlived its first QEMU.
+    for _ in range(2):
+        wait_for("a keeper", lambda: pair.memory_keepers(standby), 60, 0.2)
+        since_us = now_us()
+        faults.signal_qemu(standby)
+        pair.wait_protected_again(since_us)
+        assert pair.transitions(since_us, "reused")
+        faults.systemctl(standby, "restart", "kemarid")
+        pair.assert_kemarictl(standby, "protect vm0", 0)
+
+    pair.assert_kemarictl(primary, "release vm0", 0)
+    assert_huge_pages(primary)
+    client.wait_for_answers()
+    client.verify()

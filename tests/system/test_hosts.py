@@ -7,10 +7,11 @@ The hosts are emulated, and have systemd, AppArmor, KVM and IPMI fencing.
 import pytest
 
 from kmrtest import debian
+from kmrtest.engine import kept
 from kmrtest.hosts import cockpit, install, role, ssh, state, units, windows
 from kmrtest.hosts.machines import HOSTS
-from kmrtest.hosts.suite import (VM, Suite, assert_confined, running_emulator,
-                                 start_client)
+from kmrtest.hosts.suite import (QEMU_PID, VM, Suite, assert_confined,
+                                 running_emulator, start_client)
 
 LEFTOVERS = ("find /etc /run /var -name '*kemari-qualify-*' 2>/dev/null; "
              "ls /etc/apparmor.d/libvirt /sys/class/net")
@@ -39,6 +40,12 @@ class CommonTests(Suite):
 
     def test_processes_are_confined(self, hosts):
         assert_confined()
+
+    def test_guest_has_huge_pages(self, vm):
+        """systemd has mounted the tmpfs, and AppArmor lets QEMU use it."""
+        for host in state.wait_protected():
+            assert kept.huge_bytes(
+                ssh.run(host, f"cat /proc/{QEMU_PID}/smaps_rollup")) > 0
 
     def test_backup(self, vm):
         """The timer's service makes a full backup, and then an increment."""

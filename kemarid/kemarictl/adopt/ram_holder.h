@@ -3,9 +3,9 @@
 #define KMR_KEMARICTL_ADOPT_RAM_HOLDER_H
 
 /*
- * Between two QEMUs, a guest's RAM is a memfd that a process of its own holds
+ * Between two QEMUs, a guest's RAM is a file that a process of its own holds
  * open. So the RAM survives the death of kemarictl, kemarid or the new QEMU.
- * The holder sends the memfd to each client of its socket that knows a secret.
+ * The holder sends the file to each client of its socket that knows a secret.
  */
 
 #include "common/proc.h"

@@ -22,7 +22,9 @@
 #include <glib.h>
 
 #include "common/clock.h"
+#include "common/qemu_package.h"
 #include "hypervisor/domxml.h"
+#include "hypervisor/guest_ram.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/saved_state.h"
@@ -33,6 +35,7 @@
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/progress.h"
+#include "kemarictl/util/settings.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/local_domain.h"
 #include "kemarictl/vm/undo_space.h"
@@ -54,7 +57,7 @@ static uint64_t ram_bytes(xmlDoc *live)
 
 char *kmr_ctl_transfer_live_obstacle(xmlDoc *live)
 {
-    /* One plain memfd cannot stand for these kinds of memory. */
+    /* One plain file cannot stand for these kinds of memory. */
     const xmlNode *special =
         kmr_xml_find(xmlDocGetRootElement(live),
                      "cpu/numa | numatune | memoryBacking/*[self::hugepages or "
@@ -340,13 +343,47 @@ static int commit(const struct kmr_ctl_transfer *transfer, int ram_fd,
     return 0;
 }
 
+/* The emulator of 0.3 lacks this property, and maps only a memfd. */
+static bool maps_tmpfs(const char *emulator)
+{
+    g_autofree char *help = NULL;
+
+    return kmr_ctl_program_run(KMR_ARGV(emulator, "-device",
+                                        "kemari-memory,help"),
+                               NULL, TIMEOUT_MS, &help, NULL) == 0 &&
+           strstr(help, "ram-dir");
+}
+
+/* kemarid may choose any installed release, and a released guest keeps its. */
+static bool next_qemu_maps_tmpfs(const struct kmr_ctl_transfer *transfer,
+                                 xmlDoc *live)
+{
+    const char *configured = kmr_ctl_settings()->emulator;
+    g_autofree char *own = kmr_xml_text(
+        kmr_xml_find(xmlDocGetRootElement(live), "devices/emulator"));
+    struct kmr_releases releases;
+
+    if (kmr_ctl_transfer_goes_back(transfer)) {
+        return own && maps_tmpfs(own);
+    }
+    if (configured[0]) {
+        return maps_tmpfs(configured);
+    }
+    kmr_qemu_package_list(&releases);
+    for (unsigned i = 0; i < releases.count; i++) {
+        if (!maps_tmpfs(kmr_qemu_package_path(releases.list[i], false))) {
+            return false;
+        }
+    }
+    return releases.count != 0;
+}
+
 int kmr_ctl_transfer_live_save(struct kmr_ctl_transfer *transfer, xmlDoc *live,
                                kmr_ctl_transfer_live_cb cb, void *user,
                                char **ret_error)
 {
     g_autofree char *scratch = kmr_saved_state_retired_path(transfer->vm);
-    /* kemarid finds a guest's RAM by this name (guest_ram.h). */
-    int ram_fd = memfd_create("kemari-ram", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+    int ram_fd = kmr_guest_ram_create(next_qemu_maps_tmpfs(transfer, live));
     int err = receive(transfer, live, ram_fd, scratch, ret_error);
 
     if (err || (err = cb(user, ret_error)) ||

@@ -10,7 +10,7 @@
 #include "common/file.h"
 #include "kemarictl/doctor/diagnosis.h"
 
-#define THP_DIRECTORY "/sys/kernel/mm/transparent_hugepage/"
+#define THP_SETTING "/sys/kernel/mm/transparent_hugepage/enabled"
 
 /* Returns false after a warning. A kernel without NUMA lacks the setting. */
 static bool check_numa_balancing(json_t *findings)
@@ -30,49 +30,29 @@ static bool check_numa_balancing(json_t *findings)
     return false;
 }
 
-/* Returns false after a warning. Writing `value` to `file` is the fix. */
-static bool check_huge_pages(json_t *findings, const char *memory,
-                             const char *file, const char *value)
+/* Returns false after a warning. Only memory that is not kept is anonymous. */
+static bool check_huge_pages(json_t *findings)
 {
     char text[128];
 
-    if (!kmr_file_line(text, sizeof(text), THP_DIRECTORY "%s", file) ||
-        (!strstr(text, "[never]") && !strstr(text, "[deny]"))) {
+    if (!kmr_file_line(text, sizeof(text), THP_SETTING) ||
+        !strstr(text, "[never]")) {
         return true;
     }
     kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "paging",
-                          "%s has no transparent huge pages, so a guest is "
-                          "slow after a failover; add 'w " THP_DIRECTORY
-                          "%s - - - - %s' to /etc/tmpfiles.d/thp.conf, and "
-                          "run: systemd-tmpfiles --create",
-                          memory, file, value);
+                          "anonymous memory has no transparent huge pages, so "
+                          "a guest is slow after a failover; add "
+                          "'w " THP_SETTING " - - - - madvise' to "
+                          "/etc/tmpfiles.d/thp.conf, and run: "
+                          "systemd-tmpfiles --create");
     return false;
 }
 
-static bool any_vm_keeps_memory(const struct kmr_config *config)
-{
-    bool keeps = config->vm.timeouts.kept_memory_ms != 0;
-
-    for (unsigned i = 0; i < config->override_count; i++) {
-        struct kmr_vm_config vm =
-            kmr_config_for_vm(config, config->overrides[i].vm, 0);
-
-        keeps |= vm.timeouts.kept_memory_ms != 0;
-    }
-    return keeps;
-}
-
-void kmr_ctl_doctor_memory_check(json_t *findings,
-                                 const struct kmr_config *config)
+void kmr_ctl_doctor_memory_check(json_t *findings)
 {
     bool ok = check_numa_balancing(findings);
 
-    if (any_vm_keeps_memory(config)) {
-        ok &= check_huge_pages(findings, "kept memory", "shmem_enabled",
-                               "advise");
-    }
-    /* Even then, the memory of some guests cannot be kept. */
-    ok &= check_huge_pages(findings, "anonymous memory", "enabled", "madvise");
+    ok &= check_huge_pages(findings);
     if (ok) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "paging",
                               "no setting causes needless page faults");

@@ -4,10 +4,7 @@
 
 #include <jansson.h>
 
-#include "common/config.h"
-
 /* Appends the results for this host's paging settings to `findings`. */
-void kmr_ctl_doctor_memory_check(json_t *findings,
-                                 const struct kmr_config *config);
+void kmr_ctl_doctor_memory_check(json_t *findings);
 
 #endif

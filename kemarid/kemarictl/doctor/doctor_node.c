@@ -388,7 +388,7 @@ json_t *kmr_ctl_doctor_node_report(void)
     check_corosync(findings);
     if (is_host) {
         check_emulator(findings, emulator);
-        kmr_ctl_doctor_memory_check(findings, &config);
+        kmr_ctl_doctor_memory_check(findings);
         kmr_ctl_doctor_storage_check(findings, configs);
     }
     check_clock(findings);

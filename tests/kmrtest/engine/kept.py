@@ -3,8 +3,11 @@
 
 import contextlib
 import os
+import re
+import subprocess
 from pathlib import Path
 
+from kmrtest import build
 from kmrtest.engine.replicated import MIB, Node, Vm, differing
 
 FREE = 16 * MIB  # The disk driver uses no memory from here on.
@@ -15,14 +18,32 @@ def keep_for(ms=600000):
     return "-global", f"kemari-memory.keep-ms={ms}"
 
 
+def huge_bytes(smaps):
+    """Returns the shared memory in huge pages, from /proc/PID/smaps_rollup."""
+    return int(re.search(r"ShmemPmdMapped: +(\d+) kB", smaps)[1]) << 10
+
+
+@contextlib.contextmanager
+def ram_directory(path):
+    """Mounts run-kemari-ram.mount at `path`, and yields QEMU's arguments."""
+    unit = (build.TOP / "cluster-configs/run-kemari-ram.mount").read_text()
+    subprocess.run(["mount", "--mkdir", "-t", "tmpfs", "-o",
+                    re.search("(?m)^Options=(.*)", unit)[1], "kemari", path],
+                   check=True)
+    try:
+        yield "-global", f"kemari-memory.ram-dir={path}"
+    finally:
+        subprocess.run(["umount", "--lazy", path], check=True)
+
+
 def open_ram(machine):
-    """Opens the memfd of the guest's RAM again, without QEMU's lock."""
+    """Opens the file of the guest's RAM again, without QEMU's lock."""
     machine.run_state()  # The machine exists when this returns.
     for link in Path(f"/proc/{machine.process.pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
             if "kemari-ram" in os.readlink(link):
                 return open(link, "r+b", buffering=0)
-    raise AssertionError(f"{machine.name} has no memfd")
+    raise AssertionError(f"{machine.name} has no file for its RAM")
 
 
 def reuse(machine, ram, timeout_ms=0):

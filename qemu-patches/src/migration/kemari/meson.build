@@ -8,6 +8,7 @@ system_ss.add(files(
   'base/iothreads.c',
   'base/lazy-alloc.c',
   'base/machine.c',
+  'base/ram-file.c',
   'base/settings.c',
   'base/state.c',
   'base/stats.c',

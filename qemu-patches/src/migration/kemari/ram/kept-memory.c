@@ -1,10 +1,10 @@
 /*
  * Kemari: guest RAM that outlives its QEMU
  *
- * With "-global kemari-memory.keep-ms=N", the guest's RAM is a memfd.
- * Management keeps it open after the QEMU has ended, and passes it to the next
- * standby on that host.  The primary then sends only the pages that differ
- * (ram-compare.c).
+ * With "-global kemari-memory.keep-ms=N", the guest's RAM is a file
+ * (ram-file.c).  Management keeps it open after the QEMU has ended, and passes
+ * it to the next standby on that host.  The primary then sends only the pages
+ * that differ (ram-compare.c).
  *
  * That is sound only if the old QEMU can no longer write to the memory.  Its
  * exit does not prove this, because a disk read may still be in flight.  So
@@ -16,7 +16,7 @@
  * the last peer (ram-log.c).  It is valid at every instant at which QEMU could
  * be killed, or else absent.  Without a stamp, every page is compared.
  *
- * A saved state can refer to such a memfd in place of its pages; see
+ * A saved state can refer to such a file in place of its pages; see
  * load_reference().
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
@@ -41,8 +41,6 @@
 #include "qemu/cutils.h"
 #include "qemu/error-report.h"
 #include "qemu/madvise.h"
-#include "qemu/memfd.h"
-#include "qemu/mmap-alloc.h"
 #include "qobject/qdict.h"
 #include "system/block-backend.h"
 #include "system/cpus.h"
@@ -51,6 +49,7 @@
 #include "system/runstate.h"
 #include "system/system.h"
 #include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/ram-file.h"
 #include "kept-memory.h"
 #include "ram-log.h"
 
@@ -61,13 +60,15 @@ OBJECT_DECLARE_SIMPLE_TYPE(KemariMemory, KEMARI_MEMORY)
 struct KemariMemory {
     DeviceState parent_obj;
     uint32_t keep_ms;
+    char *dir;
 };
+
+#define DEFAULT_DIR "/run/kemari/ram"
 
 /* Change this number with the layout or the meaning of the stamp. */
 #define STAMP_MAGIC 0x4b4d5301
 
 #define LOCK_POLL_MS 10
-#define SEALS (F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL)
 
 typedef struct KemariStamp {
     uint32_t magic;             /* STAMP_MAGIC if the last two fields count */
@@ -84,7 +85,8 @@ static RAMBlock *kept_ram;
 static KemariStamp *stamp;
 static bool was_stamped;        /* when the incoming migration began */
 static bool is_dedicated;       /* A change log relies on the RAM's content. */
-static bool has_small_pages;    /* The RAM is a memfd without huge pages. */
+static bool has_small_pages;    /* The RAM is a file without huge pages. */
+static char *ram_dir;
 
 static uint64_t ram_pages(const RAMBlock *rb)
 {
@@ -137,21 +139,12 @@ void kemari_kept_memory_check_disks(void)
     }
 }
 
-/* Sealing keeps other processes from truncating the guest's RAM. */
-static bool is_sealed_memfd(int fd)
-{
-    int seals = fcntl(fd, F_GET_SEALS);
-
-    return seals >= 0 && seals & F_SEAL_SHRINK &&
-           qemu_fd_getpagesize(fd) == qemu_real_host_page_size();
-}
-
-/* Fails if a plain memfd would lack something that @backend provides. */
+/* Fails if a kept file would lack something that @backend provides. */
 static bool check_backend(HostMemoryBackend *backend, Error **errp)
 {
     RAMBlock *rb = backend->mr.ram_block;
 
-    if (rb->fd >= 0 && !is_sealed_memfd(rb->fd)) {
+    if (rb->fd >= 0 && !kemari_ram_file_is_valid(ram_dir, rb->fd)) {
         error_setg(errp, "the guest's RAM is a file, or has huge pages");
         return false;
     }
@@ -185,7 +178,7 @@ static bool replace_ram(RAMBlock *rb, int fd, Error **errp)
                          MAP_SHARED, fd, 0);
 
     if (area == MAP_FAILED) {
-        error_setg_errno(errp, errno, "cannot map the memfd");
+        error_setg_errno(errp, errno, "cannot map the RAM's file");
         return false;
     }
     /* A child of QEMU must not hold the lock. */
@@ -213,43 +206,21 @@ static bool replace_ram(RAMBlock *rb, int fd, Error **errp)
     rb->flags |= RAM_SHARED;
     kept_ram = rb;
     stamp = (KemariStamp *)(area + size);
+    has_small_pages = !kemari_ram_file_gets_huge_pages(ram_dir, fd);
     return true;
 }
 
-/*
- * Tests whether the host gives a memfd transparent huge pages.  A confined QEMU
- * may not read the setting.
- */
-static bool memfd_gets_huge_pages(void)
+static bool create_file(RAMBlock *rb, Error **errp)
 {
-    size_t size = QEMU_VMALLOC_ALIGN;
-    struct stat st;
-    bool huge;
-    int fd;
-    char *area = qemu_memfd_alloc("kemari-probe", size, 0, &fd, NULL);
-
-    if (!area) {
-        return false;
-    }
-    qemu_madvise(area, size, QEMU_MADV_HUGEPAGE);
-    *area = 1;
-    huge = fstat(fd, &st) == 0 && st.st_blocks * 512 >= size;
-    qemu_memfd_free(area, size, fd);
-    return huge;
-}
-
-static bool create_memfd(RAMBlock *rb, Error **errp)
-{
-    int fd = qemu_memfd_create("kemari-ram", rb->max_length + stamp_size(rb),
-                               false, 0, SEALS, errp);
+    int fd = kemari_ram_file_create(ram_dir, rb->max_length + stamp_size(rb),
+                                    errp);
 
     if (fd < 0) {
         return false;
     }
     if (!lock_file(fd)) {
-        error_setg_errno(errp, errno, "cannot lock the memfd");
+        error_setg_errno(errp, errno, "cannot lock the RAM's file");
     } else if (replace_ram(rb, fd, errp)) {
-        has_small_pages = !memfd_gets_huge_pages();
         return true;
     }
     close(fd);
@@ -316,16 +287,16 @@ void kemari_kept_memory_find_data(RAMBlock *rb, unsigned long *pages)
     off_t size = rb->used_length, data, hole = 0;
 
     while (rb == kept_ram) {
-        data = lseek(rb->fd, hole, SEEK_DATA);
-        if (data >= size || (data < 0 && errno == ENXIO)) {
+        data = kemari_ram_file_seek_data(rb->fd, hole, size);
+        if (data == size) {
             return;
         }
-        hole = data < 0 ? -1 : lseek(rb->fd, data, SEEK_HOLE);
+        hole = lseek(rb->fd, data, SEEK_HOLE);
         if (hole < 0) {
             break;
         }
-        bitmap_set(pages, data / page_size,
-                   (MIN(hole, size) - data) / page_size);
+        hole = MIN(MAX(hole, data + page_size), size);
+        bitmap_set(pages, data / page_size, (hole - data) / page_size);
     }
     bitmap_set(pages, 0, size / page_size);
 }
@@ -333,7 +304,6 @@ void kemari_kept_memory_find_data(RAMBlock *rb, unsigned long *pages)
 bool kemari_kept_memory_is_hole(const void *host, size_t size)
 {
     uintptr_t offset;
-    off_t data;
 
     if (!kept_ram) {
         return false;
@@ -342,8 +312,8 @@ bool kemari_kept_memory_is_hole(const void *host, size_t size)
     if (offset >= kept_ram->used_length) {
         return false;
     }
-    data = lseek(kept_ram->fd, offset, SEEK_DATA);
-    return data < 0 ? errno == ENXIO : data >= offset + size;
+    return kemari_ram_file_seek_data(kept_ram->fd, offset, offset + size) ==
+           offset + size;
 }
 
 bool kemari_page_is_zero(const void *host, size_t size)
@@ -377,9 +347,9 @@ static bool coroutine_fn reuse_memory(int fd, uint32_t timeout_ms, Error **errp)
         error_setg(errp, "a spare cannot replace its memory");
     } else if (!kept_ram) {
         error_setg(errp, "this QEMU does not keep its memory");
-    } else if (!is_sealed_memfd(fd) || fstat(fd, &st) < 0) {
-        error_setg(errp, "the kept memory is not a sealed memfd with normal "
-                   "pages");
+    } else if (!kemari_ram_file_is_valid(ram_dir, fd) || fstat(fd, &st) < 0) {
+        error_setg(errp, "the kept memory is neither in '%s', nor a sealed "
+                   "memfd with normal pages", ram_dir);
     } else if (st.st_size != kept_ram->max_length + stamp_size(kept_ram)) {
         error_setg(errp, "the kept memory is that of a guest of another size");
     } else if (!wait_for_lock(fd, timeout_ms) ||
@@ -403,7 +373,7 @@ void coroutine_fn qmp_x_kemari_reuse_memory(const char *fdname,
     }
 }
 
-/* Sends @secret to the Unix socket @path, and returns the memfd, or -1. */
+/* Sends @secret to the Unix socket @path, and returns the file, or -1. */
 static int fetch_memory(char *path, const char *secret, Error **errp)
 {
     SocketAddress address = { .type = SOCKET_ADDRESS_TYPE_UNIX,
@@ -437,13 +407,10 @@ static bool map_fetched_memory(char *path, const char *secret, Error **errp)
     if (fd < 0) {
         return false;
     }
-    /* After a failed attempt, the file has this size and the seals already. */
-    if (ftruncate(fd, rb->max_length + stamp_size(rb)) < 0 ||
-        (!is_sealed_memfd(fd) && fcntl(fd, F_ADD_SEALS, SEALS) < 0) ||
+    if (!kemari_ram_file_adopt(ram_dir, fd, rb->max_length + stamp_size(rb)) ||
         !lock_file(fd)) {
-        error_setg_errno(errp, errno, "cannot resize, seal or lock the memfd");
+        error_setg_errno(errp, errno, "cannot resize, seal or lock the file");
     } else if (replace_ram(rb, fd, errp)) {
-        has_small_pages = !memfd_gets_huge_pages();
         kemari_kept_memory_check_disks();
         return true;
     }
@@ -453,7 +420,7 @@ static bool map_fetched_memory(char *path, const char *secret, Error **errp)
 
 /*
  * Management can receive a live migration from a QEMU without Kemari, and put
- * its pages into a memfd.  It replaces them in the stream by this section, so
+ * its pages into a file.  It replaces them in the stream by this section, so
  * the time to load that stream does not depend on the size of the RAM.
  */
 static int load_reference(QEMUFile *f, void *opaque, int version_id)
@@ -516,6 +483,7 @@ static void machine_done(Notifier *notifier, void *opaque)
     HostMemoryBackend *backend = current_machine->memdev;
     Error *err = NULL;
 
+    ram_dir = g_strdup(KEMARI_MEMORY(options)->dir ?: DEFAULT_DIR);
     object_unref(options);
     if (backend) {
         register_savevm_live(TYPE_KEMARI_MEMORY, 0, 1, &handlers, NULL);
@@ -529,13 +497,14 @@ static void machine_done(Notifier *notifier, void *opaque)
     }
     kemari_ram_log_init(backend->mr.ram_block, keep_ms);
     if (!check_backend(backend, &err) || !check_disks(&err) ||
-        !create_memfd(backend->mr.ram_block, &err)) {
+        !create_file(backend->mr.ram_block, &err)) {
         warn_reportf_err(err, "kemari: memory is not kept: ");
     }
 }
 
 static const Property kemari_memory_properties[] = {
     DEFINE_PROP_UINT32("keep-ms", KemariMemory, keep_ms, 0),
+    DEFINE_PROP_STRING("ram-dir", KemariMemory, dir),
 };
 
 static void kemari_memory_class_init(ObjectClass *klass, KemariClassData *data)

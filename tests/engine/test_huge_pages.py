@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""Kept memory has transparent huge pages, whatever `shmem_enabled` says."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from kmrtest.engine import kept
+from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm
+from kmrtest.engine.machine import PAGE
+from kmrtest.engine.qtest import INCOMING, QTEST
+from kmrtest.engine.replicated import MIB
+from kmrtest.qmp import QemuError
+
+pytestmark = pytest.mark.parallel
+
+SIZE = 32 * MIB
+HUGE_PAGE = 2 * MIB
+
+
+@pytest.fixture
+def in_tmpfs(workdir):
+    with kept.ram_directory(workdir / "ram") as arguments:
+        yield arguments
+
+
+def huge_bytes(node):
+    return kept.huge_bytes(
+        Path(f"/proc/{node.machine.process.pid}/smaps_rollup").read_text())
+
+
+def touch(node, byte, start=FREE):
+    for at in range(start, SIZE, HUGE_PAGE):
+        node.bus("writeb", at + PAGE, byte)
+
+
+def protected(qemu, *arguments):
+    a, b = (KeepingNode(qemu, name, SIZE // MIB, *arguments) for name in "ab")
+    vm = KeepingVm(a)
+    touch(a, 1)
+    vm.protect(b)
+    return vm, a, b
+
+
+@pytest.mark.ci
+def test_each_qemu_has_huge_pages(qemu, in_tmpfs, workdir):
+    vm, a, b = protected(qemu, *in_tmpfs)
+    assert min(huge_bytes(a), huge_bytes(b)) >= SIZE - FREE
+    assert not os.listdir(workdir / "ram")
+
+    vm.fail_over()
+    vm.protect(a)
+    assert b.machine.compared["differing"] < MIB
+    touch(b, 2)
+    vm.assert_equal()
+    assert min(huge_bytes(a), huge_bytes(b)) >= SIZE - FREE
+
+
+def test_memfd_of_an_earlier_release_is_reused(qemu, in_tmpfs):
+    vm, a, b = protected(qemu)
+    a.arguments += in_tmpfs
+    vm.hand_over()
+    vm.protect(a)
+    assert b.machine.compared["differing"] < MIB
+    vm.assert_equal()
+
+
+def test_limited_tmpfs_is_not_used(qemu, workdir):
+    """The guest would die when the file system is full."""
+    directory = workdir / "small"
+    subprocess.run(["mount", "--mkdir", "-t", "tmpfs", "-o", "size=1m", "none",
+                    directory], check=True)
+    try:
+        machine = qemu.start(*QTEST, "-m", "32", *kept.keep_for(), *INCOMING,
+                             "-global", f"kemari-memory.ram-dir={directory}")
+        with kept.open_ram(machine) as ram, \
+                open(directory / "other", "w+b") as other:
+            assert "memfd:" in os.readlink(f"/proc/self/fd/{ram.fileno()}")
+            other.truncate(os.fstat(ram.fileno()).st_size)
+            with pytest.raises(QemuError, match="neither in"):
+                kept.reuse(machine, other)
+    finally:
+        subprocess.run(["umount", "--lazy", directory], check=True)
