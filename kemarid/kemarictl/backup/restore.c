@@ -22,6 +22,7 @@
 #include "kemarictl/backup/undo_point.h"
 #include "kemarictl/disk/backup_store.h"
 #include "kemarictl/disk/replica_images.h"
+#include "kemarictl/disk/reservation.h"
 #include "kemarictl/disk/restore_image.h"
 #include "kemarictl/util/root_dir.h"
 #include "kemarictl/util/timestamp.h"
@@ -90,13 +91,6 @@ static int read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom,
                                  "`kemarictl adopt` or `release` first",
                                  vm->name);
     }
-    if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
-        return kmr_ctl_error_set(
-            ret_error, -ENOTSUP,
-            "only the QEMU of %s may write to its reserved disks; stop the VM, "
-            "and restore them on the storage server with `qemu-img convert`",
-            vm->name);
-    }
     err = kmr_domxml_read_text(xml, strlen(xml), vm->name, ret_dom, &error);
     return err ? kmr_ctl_error_set(ret_error, err, "%s", error.text) : 0;
 }
@@ -104,9 +98,15 @@ static int read_vm(const struct kmr_ctl_vm *vm, struct kmr_domxml **ret_dom,
 int kmr_ctl_restore_check_vm(const struct kmr_ctl_vm *vm, char **ret_error)
 {
     struct kmr_domxml *dom = NULL;
-    int err = read_vm(vm, &dom, ret_error);
+    int err;
 
-    if (err) {
+    if (vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
+        return kmr_ctl_error_set(ret_error, -ENOTSUP,
+                                 "%s has reserved disks, and so can have no "
+                                 "second site",
+                                 vm->name);
+    }
+    if ((err = read_vm(vm, &dom, ret_error))) {
         return err;
     }
     FOR_EACH_DISK(disk, dom) {
@@ -529,6 +529,11 @@ int kmr_ctl_restore_replace(struct kmr_ctl_vm *vm,
 
     /* A start may have come just before the parameter. */
     err = err ? err : check_again(vm, restore, ret_error);
+    /* Each former owner is stopped or fenced, and the boot reserves again. */
+    if (!err && vm->definition->storage == KMR_CTL_STORAGE_RESERVED) {
+        err =
+            kmr_ctl_reservation_run("release", vm->definition->xml, ret_error);
+    }
     for (unsigned i = 0; !err && i < restore->images->len; i++) {
         err =
             kmr_ctl_restore_image_replace(restore->images->pdata[i], ret_error);

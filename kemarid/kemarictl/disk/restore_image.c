@@ -49,6 +49,22 @@ static bool is_device(const struct kmr_ctl_restore_image *image)
     return image->result->kind != KMR_CTL_CHAIN_FILE;
 }
 
+static bool is_remote(const struct kmr_ctl_restore_image *image)
+{
+    return image->result->kind == KMR_CTL_CHAIN_NBD ||
+           image->result->kind == KMR_CTL_CHAIN_RBD;
+}
+
+/* Returns how messages name a disk, to g_free(), or NULL. */
+static char *location_of(const xmlNode *disk)
+{
+    g_autofree char *image =
+        kmr_xml_text(kmr_xml_find(disk, "source[@protocol='rbd']/@name"));
+
+    return image ? g_strconcat("rbd:", image, NULL)
+                 : kmr_ctl_chain_location(disk);
+}
+
 /* Returns a view of the present image's bytes, which may be damaged. */
 static struct kmr_ctl_chain raw_view(const struct kmr_ctl_restore_image *image)
 {
@@ -77,7 +93,7 @@ static int open_present(struct kmr_ctl_restore_image *image,
         return kmr_ctl_error_set(ret_error, err, "%s", error);
     }
     image->in_place = !replicated || is_device(image);
-    if (image->result->kind == KMR_CTL_CHAIN_NBD) {
+    if (is_remote(image)) {
         image->usable = true;
         return 0;
     }
@@ -102,7 +118,7 @@ static int check_device(const struct kmr_ctl_restore_image *image,
     int err;
 
     /* The running QEMU has locked a local device against the tools. */
-    if (device.kind == KMR_CTL_CHAIN_NBD) {
+    if (is_remote(image)) {
         err = kmr_ctl_disk_copy_size(KMR_CTL_DISK(&device), &room.virtual_bytes,
                                      ret_error);
     } else if ((err = kmr_image_inspect(image->path, "raw", 0, &room, why))) {
@@ -142,7 +158,8 @@ static int inspect(struct kmr_ctl_restore_image *image, const xmlNode *disk,
     if (!image->path) {
         return kmr_ctl_error_set(
             ret_error, -ENOTSUP,
-            "disk %s is not a file, a block device or an NBD export",
+            "disk %s is not a file, a block device, an NBD export or an RBD "
+            "image",
             image->target);
     }
     if ((err = kmr_ctl_backup_store_chain(backup, image->target, &image->source,
@@ -163,7 +180,7 @@ int kmr_ctl_restore_image_disk(const xmlNode *disk, bool replicated,
         g_new0(struct kmr_ctl_restore_image, 1);
     int err;
 
-    image->path = kmr_ctl_chain_location(disk);
+    image->path = location_of(disk);
     kmr_xml_prop(kmr_xml_child(disk, "target"), "dev", image->target,
                  sizeof(image->target));
     image->file = g_strconcat(image->target, KMR_CTL_BACKUP_IMAGE_SUFFIX, NULL);

@@ -1,17 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Runs a VM on an RBD image: docs/storage.md."""
 
+import os
 import re
 
 import pytest
 
-from kmrtest.ceph import SECRET_UUID, Cluster, define_secret
-from kmrtest.lab import (base, devices, disks, faults, net, pacemaker, pair,
-                         plain, power)
-from kmrtest.lab.backups import Backup
+from kmrtest.ceph import POOL, SECRET_UUID, Cluster, define_secret
+from kmrtest.lab import (base, cluster, devices, disks, faults, net, pacemaker,
+                         pair, plain, power)
+from kmrtest.lab.backups import Backup, restore
 from kmrtest.lab.client import Client
 from kmrtest.lab.protected import ProtectedVM
-from kmrtest.wait import wait_for
+from kmrtest.wait import now_us, wait_for
 
 
 def edit_domain(pattern, replacement):
@@ -69,6 +70,33 @@ def test_tpm_state_on_rbd(ceph, vm_class):
     vm.wait_for_failover()
     vm.verify()
     assert len(ceph.blocklist()) == 2
+
+
+@pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+@pytest.mark.disks("reserved")
+def test_restore_and_undo(vm, ceph):
+    def marker():
+        """The workload does not write at this offset."""
+        ceph.run("rbd", "export", image, copy := f"{base.DATA}/{now_us()}")
+        with open(copy, "rb") as file:
+            return os.pread(file.fileno(), 4096, 40 << 20)
+
+    image = f"{POOL}/{ceph.run('rbd', 'ls', POOL).strip()}"
+    Backup(vm.primary, "vm0")
+    pair.on(vm.primary, "virsh", "qemu-monitor-command", "vm0", "--hmp",
+            'qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend '
+            '"aio_write -P 7 40M 4k"')
+    wait_for("the write", lambda: marker() == b"\7" * 4096, 60, 1)
+    restore(vm.primary, "vm0", status=1, text="not private")
+    vm.verify()
+
+    pair.on(vm.primary, "virsh", "secret-undefine", SECRET_UUID)
+    pair.shell(vm.primary, define_secret(private="no"))
+    restore(vm.primary, "vm0")
+    assert marker() == bytes(4096)
+    restore(vm.primary, "vm0", "--undo")
+    assert marker() == b"\7" * 4096
+    pair.wait_protected()
 
 
 def test_adoption_failover_backup_and_release(ceph):

@@ -142,16 +142,18 @@ def test_backup_and_restore(vm):
     faults.signal_qemu(vm.primary)
     vm.assert_recovers(on=vm.standby)
     second = backups.Backup(vm.standby, "vm0")
-    backups.restore(vm.standby, "vm0", status=1, text="on the storage server")
     vm.verify()
 
     pacemaker.disable()
     admin.wait_stopped()
     marker("write", 3)
     backups.assert_same(backups.Backup(vm.third, "vm0").image, image)
-    for byte, backup in (2, second), (1, first):
-        base.run(["qemu-img", "convert", "-n", backup.image, image])
+    # The first restore finds the VM stopped, and the others find it running.
+    for byte, option in ((2, f"--from={second.name}"), (3, "--undo"),
+                         (1, f"--from={first.name}")):
+        backups.restore(vm.standby, "vm0", option)
         marker("read", byte)
-    pacemaker.enable()
+    assert "generation" in pair.shell(
+        vm.third, f"kemari-reserve show nbd://storage:{disks.PORT}/vm0")
     vm.start_client()
     assert not disks.refused_writes()
