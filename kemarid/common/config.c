@@ -301,6 +301,18 @@ uint32_t kmr_config_dirty_ring_size(const struct kmr_vm_config *vm,
     return has_ring ? DIRTY_RING_ENTRIES : 0;
 }
 
+char **kmr_config_named_vms(const struct kmr_config *config)
+{
+    g_autoptr(GStrvBuilder) vms = g_strv_builder_new();
+    g_auto(GStrv) ranked = g_strsplit_set(config->priority, " ,", -1);
+
+    g_strv_builder_addv(vms, (const char **)ranked);
+    for (unsigned i = 0; i < config->override_count; i++) {
+        g_strv_builder_add(vms, config->overrides[i].vm);
+    }
+    return g_strv_builder_end(vms);
+}
+
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm)
 {
     char list[KMR_CONFIG_LINE_MAX], *rest = NULL;

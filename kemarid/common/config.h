@@ -139,6 +139,9 @@ struct kmr_vm_config kmr_config_for_vm(const struct kmr_config *config,
 uint32_t kmr_config_dirty_ring_size(const struct kmr_vm_config *vm,
                                     uint32_t memory_mib);
 
+/* Returns the VMs that have a section or a move_priority, to g_strfreev(). */
+char **kmr_config_named_vms(const struct kmr_config *config);
+
 /* Returns the VM's position in move_priority. Unlisted VMs come last. */
 unsigned kmr_config_rank(const struct kmr_config *config, const char *vm);
 

@@ -151,6 +151,18 @@ static json_t *listener_json(const struct kmr_config *config)
                          config->port_last));
 }
 
+/* Returns the set of the VMs that have settings of their own here. */
+static json_t *configured_json(const struct kmr_config *config)
+{
+    g_auto(GStrv) vms = kmr_config_named_vms(config);
+    json_t *set = json_object();
+
+    for (char **vm = vms; *vm; vm++) {
+        json_object_set_new(set, *vm, json_true());
+    }
+    return set;
+}
+
 static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
 {
     const struct kmr_host_survey *state = daemon->survey;
@@ -176,6 +188,7 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
         json_object_set_new(survey, "others_mib",
                             json_integer((json_int_t)mib));
     }
+    json_object_set_new(survey, "configured", configured_json(&daemon->config));
     json_object_set_new(survey, "displays", displays_json(daemon));
     json_object_set_new(survey, "uncopied_nvram", uncopied_nvram_json(daemon));
     json_object_set_new(survey, "notify_error",

@@ -157,6 +157,25 @@ static int build_definition(struct kmr_ctl_operation *op, char **ret_error)
     return kmr_ctl_definition_validate(new, ret_error);
 }
 
+/* Each node has its own kemari.conf, which knows a VM only by its name. */
+static int check_settings(const struct kmr_ctl_vm *vm, const char *to,
+                          char **ret_error)
+{
+    KMR_INFO_EACH(member, vm->status->members) {
+        const json_t *vms = json_object_get(member->survey, "configured");
+
+        if (json_object_get(vms, vm->name) && !json_object_get(vms, to)) {
+            return kmr_ctl_error_set(
+                ret_error, -EBUSY,
+                "%s would lose its settings; in kemari.conf on %s, give its "
+                "sections and its move_priority the new name, and run there: "
+                "systemctl reload kemarid",
+                vm->name, member->name);
+        }
+    }
+    return 0;
+}
+
 static int check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to,
                        char **ret_error)
 {
@@ -171,6 +190,9 @@ static int check_names(struct kmr_ctl_vm *vm, const struct kmr_ctl_vm *to,
                                  "%s has a second site; first see \"Removing "
                                  "the second site\" in the manual",
                                  vm->name);
+    }
+    if ((err = check_settings(vm, to->name, ret_error))) {
+        return err;
     }
     /* The view does not show a damaged definition. */
     if (to->has_resource || to->has_site || to->unfinished.kind ||

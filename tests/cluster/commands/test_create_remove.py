@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from kmrtest.lab import (admin, base, disks, faults, ledger,
+from kmrtest.lab import (admin, base, configure, disks, faults, ledger,
                          leftovers, pacemaker, pair)
 from kmrtest.lab.backups import intercept
 from kmrtest.lab.disks import live_path
@@ -195,6 +195,15 @@ def test_rename_keeps_the_replicas_state(guest):
     pair.on("node3", "virsh", "define", guest.xml.replace(old, "vm0"))
     assert_kemarictl("node1", f"domrename {old} vm0", 1, "node3: libvirt has")
     pair.on("node3", "virsh", "undefine", "vm0")
+    preview = f"kemarictl domrename {old} www --dry-run"
+    for lines in ((f"[replication {old}]", "spare = yes"),
+                  ("[health]", f"move_priority = db {old}")):
+        configure.kemarid("node2", *lines)
+        pair.wait_for_output("node1", preview, "in kemari.conf on node2")
+        configure.kemarid("node2", *lines, *(line.replace(old, "www")
+                                             for line in lines))
+        pair.wait_for_output("node1", preview, "gets the name www")
+    configure.kemarid("node2")
 
     # Each kill is a step later. Meanwhile the origin's replica must not boot.
     rename = f"domrename {old} www"
