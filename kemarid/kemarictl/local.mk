@@ -121,6 +121,7 @@ kemarictl_SOURCES = \
 	%D%/doctor/diagnosis.c %D%/doctor/diagnosis.h \
 	%D%/doctor/doctor.c \
 	%D%/doctor/doctor_conditions.c %D%/doctor/doctor_conditions.h \
+	%D%/doctor/doctor_install.c %D%/doctor/doctor_install.h \
 	%D%/doctor/doctor_memory.c %D%/doctor/doctor_memory.h \
 	%D%/doctor/doctor_network.c %D%/doctor/doctor_network.h \
 	%D%/doctor/doctor_node.c %D%/doctor/doctor_node.h \

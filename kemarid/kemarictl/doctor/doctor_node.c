@@ -27,6 +27,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/doctor/doctor_conditions.h"
+#include "kemarictl/doctor/doctor_install.h"
 #include "kemarictl/doctor/doctor_memory.h"
 #include "kemarictl/doctor/doctor_network.h"
 #include "kemarictl/doctor/doctor_quorum.h"
@@ -388,6 +389,7 @@ json_t *kmr_ctl_doctor_node_report(void)
     check_corosync(findings);
     if (is_host) {
         check_emulator(findings, emulator);
+        kmr_ctl_doctor_install_check(findings);
         kmr_ctl_doctor_memory_check(findings);
         kmr_ctl_doctor_storage_check(findings, configs);
     }
