@@ -50,8 +50,9 @@ def test_first_victims_end_no_guest(vm):
     # Only a first victim may have the memory, or a kill would not free it.
     keeper, = pair.memory_keepers(vm.standby)
     assert oom_score(vm.standby, keeper) == 1000
-    assert "kemari-ram" not in pair.output(
+    files = pair.output(
         vm.standby, "read -r pid _ </run/lab/kemarid; ls -l /proc/$pid/fd")
+    assert "socket:" in files and "kemari-ram" not in files
     pair.on(vm.standby, "kill", "-KILL", str(keeper))
     wait_for("a new keeper", lambda: pair.memory_keepers(vm.standby)
              not in ([], [keeper]), 60, 0.2)
