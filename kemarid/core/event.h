@@ -338,7 +338,8 @@ struct kmr_event_engine {
 /* The guest's run state has changed. `reason` may name a failed disk. */
 struct kmr_event_guest {
     enum kmr_run_state state;
-    bool no_space; /* The I/O error is ENOSPC. */
+    bool no_space;   /* The I/O error is ENOSPC. */
+    bool bad_sector; /* A retry passes the I/O error to the guest. */
 };
 
 /* The guest is off (guest_off.h). It boots again, or its stop is on the way. */

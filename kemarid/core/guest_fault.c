@@ -16,6 +16,7 @@
 
 #include "core/owner.h"
 #include "core/postcopy.h"
+#include "core/side_health.h"
 #include "core/step.h"
 #include "core/text.h"
 
@@ -72,9 +73,9 @@ static enum kmr_recovery recovery_action(const struct kmr_pair *pair)
     case KMR_RUN_COUNT:
         break;
     }
-    return pair->policy.io_error == KMR_RECOVERY_REPORT && !may_report(pair)
-               ? KMR_RECOVERY_HOLD
-               : pair->policy.io_error;
+    /* After a bad sector, the error of a failed disk must still stop it. */
+    return may_report(pair) && !pair->fault.bad_sector ? pair->policy.io_error
+                                                       : KMR_RECOVERY_HOLD;
 }
 
 static uint64_t backoff_ms(uint64_t ms, unsigned times, uint64_t max_ms)
@@ -85,16 +86,65 @@ static uint64_t backoff_ms(uint64_t ms, unsigned times, uint64_t max_ms)
     return ms < max_ms ? ms : max_ms;
 }
 
+/* Replicas grow together, so equal hosts fill up together. */
+static bool standby_may_have_space(const struct kmr_pair *pair)
+{
+    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
+
+    return pair->consensus.record.replicated && standby && !standby->no_space;
+}
+
+static unsigned recent_sector_moves(const struct kmr_step *step)
+{
+    const struct kmr_pair *pair = step->pair;
+
+    return step->event->now_ms < pair->sector_moved_ms + KMR_BAD_SECTOR_RESET_MS
+               ? pair->sector_moves
+               : 0;
+}
+
+/*
+ * Returns true if the present I/O error is worth a handover. The rate is
+ * limited, in case the standby's storage has failed, too.
+ */
+static bool handover_may_help(const struct kmr_step *step)
+{
+    const struct kmr_pair *pair = step->pair;
+    uint64_t interval_ms = pair->fault.no_space
+                               ? KMR_NO_SPACE_HANDOVER_INTERVAL_MS
+                               : KMR_IO_HANDOVER_INTERVAL_MS;
+
+    if (pair->nonpromotable ||
+        (pair->fault.no_space && !standby_may_have_space(pair))) {
+        return false;
+    }
+    if (pair->fault.bad_sector) {
+        return recent_sector_moves(step) < KMR_BAD_SECTOR_HANDOVERS_MAX &&
+               !kmr_side_health_blocks_handover(pair);
+    }
+    return pair->io_moved_ms == 0 ||
+           step->event->now_ms >= pair->io_moved_ms + interval_ms;
+}
+
 /*
  * Returns the delay before the next attempt. The first attempt is immediate,
  * except after an I/O error: a disk needs time to recover.
  */
-static uint64_t recovery_delay_ms(const struct kmr_pair *pair)
+static uint64_t recovery_delay_ms(const struct kmr_step *step)
 {
+    const struct kmr_pair *pair = step->pair;
     bool disk = pair->fault.run == KMR_RUN_IO_ERROR;
     uint64_t max_ms = disk ? KMR_IO_RETRY_MAX_MS : KMR_BACKOFF_MAX_MS;
     unsigned tries = pair->fault.tries;
 
+    /* Waiting repairs no sector, but a retry ends the chance of a handover. */
+    if (pair->fault.bad_sector) {
+        bool has_standby = pair->phase == KMR_PHASE_IN_SYNC ||
+                           pair->phase == KMR_PHASE_PROTECTED;
+
+        return has_standby && handover_may_help(step) ? KMR_RECOVERY_WAIT_MS
+                                                      : KMR_BAD_SECTOR_RETRY_MS;
+    }
     if (tries == 0) {
         if (!disk) {
             return 0;
@@ -147,11 +197,13 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
     enum kmr_run_state before = fault->run;
 
     if (!kmr_phase_has_qemu(pair->phase) || pair->phase == KMR_PHASE_KILLING ||
-        event->guest.state == before) {
+        (event->guest.state == before &&
+         event->guest.bad_sector == fault->bad_sector)) {
         return;
     }
     fault->run = event->guest.state;
     fault->no_space = event->guest.no_space;
+    fault->bad_sector = event->guest.bad_sector;
     if (is_fault(event->guest.state)) {
         /* After a long healthy run, the backoff starts over. */
         if (fault->ran_ms != 0 &&
@@ -163,7 +215,7 @@ void kmr_guest_fault_on_run_state(struct kmr_step *step)
         if (fault->tries == 0) {
             fault->dumped = KMR_RUN_RUNNING;
         }
-        fault->act_ms = event->now_ms + recovery_delay_ms(pair);
+        fault->act_ms = event->now_ms + recovery_delay_ms(step);
         describe(pair, event->reason);
         kmr_step_log(step, pair->fault_text);
     } else {
@@ -266,41 +318,22 @@ void kmr_guest_fault_on_done(struct kmr_step *step)
     /* QEMU will report whether the guest runs or has stopped again. */
     fault->tries++;
     if (is_fault(fault->run)) {
-        fault->act_ms = event->now_ms + recovery_delay_ms(pair);
+        fault->act_ms = event->now_ms + recovery_delay_ms(step);
     }
-}
-
-/* Replicas grow together, so equal hosts fill up together. */
-static bool standby_may_have_space(const struct kmr_pair *pair)
-{
-    const struct kmr_peer *standby = kmr_pair_peer(pair, pair->peer_node);
-
-    return pair->consensus.record.replicated && standby && !standby->no_space;
 }
 
 /*
  * Starts a handover after an I/O error, and returns true if it did. The failed
  * request is in the last checkpoint, so the standby retries it on its own
- * storage path. The rate is limited, in case that path has failed, too.
+ * storage path.
  */
 static bool try_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    uint64_t interval_ms = pair->fault.no_space
-                               ? KMR_NO_SPACE_HANDOVER_INTERVAL_MS
-                               : KMR_IO_HANDOVER_INTERVAL_MS;
 
-    if (pair->fault.no_space && !standby_may_have_space(pair)) {
-        return false;
-    }
-    /*
-     * The guest needs a permanent standby that is in sync. No vote (`claim`) or
-     * retry may be pending, and the last such handover must not be recent.
-     */
-    if (pair->phase != KMR_PHASE_PROTECTED || pair->nonpromotable ||
-        pair->claim != KMR_CLAIM_NONE || step->event->now_ms < pair->retry_ms ||
-        (pair->io_moved_ms != 0 &&
-         step->event->now_ms < pair->io_moved_ms + interval_ms)) {
+    /* The standby must be in sync. No vote (`claim`) or retry may be pending. */
+    if (pair->phase != KMR_PHASE_PROTECTED || pair->claim != KMR_CLAIM_NONE ||
+        step->event->now_ms < pair->retry_ms || !handover_may_help(step)) {
         return false;
     }
     kmr_owner_hand_over(step, pair->fault_text);
@@ -372,7 +405,12 @@ void kmr_guest_fault_reconcile(struct kmr_step *step)
     /* The guest has left with its failed request. Start the rate limit. */
     if (pair->phase == KMR_PHASE_HANDED_OVER &&
         fault->run == KMR_RUN_IO_ERROR) {
-        pair->io_moved_ms = now_ms;
+        if (fault->bad_sector) {
+            pair->sector_moves = recent_sector_moves(step) + 1;
+            pair->sector_moved_ms = now_ms;
+        } else {
+            pair->io_moved_ms = now_ms;
+        }
         fault->run = KMR_RUN_PAUSED;
     }
     if (!may_recover(pair) || pair->command != KMR_COMMAND_NONE) {

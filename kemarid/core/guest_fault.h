@@ -11,6 +11,9 @@
  * pair.h) schedules the action, and starts it when it is due. After an I/O
  * error, it first tries a handover: it moves the guest to the standby, whose
  * node may still reach the storage.
+ *
+ * QEMU itself passes the error of a bad sector to the guest. It stops the guest
+ * only if the standby has its own replica, and gives up at the retry.
  */
 
 #include <stdbool.h>
@@ -20,6 +23,14 @@
 #define KMR_IO_HANDOVER_INTERVAL_MS 30000u
 /* Likewise for ENOSPC: a standby does not report a full thin pool or quota. */
 #define KMR_NO_SPACE_HANDOVER_INTERVAL_MS 600000u
+/*
+ * Bad sectors cause only so many handovers from a node, each within the given
+ * time of the last. Each replica may have one that a rewrite does not repair.
+ */
+#define KMR_BAD_SECTOR_HANDOVERS_MAX 4u
+#define KMR_BAD_SECTOR_RESET_MS 86400000u
+/* Without a handover, the guest gets the error of a bad sector this soon. */
+#define KMR_BAD_SECTOR_RETRY_MS 50u
 /* This is the longest backoff between retries of failed I/O. */
 #define KMR_IO_RETRY_MAX_MS 30000u
 /* The REPORT action passes I/O errors to the guest for this long. */
@@ -85,6 +96,7 @@ static inline struct kmr_guest_policy kmr_guest_policy_default(void)
 struct kmr_guest_fault {
     enum kmr_run_state run;
     bool no_space;      /* The I/O error is ENOSPC. */
+    bool bad_sector;    /* It concerns one sector of the local replica. */
     uint64_t act_ms;    /* when the recovery action is due */
     uint64_t ran_ms;    /* since when the guest has been running */
     unsigned tries;     /* consecutive recovery attempts */

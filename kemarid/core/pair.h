@@ -200,7 +200,9 @@ struct kmr_pair {
 
     struct kmr_guest_fault fault;
     char fault_text[KMR_REASON_MAX];
-    uint64_t io_moved_ms; /* the last handover for an I/O error */
+    uint64_t io_moved_ms;     /* the last handover for an I/O error */
+    uint64_t sector_moved_ms; /* the last one for a bad sector */
+    unsigned sector_moves;    /* see KMR_BAD_SECTOR_HANDOVERS_MAX */
 
     struct kmr_timeouts timeouts;
     struct kmr_guest_policy policy;

@@ -6,6 +6,7 @@
  */
 #include "daemon/guest_watch.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -27,6 +28,8 @@
 #include "hypervisor/virt.h"
 
 #define DUMPS_MAX 5u /* dump files per VM */
+/* A dying disk must not push other events out of the history. */
+#define SECTOR_EVENTS_MAX 32u /* per QEMU */
 
 /* The fixed width keeps the dumps of "web-1" from counting for "web". */
 #define DUMP_SUFFIX_GLOB "-??????????[-]????????.kdump" /* [-]: no trigraph */
@@ -40,6 +43,9 @@ struct kmr_guest_watch {
     char disk[KMR_REASON_MAX]; /* its name, and the cause if known */
     bool no_space;
     uint64_t error_ms;
+
+    char bad_sector[KMR_REASON_MAX]; /* the one that has stopped the guest */
+    unsigned sector_events;
 
     struct kmr_guest_agent agent;
 
@@ -133,8 +139,10 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
     }
     event.guest.state = parse_run_state(status);
     if (event.guest.state == KMR_RUN_IO_ERROR) {
-        kmr_text_set(event.reason, sizeof(event.reason), guest->disk);
-        event.guest.no_space = guest->no_space;
+        event.guest.bad_sector = guest->bad_sector[0] != '\0';
+        event.guest.no_space = guest->no_space && !event.guest.bad_sector;
+        kmr_text_set(event.reason, sizeof(event.reason),
+                     event.guest.bad_sector ? guest->bad_sector : guest->disk);
     } else if (event.guest.state == KMR_RUN_RUNNING && guest->crashed) {
         /* libvirt shows "crashed" until it has resumed the domain itself. */
         guest->crashed = false;
@@ -145,7 +153,8 @@ static void on_status_reply(const struct kmr_qmp_client_reply *reply,
         guest->agent.sets_clock = vm->daemon->config.set_clock;
         kmr_guest_agent_poll(&guest->agent, vm->pair.vm);
     }
-    if (event.guest.state != vm->pair.fault.run) {
+    if (event.guest.state != vm->pair.fault.run ||
+        event.guest.bad_sector != vm->pair.fault.bad_sector) {
         announce_sleep(vm, event.guest.state);
         kmr_vm_step(vm, &event);
     }
@@ -192,6 +201,34 @@ void kmr_guest_watch_on_io_error(struct kmr_vm *vm, const char *disk,
     strcpy(guest->disk, text);
     guest->no_space = no_space;
     guest->error_ms = kmr_now_ms();
+    kmr_guest_watch_query(vm);
+}
+
+void kmr_guest_watch_on_bad_sector(struct kmr_vm *vm,
+                                   const struct kmr_qmp_bad_sector *bad)
+{
+    struct kmr_guest_watch *guest = vm->guest;
+    g_autofree char *text = g_strdup_printf(
+        "%s cannot %s sector %" PRIu64 " of %s; %s", vm->pair.node,
+        bad->write ? "write" : "read", bad->sector, bad->disk,
+        bad->stops ? "the standby's replica is tried, if the guest can move"
+                   : "the guest gets an I/O error");
+
+    if (bad->stops) {
+        snprintf(guest->bad_sector, sizeof(guest->bad_sector),
+                 "%s, at the bad sector %" PRIu64, bad->disk, bad->sector);
+    }
+    qb_log(LOG_ERR, "pair %s: %s", vm->pair.vm, text);
+    if (guest->sector_events < SECTOR_EVENTS_MAX) {
+        guest->sector_events++;
+        kmr_broadcast_event(vm->daemon, vm->pair.vm, "storage", "bad-sector",
+                            text);
+    }
+}
+
+void kmr_guest_watch_on_resume(struct kmr_vm *vm)
+{
+    vm->guest->bad_sector[0] = '\0';
     kmr_guest_watch_query(vm);
 }
 

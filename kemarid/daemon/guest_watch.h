@@ -12,6 +12,7 @@
 
 #include "core/command.h"
 #include "daemon/vm.h"
+#include "hypervisor/qmp_event.h"
 
 #define KMR_GUEST_WATCH_DISK_MAX 64 /* bytes in a disk's name, with the NUL */
 
@@ -34,6 +35,13 @@ void kmr_guest_watch_on_panic(struct kmr_vm *vm);
  */
 void kmr_guest_watch_on_io_error(struct kmr_vm *vm, const char *disk,
                                  bool stopped, bool no_space);
+
+/* Records a bad sector in the history. Its BLOCK_IO_ERROR event follows. */
+void kmr_guest_watch_on_bad_sector(struct kmr_vm *vm,
+                                   const struct kmr_qmp_bad_sector *bad);
+
+/* Handles QEMU's RESUME event. */
+void kmr_guest_watch_on_resume(struct kmr_vm *vm);
 
 /* Queries the run state if the completed `command` may have changed it. */
 void kmr_guest_watch_on_command_done(struct kmr_vm *vm,

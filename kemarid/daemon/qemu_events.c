@@ -115,6 +115,15 @@ static void on_io_error(struct kmr_vm *vm, const char *data)
     }
 }
 
+static void on_bad_sector(struct kmr_vm *vm, const char *data)
+{
+    struct kmr_qmp_bad_sector bad;
+
+    if (kmr_qmp_event_parse_bad_sector(data, &bad) == 0) {
+        kmr_guest_watch_on_bad_sector(vm, &bad);
+    }
+}
+
 static void on_memory_failure(struct kmr_vm *vm, const char *data)
 {
     char text[96], action[16];
@@ -151,6 +160,12 @@ static void on_run_state(struct kmr_vm *vm, const char *data)
     kmr_guest_watch_query(vm);
 }
 
+static void on_resume(struct kmr_vm *vm, const char *data)
+{
+    (void)data;
+    kmr_guest_watch_on_resume(vm);
+}
+
 static void on_event(const char *name, const char *data, void *user)
 {
     static const struct {
@@ -163,6 +178,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "KEMARI_DISKS_IN_SYNC", on_in_sync },
         { "KEMARI_BITMAP_FILE", kmr_bitmap_file_on_event },
         { "KEMARI_MEMORY_COMPARED", kmr_memory_keeper_on_compared },
+        { "KEMARI_BAD_SECTOR", on_bad_sector },
         { "POWERDOWN", on_powerdown },
         { "SHUTDOWN", on_shutdown },
         { "RESET", on_reset },
@@ -171,7 +187,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "MEMORY_FAILURE", on_memory_failure },
         { "GUEST_PANICKED", on_panicked },
         { "STOP", on_run_state },
-        { "RESUME", on_run_state },
+        { "RESUME", on_resume },
         { "SUSPEND", on_run_state },
         { "WAKEUP", on_run_state },
     };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Parses the QMP events of stock QEMU. */
+/* Parses QMP events. See qmp_event.h. */
 #include "hypervisor/qmp_event.h"
 
 #include <errno.h>
@@ -60,6 +60,26 @@ bool kmr_qmp_event_is_no_space(const char *json)
     json_auto_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
 
     return json_is_true(json_object_get(root, "nospace"));
+}
+
+int kmr_qmp_event_parse_bad_sector(const char *json,
+                                   struct kmr_qmp_bad_sector *ret_bad)
+{
+    json_auto_t *root = json_loads(json, JSON_REJECT_DUPLICATES, NULL);
+    const char *disk;
+    json_int_t offset;
+    int write, stops;
+
+    if (json_unpack(root, "{s:s, s:I, s:b, s:b}", "disk", &disk, "offset",
+                    &offset, "write", &write, "stops", &stops) != 0 ||
+        offset < 0) {
+        return -EBADMSG;
+    }
+    *ret_bad = (struct kmr_qmp_bad_sector){ .sector = (uint64_t)offset / 512,
+                                            .write = write,
+                                            .stops = stops };
+    snprintf(ret_bad->disk, sizeof(ret_bad->disk), "%s", disk);
+    return 0;
 }
 
 int kmr_qmp_event_parse_memory_failure(const char *json, bool *ret_guest,

@@ -21,6 +21,7 @@
 #define ERROR_IO 5u
 
 #define BLOCK_BYTES 512u
+#define SECOND_BLOCK_OFFSET 65536u
 #define REPLIES_MAX 16u
 #define REPLY_BYTES_MAX 8192u
 
@@ -82,21 +83,39 @@ void kmr_nbdprobe_abort(int fd)
     send_abort(fd, message);
 }
 
-static bool send_request(int fd, uint32_t command, uint32_t size)
+static bool send_request(int fd, uint32_t command, uint32_t offset,
+                         uint32_t size)
 {
-    /* The flags, the cookie and the offset are 0. */
-    const uint32_t request[7] = { htobe32(REQUEST_MAGIC),
-                                  htobe32(command), [6] = htobe32(size) };
+    /* The flags and the cookie are 0. */
+    const uint32_t request[7] = {
+        [0] = htobe32(REQUEST_MAGIC),
+        [1] = htobe32(command),
+        [5] = htobe32(offset),
+        [6] = htobe32(size),
+    };
 
     return send_all(fd, request, sizeof(request));
+}
+
+/* Returns false if the connection has failed. */
+static bool read_block(int fd, uint32_t offset, uint32_t *ret_error)
+{
+    uint32_t reply[4]; /* the magic, the error and the cookie (2) */
+    char block[BLOCK_BYTES];
+
+    if (!send_request(fd, CMD_READ, offset, sizeof(block)) ||
+        !receive_all(fd, reply, sizeof(reply)) ||
+        (reply[1] == 0 && !receive_all(fd, block, sizeof(block)))) {
+        return false;
+    }
+    *ret_error = be32toh(reply[1]);
+    return true;
 }
 
 bool kmr_nbdprobe_read(int fd, const char *export)
 {
     g_autoptr(GString) message = g_string_new(NULL);
-    uint32_t reply[4]; /* the magic, the error and the cookie (2) */
-    char block[BLOCK_BYTES];
-    uint32_t type;
+    uint32_t type, error;
 
     append_u32(message, FLAG_C_FIXED_NEWSTYLE);
     append_option(message, OPT_GO, strlen(export) + 6);
@@ -108,8 +127,12 @@ bool kmr_nbdprobe_read(int fd, const char *export)
         send_abort(fd, g_string_truncate(message, 0));
         return true;
     }
-    return type == REP_ACK && send_request(fd, CMD_READ, sizeof(block)) &&
-           receive_all(fd, reply, sizeof(reply)) &&
-           (reply[1] != 0 || receive_all(fd, block, sizeof(block))) &&
-           send_request(fd, CMD_DISC, 0) && be32toh(reply[1]) != ERROR_IO;
+    if (type != REP_ACK || !read_block(fd, 0, &error)) {
+        return false;
+    }
+    /* One bad sector is no failed server. */
+    if (error == ERROR_IO && !read_block(fd, SECOND_BLOCK_OFFSET, &error)) {
+        return false;
+    }
+    return send_request(fd, CMD_DISC, 0, 0) && error != ERROR_IO;
 }

@@ -34,6 +34,7 @@
 #define GREETING_MS 1000
 #define FAILURES_MAX 2u /* A server may restart between two tests. */
 #define BLOCK_BYTES 4096
+#define SECOND_BLOCK_DISTANCE (16 * BLOCK_BYTES)
 
 struct test {
     bool reads_nbd;
@@ -61,6 +62,14 @@ static bool is_path_error(int err)
     return err == EIO || err == ESTALE || err == ETIMEDOUT || err == ENOTCONN;
 }
 
+/* Returns the first block from `from` on that is no hole, or -1. */
+static off_t find_data(int fd, off_t from, bool is_file)
+{
+    off_t at = is_file ? lseek(fd, from, SEEK_DATA) : from;
+
+    return at < 0 ? -1 : at - at % BLOCK_BYTES;
+}
+
 /* Returns 0 or -errno. The read bypasses the cache, and avoids a hole. */
 static int read_block(const char *path, bool is_file)
 {
@@ -73,9 +82,14 @@ static int read_block(const char *path, bool is_file)
     if (fd < 0) {
         return -errno;
     }
-    at = is_file ? lseek(fd, 0, SEEK_DATA) : 0;
-    at = at < 0 ? 0 : at - at % BLOCK_BYTES;
+    at = find_data(fd, 0, is_file);
+    at = at < 0 ? 0 : at;
     err = pread(fd, block, sizeof(block), at) < 0 ? -errno : 0;
+    /* One bad sector is no failed path. */
+    if (err != 0) {
+        at = find_data(fd, at + SECOND_BLOCK_DISTANCE, is_file);
+        err = at >= 0 && pread(fd, block, sizeof(block), at) > 0 ? 0 : err;
+    }
     close(fd);
     return err;
 }

@@ -55,6 +55,7 @@ struct sim_inst {
     /* The guest */
     bool running;
     bool reports_errors; /* I/O errors reach the guest, and do not stop it. */
+    bool bad_sector;     /* The last I/O error was for a bad sector. */
     bool powers_off;     /* The guest has reacted to the power button. */
     enum kmr_run_state run, sent_run, committed_run;
 

@@ -53,7 +53,10 @@ void sim_qmp_emit(struct sim *sim, int index, enum kmr_engine state,
 static void query_run_state(struct sim *sim, unsigned n, int index)
 {
     const struct sim_inst *inst = &sim->insts[index];
-    struct kmr_event event = { .type = KMR_EVENT_GUEST };
+    struct kmr_event event = {
+        .type = KMR_EVENT_GUEST,
+        .guest.bad_sector = inst->run == KMR_RUN_IO_ERROR && inst->bad_sector,
+    };
 
     if (inst->prelaunch) {
         /* The previous kemarid exited between creating and resuming QEMU. */

@@ -213,6 +213,9 @@ static bool write_fails(struct sim *sim, int index)
         return false;
     }
     if (inst->running) {
+        inst->bad_sector = sim->replicated &&
+                           inst->state == KMR_ENGINE_PROTECTED &&
+                           inst->written % 2 == 0;
         stop_guest(sim, index, KMR_RUN_IO_ERROR);
     }
     return true;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "tests/sim/scenario.h"
+#include "tests/sim/stall.h"
 
 static const char handover_log[] =
     "node1 PROTECTED -> HANDING_OVER (I/O error on virtio-disk0)\n"
@@ -144,6 +145,56 @@ static void test_failed_handover_is_retried(void **state)
                     "node1 I/O error on virtio-disk0: retrying the request\n");
     scenario_run(200);
     scenario_expect_next(handover_log);
+}
+
+static void hit_bad_sector(unsigned node)
+{
+    struct kmr_event event = {
+        .type = KMR_EVENT_GUEST,
+        .guest = { .state = KMR_RUN_IO_ERROR, .bad_sector = true },
+    };
+
+    scenario_clear_log();
+    sim.faults.guest_faults = true;
+    scenario_qemu(node)->bad_sector = true;
+    scenario_qemu(node)->running = false;
+    scenario_qemu(node)->run = KMR_RUN_IO_ERROR;
+    scenario_step(node, &event);
+    scenario_run(2 * KMR_BAD_SECTOR_RETRY_MS);
+}
+
+/* Each replica has a sector that no rewrite repairs, and the guest uses both. */
+static void test_bad_sectors_move_the_guest_only_so_often(void **state)
+{
+    (void)state;
+    protect(kmr_guest_policy_default());
+    for (unsigned i = 0; i < 2 * KMR_BAD_SECTOR_HANDOVERS_MAX; i++) {
+        hit_bad_sector(i % 2);
+        await_protected(1 - i % 2);
+        assert_int_equal(count("retrying the request"), 0);
+    }
+    for (unsigned i = 0; i < 10; i++) {
+        hit_bad_sector(0);
+        assert_int_equal(count("the guest runs again"), 1);
+        scenario_run(KMR_IO_HANDOVER_INTERVAL_MS);
+        assert_int_equal(count("HANDING_OVER"), 0);
+    }
+    scenario_pair(0)->sector_moved_ms -= KMR_BAD_SECTOR_RESET_MS;
+    hit_bad_sector(0);
+    await_protected(1);
+}
+
+/* The guest gets the error only if the handover does not come about. */
+static void test_bad_sector_awaits_the_probe_of_the_standby(void **state)
+{
+    (void)state;
+    protect(kmr_guest_policy_default());
+    sim_stall_storage(&sim, 1, true);
+    hit_bad_sector(0);
+    scenario_run(KMR_RECOVERY_WAIT_MS - 1000);
+    assert_false(scenario_qemu(0)->running);
+    scenario_run(1000);
+    assert_true(scenario_qemu(0)->running);
 }
 
 static void boot_without_standby(struct kmr_guest_policy policy)
@@ -437,6 +488,8 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_io_error_hands_over),
+        cmocka_unit_test(test_bad_sectors_move_the_guest_only_so_often),
+        cmocka_unit_test(test_bad_sector_awaits_the_probe_of_the_standby),
         cmocka_unit_test(test_both_paths_fail),
         cmocka_unit_test(test_later_error_hands_over_again),
         cmocka_unit_test(test_failed_handover_is_retried),

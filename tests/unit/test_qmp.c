@@ -265,6 +265,7 @@ static void test_run_state(void **state)
 static void test_qemu_events(void **state)
 {
     char disk[64], action[16], text[96];
+    struct kmr_qmp_bad_sector bad;
     bool flag;
 
     (void)state;
@@ -295,6 +296,15 @@ static void test_qemu_events(void **state)
     assert_int_equal(kmr_qmp_event_parse_io_error("{}", disk, sizeof(disk),
                                                   &flag),
                      -EBADMSG);
+    assert_int_equal(kmr_qmp_event_parse_bad_sector(
+                         "{\"disk\": \"sata0-0-0\", \"offset\": 4398046511616,"
+                         " \"write\": false, \"stops\": true}",
+                         &bad),
+                     0);
+    assert_string_equal(bad.disk, "sata0-0-0");
+    assert_int_equal(bad.sector, 8589934593);
+    assert_true(bad.stops && !bad.write);
+    assert_int_equal(kmr_qmp_event_parse_bad_sector("{}", &bad), -EBADMSG);
     assert_int_equal(kmr_qmp_event_parse_memory_failure(
                          "{\"recipient\": \"guest\", \"action\": \"inject\","
                          " \"flags\": {\"action-required\": true,"

@@ -275,6 +275,7 @@ static const char *severity_of(const struct kmr_incident *incident)
         g_strcmp0(incident->outcome, "fenced") == 0 ||
         g_strcmp0(incident->outcome, "yellow") == 0 ||
         g_strcmp0(incident->outcome, "unreachable") == 0 ||
+        g_strcmp0(incident->outcome, "bad-sector") == 0 ||
         (incident->kind == KMR_INCIDENT_HEALTH && incident->vm[0])) {
         return "warning";
     }

@@ -52,6 +52,7 @@ class Machine(Monitor):
         self.overloads = []  # the data of each KEMARI_OVERLOAD
         self.compared = None  # the data of the last KEMARI_MEMORY_COMPARED
         self.bitmap_events = []  # the data of each KEMARI_BITMAP_FILE
+        self.bad_sectors = []  # the data of each KEMARI_BAD_SECTOR
         self._prefix = prefix = os.path.join(directory, name)
         self.console = prefix + ".console"
         self._console_end = None
@@ -100,6 +101,8 @@ class Machine(Monitor):
             self.compared = data
         elif name == "KEMARI_BITMAP_FILE":
             self.bitmap_events.append(data)
+        elif name == "KEMARI_BAD_SECTOR":
+            self.bad_sectors.append(data)
 
     def clear_events(self):
         self.events = []

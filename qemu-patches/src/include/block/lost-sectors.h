@@ -11,8 +11,8 @@
 #define BLOCK_LOST_SECTORS_H
 
 /*
- * A device gets this error for a failed read of a lost sector.  No retry can
- * help, so it is reported to the guest whatever "rerror" says.
+ * A device gets this error for a lost sector, or a bad one (bad-sectors.h).  No
+ * retry can help, so it is reported to the guest whatever the error policy is.
  */
 #define BLK_ERRNO_LOST ENOTRECOVERABLE
 

@@ -41,6 +41,7 @@
 #include "migration/kemari/stream/heartbeat.h"
 #include "migration/kemari/stream/shadows.h"
 #include "migration/kemari/stream/wire.h"
+#include "migration/kemari/disk/bad-sectors.h"
 #include "migration/kemari/disk/disks.h"
 #include "migration/kemari/disk/journal-pack.h"
 #include "migration/kemari/disk/mismatch.h"
@@ -380,6 +381,7 @@ static bool capture_frozen(KemariMessage *m, KemariFreeze *fz, Error **errp)
     c->packets_len = m->packets->len;
     if (ok && kemari_primary.journaling) {
         if (c->flags & KEMARI_CKPT_FINAL) {
+            kemari_bad_sectors_mark();
             kemari_write_intent_clear_unused();
             if (kemari_disks_are_settled()) {
                 c->flags |= KEMARI_CKPT_EQUAL;

@@ -21,6 +21,7 @@
 #include "migration/kemari/base/devices.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
+#include "migration/kemari/disk/bad-sectors.h"
 
 /* Checks that the command is current, and that this QEMU owns the guest. */
 static bool check_guest(const char *instance, uint64_t generation, Error **errp)
@@ -69,6 +70,7 @@ void qmp_x_kemari_retry(const char *instance, uint64_t generation, bool report,
             blk_iostatus_reset(blk);
         }
     }
+    kemari_bad_sectors_give_up();
     if (runstate_check(RUN_STATE_IO_ERROR)) {
         vm_start();
     }
