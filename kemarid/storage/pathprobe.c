@@ -52,7 +52,7 @@ struct kmr_pathprobe {
     uint64_t passed_us; /* when the last test that has passed began */
     uint64_t progress_ms;
     dev_t device;
-    uint64_t written, counted_ms; /* its sectors, and when they were counted */
+    uint64_t write_ticks, counted_ms; /* its counter, and when that was read */
     bool may_hang;
     enum kmr_pathprobe_state state;
 };
@@ -309,8 +309,12 @@ enum kmr_pathprobe_state kmr_pathprobe_state(const struct kmr_pathprobe *probe)
     return probe->state;
 }
 
-/* Returns the sectors that the kernel has written to `device`, or 0. */
-static uint64_t count_written(dev_t device)
+/*
+ * Returns the time that the completed writes to `device` have taken, or 0. For
+ * the device mapper and MD, Linux 6.1 counts writes and their sectors as soon as
+ * they are submitted, so those numbers also grow while the disk below hangs.
+ */
+static uint64_t count_write_ticks(dev_t device)
 {
     char text[512] = "";
     char *at = text;
@@ -318,8 +322,8 @@ static uint64_t count_written(dev_t device)
 
     kmr_file_read(text, sizeof(text), "/sys/dev/block/%u:%u/stat",
                   major(device), minor(device));
-    /* It is the seventh field; see Linux's Documentation/block/stat.rst. */
-    for (unsigned field = 0; field < 7; field++) {
+    /* It is the eighth field; see Linux's Documentation/block/stat.rst. */
+    for (unsigned field = 0; field < 8; field++) {
         number = g_ascii_strtoull(at, &at, 10);
     }
     return number;
@@ -327,14 +331,14 @@ static uint64_t count_written(dev_t device)
 
 uint64_t kmr_pathprobe_progress_ms(struct kmr_pathprobe *probe)
 {
-    uint64_t written = probe->device ? count_written(probe->device) : 0;
+    uint64_t ticks = probe->device ? count_write_ticks(probe->device) : 0;
     uint64_t now_ms = kmr_now_ms();
 
-    if (written != probe->written &&
+    if (ticks != probe->write_ticks &&
         now_ms < probe->counted_ms + COUNT_VALID_MS) {
         probe->progress_ms = now_ms;
     }
-    probe->written = written;
+    probe->write_ticks = ticks;
     probe->counted_ms = now_ms;
     return probe->progress_ms;
 }

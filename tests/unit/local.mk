@@ -63,6 +63,7 @@ unit_tests = \
 	tests/unit/test_mismatch \
 	tests/unit/test_move_history \
 	tests/unit/test_nodefence \
+	tests/unit/test_pathprobe \
 	tests/unit/test_qmp \
 	tests/unit/test_qomwalk \
 	tests/unit/test_reason \
@@ -150,6 +151,7 @@ tests_unit_test_info_LDADD = $(io_test_libs)
 tests_unit_test_links_LDADD = $(io_test_libs)
 tests_unit_test_loop_LDADD = $(io_test_libs)
 tests_unit_test_mismatch_LDADD = $(io_test_libs)
+tests_unit_test_pathprobe_LDADD = $(io_test_libs)
 tests_unit_test_qmp_client_LDADD = $(io_test_libs)
 tests_unit_test_qmp_LDADD = $(io_test_libs)
 tests_unit_test_qomwalk_LDADD = $(io_test_libs)
@@ -190,6 +192,8 @@ tests_unit_test_terminal_SOURCES = tests/unit/test_terminal.c \
 	kemarid/kemarictl/util/progress.c kemarid/kemarictl/util/terminal.c \
 	kemarid/kemarictl/util/wrap.c
 tests_unit_test_terminal_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=clock_gettime
+tests_unit_test_pathprobe_LDFLAGS = $(AM_LDFLAGS) \
+	-Wl,--wrap=kmr_file_read,--wrap=pread
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync

@@ -12,7 +12,7 @@ import uuid
 import pytest
 
 from kmrtest import build
-from kmrtest.lab import admin, faults, ledger, lvm, nested, pair
+from kmrtest.lab import admin, faults, ledger, lvm, nested, pair, vm
 from kmrtest.lab.disks import live_path
 
 NODE, PEER = "node1", "node2"
@@ -181,6 +181,36 @@ def test_thick_volume_loses_its_stale_data_and_grows():
     guest.write()
     guest.assert_identical()
     assert not reserved_mib()
+    guest.delete()
+
+
+def test_hung_disk_below_a_volume_gives_way():
+    """The volume accepts a write each second, and completes none."""
+    def throttle(bytes_per_s):
+        vm.qmp(NODE, "human-monitor-command", command_line=(
+            f"block_set_io_throttle spare 0 0 {bytes_per_s} 0 0 0"))
+
+    guest = Guest("hung")
+    assert "created the linear volume" in provision(guest.name, 64)
+    guest.deploy()
+    guest.kemarictl(PEER, "handover")
+    assert guest.wait_protected() == (NODE, PEER)
+    guest.write()
+    throttle(1)
+    try:
+        shell(f"""(
+            while [ ! -e /run/answers ]; do
+                dd if=/dev/zero of={guest.image(NODE)} bs=4k seek=12k count=1 \\
+                    oflag=direct &
+                sleep 1
+            done) </dev/null &>/dev/null &
+            sleep 2""")
+        guest.ledger += "x"
+        guest.monitor(NODE, "sendkey x 1")
+        guest.wait("to move", lambda: guest.ledger_on(PEER) == guest.ledger)
+    finally:
+        shell("touch /run/answers")
+        throttle(0)
     guest.delete()
 
 
