@@ -384,6 +384,22 @@ static void show_blocked_boot(GPtrArray *pool, const struct kmr_vm *vm,
     }
 }
 
+/* A stop is recorded at the kill, but hung storage keeps the process alive. */
+static void show_stuck_qemu(const struct kmr_vm *vm, struct kmr_info_pair *info)
+{
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_pair_status *report = kmr_status_of_member(vm, i);
+
+        if (report &&
+            is_responsive(vm->daemon, &vm->daemon->group.members[i]) &&
+            report->phase == KMR_PHASE_KILLING &&
+            report->reason_code == KMR_REASON_STANDBY_STORAGE) {
+            info->reason = report->reason;
+            info->reason_code = kmr_reason_code_text(report->reason_code);
+        }
+    }
+}
+
 static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
 {
     /* The result points into the view. */
@@ -496,6 +512,7 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
 
             if (!pair.primary.present && !pair.standby.present) {
                 show_blocked_boot(status->pool, daemon->vms[i], &pair);
+                show_stuck_qemu(daemon->vms[i], &pair);
             }
             KMR_INFO_APPEND_COPY(status->pool, status->pairs, pair);
         }

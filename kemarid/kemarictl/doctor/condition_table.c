@@ -495,6 +495,18 @@ static const struct kmr_ctl_precondition incidents[] = {
         .impact = "The guest is off, maybe on purpose.",
         .cause = "only Pacemaker knows whether it should run",
     },
+    /* It is off, but its killed QEMU cannot exit. */
+    {
+        .id = "qemu-stuck",
+        .topic = "storage",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .flags = KMR_CTL_PRECONDITION_RELAYS,
+        .check_vm = kmr_ctl_needs_guest_qemu_exited,
+        .impact = "The guest is off, but its QEMU cannot exit, and may still "
+                  "write to the disks.",
+        .cause = "{value}",
+        .action = "repair that node's storage",
+    },
     /* One of its nodes does not report. */
     {
         .id = "guest-unreported",

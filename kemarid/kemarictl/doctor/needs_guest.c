@@ -232,6 +232,14 @@ void kmr_ctl_needs_guest_judged(struct kmr_ctl_facts *facts,
     }
 }
 
+void kmr_ctl_needs_guest_qemu_exited(struct kmr_ctl_facts *facts,
+                                     const struct kmr_info_pair *pair)
+{
+    if (kmr_ctl_pair_status_has_stuck_qemu(pair)) {
+        relay(facts, pair->reason, "");
+    }
+}
+
 /* ---- A guest that lacks protection ---- */
 
 static bool is_responsive(const struct kmr_ctl_facts *facts, const char *node)

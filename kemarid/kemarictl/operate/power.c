@@ -11,6 +11,7 @@
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/constraints.h"
 #include "kemarictl/vm/operation.h"
+#include "kemarictl/vm/pair_status.h"
 
 #define FORCE_TIMEOUT_MS 600000u
 
@@ -191,6 +192,9 @@ static int force_off(struct kmr_ctl_vm *vm, char **ret_error)
             kmr_ctl_vm_ask_primary(vm, "destroy", &refusal);
             kmr_ctl_wait_progress(&wait, "%s: %s", vm->name,
                                   refusal ? refusal : "forced off");
+        } else if (kmr_ctl_pair_status_has_stuck_qemu(vm->pair)) {
+            kmr_ctl_wait_progress(&wait, "%s: waiting for its QEMU to exit: %s",
+                                  vm->name, vm->pair->reason);
         } else if (!vm->resource.active || !vm->resource.managed) {
             break;
         }

@@ -84,6 +84,12 @@ const char *kmr_ctl_pair_status_role_text(enum kmr_ctl_role role)
     return texts[role];
 }
 
+bool kmr_ctl_pair_status_has_stuck_qemu(const struct kmr_info_pair *pair)
+{
+    return kmr_ctl_pair_status_is(pair, "stopped") &&
+           g_str_equal(pair->reason_code, "standby-storage");
+}
+
 bool kmr_ctl_pair_status_lacks_spare(const struct kmr_info_pair *pair)
 {
     return pair->spare_plan.permanent &&

@@ -54,6 +54,9 @@ const struct kmr_info_instance *kmr_ctl_pair_status_qemu(
 /* Returns "primary", "standby" or "spare". */
 const char *kmr_ctl_pair_status_role_text(enum kmr_ctl_role role);
 
+/* Returns true if the guest is off, but a killed QEMU cannot exit. */
+bool kmr_ctl_pair_status_has_stuck_qemu(const struct kmr_info_pair *pair);
+
 /* Returns true if a permanent spare is wanted, and none follows the guest. */
 bool kmr_ctl_pair_status_lacks_spare(const struct kmr_info_pair *pair);
 

@@ -86,6 +86,20 @@ def test_handover_from_a_hung_disk(served):
     assert served.wait_running() == standby
 
 
+def test_forced_stop_names_the_hung_disk(served):
+    served.wait_protected()
+    pair.shell("node1", "touch /run/hang")
+    served.monitor("node1", WRITE.format(20))
+    stop = cluster.spawn("node3", "sh", "-c",
+                         f"kemarictl stop {served.name} --force >/run/stop")
+    pair.wait_for_output("node3", "cat /run/stop", "QEMU to exit")
+    for node in "node1", "node3":
+        assert_kemarictl(node, f"status {served.name}", 1, "QEMU cannot exit")
+    pair.shell("node1", "rm /run/hang")
+    assert stop.wait(ledger.TIMEOUT_S) == 0
+    assert_kemarictl("node3", f"status {served.name}", 0, "stopped")
+
+
 @contextlib.contextmanager
 def stopped(pid):
     os.kill(pid, signal.SIGSTOP)
