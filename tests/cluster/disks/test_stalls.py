@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from kmrtest.lab import base, cluster, disks, ledger, net, pair
+from kmrtest.lab import base, cluster, disks, faults, ledger, net, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import assert_stays, now_us, wait_for
@@ -21,11 +21,12 @@ SLOW_S = 5
 SERVE = """
 mkdir /run/served; echo 0 >/run/delay
 wait='while [ -e /run/hang ]; do sleep 0.1; done; sleep $(cat /run/delay)'
+spoil='if [ -e /run/bad.$4 ]; then echo EIO >&2; exit 1; fi'
 nbdfuse -P /run/server.pid /run/served/disk --command nbdkit -s eval \\
     get_size='stat -c %s {image}' flush=: \\
     pread="$wait"'; dd if={image} skip=$4 count=$3 status=none \\
         iflag=skip_bytes,count_bytes' \\
-    pwrite="$wait"'; dd of={image} seek=$4 status=none \\
+    pwrite="$wait; $spoil"'; dd of={image} seek=$4 status=none \\
         oflag=seek_bytes conv=notrunc' &>/dev/null &
 until [ -s /run/server.pid ]; do kill -0 $!; sleep 0.1; done"""
 WRITE = ("qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend "
@@ -33,24 +34,40 @@ WRITE = ("qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend "
 
 
 @pytest.fixture
-def served(guest):
-    """The guest runs on node1, on a device that obeys /run/{hang,delay}."""
+def served(guest, request):
+    """The guest runs on node1, on a device that obeys /run/{hang,delay}.
+
+    Writes at an offset fail while /run/bad.OFFSET exists. An indirect parameter
+    names all nodes that get such a device.
+    """
+    nodes = getattr(request, "param", ["node1"])
     guest.formats = dict.fromkeys(ledger.NODES, "raw")
     guest.size = "32M"
     guest.define()
     guest.install("node1")
-    pair.shell("node1", SERVE.format(image=guest.image("node1")))
-    with guest.block_devices(), disks.loop_device(
-            live_path("node1", "/run/served/disk")) as device:
-        link = live_path("node1", f"{guest.directory}/device")
-        link.unlink()
-        link.symlink_to(device)
+    with guest.block_devices(), contextlib.ExitStack() as stack:
+        for node in nodes:
+            pair.shell(node, SERVE.format(image=guest.image(node)))
+            link = live_path(node, f"{guest.directory}/device")
+            link.unlink()
+            link.symlink_to(stack.enter_context(
+                disks.loop_device(live_path(node, "/run/served/disk"))))
+            stack.callback(pair.shell, node,
+                           "rm -f /run/hang; echo 0 >/run/delay")
         guest.create()
         guest.write()
-        try:
-            yield guest
-        finally:
-            pair.shell("node1", "rm -f /run/hang; echo 0 >/run/delay")
+        yield guest
+
+
+def begin_write(guest):
+    guest.ledger += "x"
+    guest.monitor("node1", "sendkey x 1")
+
+
+def assert_write_completes_on(guest, node):
+    guest.wait(f"to complete the write on {node}",
+               lambda: guest.written(node) == len(guest.ledger))
+    assert guest.ledger_on(node) == guest.ledger
 
 
 def primary(guest):
@@ -69,12 +86,30 @@ def test_slow_disk_stays_and_hung_disk_gives_way(served, record_property):
 
     pair.shell("node1", "touch /run/hang")
     since_us = now_us()
-    served.ledger += "x"
-    served.monitor("node1", "sendkey x 1")
-    served.wait("to complete the write on the standby's node",
-                lambda: served.written(standby) == len(served.ledger))
+    begin_write(served)
+    assert_write_completes_on(served, standby)
     record_property("seconds", round((now_us() - since_us) / 1e6, 1))
-    assert served.ledger_on(standby) == served.ledger
+
+
+def test_hung_disk_gives_way_after_a_crash_of_kemarid(served):
+    """systemd restarts kemarid by itself, but a lab has no systemd."""
+    _, standby = served.wait_protected()
+    pair.shell("node1", "touch /run/hang")
+    begin_write(served)
+    faults.signal_service("node1", "kemarid")
+    time.sleep(2)
+    faults.systemctl("node1", "start", "kemarid")
+    assert_write_completes_on(served, standby)
+
+
+def test_bad_sector_moves_the_guest_and_is_named(served):
+    _, standby = served.wait_protected()
+    pair.shell("node1", f"touch /run/bad.{ledger.LEDGER_OFFSET}")
+    begin_write(served)
+    assert_write_completes_on(served, standby)
+    served.wait_for_output(
+        "node3", "events",
+        f"node1 cannot write sector {ledger.LEDGER_OFFSET // 512}")
 
 
 @pytest.mark.ci
