@@ -16,7 +16,7 @@ from kmrtest.engine.qtest import NEXT, PORT, RING, WRITE, poll, submit
 from kmrtest.engine.replicated import (BLOCK, BUFFERS, HEADERS, IN, MIB, OUT,
                                        SECTOR, Node, Vm, fill)
 
-pytestmark = [pytest.mark.parallel, pytest.mark.ci]
+pytestmark = pytest.mark.parallel
 
 SIZE = 2 * MIB
 BAD, SECOND = MIB + 3 * SECTOR, MIB // 2
@@ -65,6 +65,7 @@ def announced(node):
             for each in node.machine.bad_sectors]
 
 
+@pytest.mark.ci
 @each_kind
 @pytest.mark.parametrize("thread", ["", ",iothread=io"], ids=["main", "io"])
 def test_only_its_request_fails(qemu, thread, kind):
@@ -153,6 +154,7 @@ def test_single_error_is_no_bad_sector(qemu):
     assert announced(a) == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("kind, error", [
     pytest.param(IN, "EIO", id="dead"),
     pytest.param(OUT, "EIO", id="only_readable"),
@@ -178,6 +180,7 @@ def test_volume_that_has_lost_a_part_stops_the_guest(qemu):
         assert request(vm, IN, 0) == "stopped"
 
 
+@pytest.mark.ci
 def test_good_replica_answers_and_repairs_the_sector(qemu):
     a, b = nodes(qemu)
     hits = f"[ $at -le {BAD} -a $end -gt {BAD} ]"
