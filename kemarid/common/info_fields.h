@@ -85,6 +85,7 @@
     X(open, BOOL)                     \
     X(unusable, BOOL)                 \
     X(intact, BOOL)                   \
+    X(changed, BOOL)                  \
     X(empty, BOOL)                    \
     X(diverged, BOOL)                 \
     X(kept, BOOL)                     \

@@ -30,6 +30,11 @@
 #define KMR_METADATA_REFRESH_MS 60000u
 /* A replica that cannot boot is inspected at this interval. */
 #define KMR_INSPECT_MS 5000u
+/*
+ * A block device that no QEMU has had open for this long may have been changed
+ * by hand, which no stamp would show.
+ */
+#define KMR_DEVICE_UNUSED_MS 300000u
 
 /* The ways in which an image can be tampered with while QEMU has it open. */
 enum kmr_damage {
@@ -65,6 +70,8 @@ struct kmr_disks {
     uint64_t in_sync; /* the instance that stopped with identical replicas */
     /* The state file keeps the last epoch in which our QEMU was alive. */
     uint64_t seen_instance, seen_epoch;
+    /* When a QEMU last used the replica; 0 if not since the VM was off. */
+    uint64_t used_ms;
 
     bool inconsistent;    /* A resync to this node has not completed. */
     bool stream_silent;   /* The standby receives nothing from the primary. */

@@ -272,6 +272,9 @@ void kmr_replica_boot_plan(struct kmr_pair *pair)
 {
     const struct kmr_replica *ours = &pair->disks.replica;
     const struct kmr_inst *other = kmr_replica_boot_other_current(pair);
+    const struct kmr_peer *peer =
+        other ? kmr_pair_peer(pair, other->node) : NULL;
+    bool on_device = ours->has_device || (peer && peer->replica.has_device);
     struct kmr_boot *boot = &pair->disks.boot;
 
     memset(boot, 0, sizeof(*boot));
@@ -282,10 +285,11 @@ void kmr_replica_boot_plan(struct kmr_pair *pair)
     /*
      * The replicas were equal at the last stop, ours is unchanged, and no other
      * process was seen writing to it (`tainted`). So the next resync to the
-     * replica with the ID `peer_copy` needs only the guest's new writes.
+     * replica with the ID `peer_copy` needs only the guest's new writes. A
+     * block device has no mtime, so nothing shows that it is unchanged.
      */
     if (ours->meta.in_sync && ours->images == KMR_IMAGES_INTACT &&
-        !ours->meta.tainted) {
+        !ours->meta.tainted && !on_device) {
         boot->equal_copy = ours->meta.peer_copy;
     }
     /*

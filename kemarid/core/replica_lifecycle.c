@@ -126,6 +126,16 @@ static void open_to_boot(struct kmr_step *step)
     request_store(step, KMR_STORE_ACCEPT, &meta);
 }
 
+/* Returns true if the replica may have a change that its stamps do not show. */
+static bool may_hide_change(const struct kmr_step *step)
+{
+    const struct kmr_disks *disks = &step->pair->disks;
+
+    return disks->replica.has_device &&
+           (disks->used_ms == 0 ||
+            step->event->now_ms >= disks->used_ms + KMR_DEVICE_UNUSED_MS);
+}
+
 /*
  * Returns true if the source's write-intent bitmap covers all differences. That
  * requires that:
@@ -172,8 +182,9 @@ static void open_as_target(struct kmr_step *step)
     meta.instance = kmr_replica_id(pair->instance);
     meta.source = source.instance;
     /* Under a new `copy` ID, the source does not use its bitmap for us. */
-    meta.copy =
-        bitmap_is_valid(&source, ours) ? ours->meta.copy : meta.instance;
+    meta.copy = bitmap_is_valid(&source, ours) && !may_hide_change(step)
+                    ? ours->meta.copy
+                    : meta.instance;
     /* No bitmap has the writes of a feed, whose source may also change. */
     if (pair->spare.is_local) {
         meta.source = meta.copy = meta.instance;
@@ -572,6 +583,18 @@ static bool is_replicated(const struct kmr_pair *pair)
     return replicated;
 }
 
+/* A QEMU that is being adopted or killed may have been gone for long. */
+static void remember_use(struct kmr_pair *pair, uint64_t now_ms)
+{
+    if (pair->consensus.record.mode == KMR_MODE_DOWN) {
+        pair->disks.used_ms = 0;
+    } else if (kmr_pair_replica_is_open(pair) &&
+               pair->phase != KMR_PHASE_ADOPTING &&
+               pair->phase != KMR_PHASE_KILLING) {
+        pair->disks.used_ms = now_ms;
+    }
+}
+
 void kmr_replica_lifecycle_reconcile(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -591,6 +614,7 @@ void kmr_replica_lifecycle_reconcile(struct kmr_step *step)
     if (pair->claim != KMR_CLAIM_NONE) {
         remember_epoch(pair, &pair->consensus.desired);
     }
+    remember_use(pair, now_ms);
     reconcile_damage(step);
     /* One request runs at a time. After a failure, wait for the timer. */
     if (disks->request.op == KMR_STORE_NONE && (due || !disks->failed)) {

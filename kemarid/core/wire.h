@@ -37,7 +37,8 @@
 #define KMR_WIRE_OLDEST 19  /* the version of Kemari 0.2 */
 #define KMR_WIRE_PROBES 20  /* the first with the health of the sides */
 #define KMR_WIRE_HISTORY 20 /* the first that needs no EVENT messages */
-#define KMR_WIRE_VERSION 20
+#define KMR_WIRE_IMAGES 21  /* the first that reports on changed images */
+#define KMR_WIRE_VERSION 21
 #define KMR_WIRE_MAX (512u * 1024)       /* bytes of a message */
 #define KMR_WIRE_XML_MAX (384u * 1024)   /* bytes of an XML */
 #define KMR_WIRE_INPUT_MAX (64u * 1024)  /* bytes of frames */

@@ -236,10 +236,9 @@ static void finish_request(struct kmr_vm *vm, json_t *reply, const char *reason)
     }
     if (opened) {
         const struct kmr_replica *old = &vm->pair.disks.replica;
-        /* After a crash, nothing shows a foreign write to a block device. */
+        /* Nothing shows a foreign write to a closed block device. */
         bool unchanged = old->images == KMR_IMAGES_INTACT &&
-                         !old->meta.tainted &&
-                         !(old->has_device && old->meta.crashed);
+                         !old->meta.tainted && !old->has_device;
 
         replica->opened = meta->instance;
         replica->previous = unchanged ? old->meta.instance : 0;

@@ -97,7 +97,6 @@ static void handle_info(struct kmr_vm *vm, const json_t *info)
     if (done && !now.run.repair) {
         kmr_mismatch_set_verified(vm);
         kmr_mismatch_set_verify_due(vm, false);
-        vm->assumed_in_sync = false;
     }
     if (ended && !done) {
         report(vm, LOG_NOTICE, "aborted", "the verification was aborted");
@@ -174,7 +173,6 @@ void kmr_online_verify_reset(struct kmr_vm *vm)
     kmr_timer_stop(&vm->verifier->timer);
     *vm->verifier = (struct kmr_online_verify){ 0 };
     vm->verify = (struct kmr_verify_run){ 0 };
-    vm->assumed_in_sync = false;
 }
 
 /* ---- requests ---- */
@@ -229,43 +227,8 @@ static bool is_primary(const struct kmr_vm *vm)
            kmr_process_is_active(&vm->lifecycle);
 }
 
-/* A block device has no mtime, so it may have changed while nobody watched. */
-static void check_devices(struct kmr_vm *vm)
-{
-    const struct kmr_pair *pair = &vm->pair;
-    const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
-    bool rebooted;
-
-    /* A first resync may be resumed after a reboot of its target. */
-    if (peer && pair->phase == KMR_PHASE_SYNCING && vm->peer_boot == 0) {
-        vm->peer_boot = peer->boot;
-    }
-    /* Act only on a primary or a standby whose pair is now in sync. */
-    if (!peer || (pair->phase != KMR_PHASE_PROTECTED &&
-                  pair->phase != KMR_PHASE_SYNCHRONIZED)) {
-        return;
-    }
-    /* A new boot ID means that the peer has rebooted, or is another node. */
-    rebooted = vm->peer_boot != 0 && vm->peer_boot != peer->boot;
-    vm->peer_boot = peer->boot;
-    if (!is_primary(vm)) {
-        return;
-    }
-    /*
-     * A comparison is due if:
-     * - the VM's boot skipped it, and either replica has a block device; or
-     * - the standby's replica has a block device, and its node has rebooted.
-     */
-    if ((vm->assumed_in_sync && pair->disks.replica.has_device) ||
-        ((vm->assumed_in_sync || rebooted) && peer->replica.has_device)) {
-        kmr_mismatch_set_verify_due(vm, true);
-        vm->assumed_in_sync = false;
-    }
-}
-
 void kmr_online_verify_on_transition(struct kmr_vm *vm)
 {
-    check_devices(vm);
     vm->verifier->start_wanted = vm->pair.phase == KMR_PHASE_PROTECTED &&
                                  is_primary(vm) &&
                                  kmr_mismatch_verify_is_due(vm);

@@ -120,10 +120,6 @@ static void write_pid_file(struct kmr_vm *vm)
         kmr_stateformat_add(text, "settings=%" PRIu64 "\n",
                             vm->invited_settings);
     }
-    if (vm->proc.pid && pair->disks.replicated) {
-        kmr_stateformat_add(text, "peer_boot=%" PRIu64 "\n%s", vm->peer_boot,
-                            vm->assumed_in_sync ? "assumed=1\n" : "");
-    }
     if (vm->lifecycle.unsaved) { /* See kmr_process_restore(). */
         kmr_stateformat_add(text, "writes=%" PRIu64 "\n",
                             pair->consensus.writes);
@@ -391,9 +387,6 @@ static void adopt_from_text(struct kmr_vm *vm, const char *text)
         return; /* The state machine will announce the QEMU's death. */
     }
     kmr_stateformat_number(text, "", "suspended", &pair->suspended_until_ms);
-    kmr_stateformat_number(text, "", "peer_boot", &vm->peer_boot);
-    vm->assumed_in_sync =
-        kmr_statefile_get(text, "assumed", value, sizeof(value));
     if (kmr_statefile_get(text, "postcopy", value, sizeof(value))) {
         pair->postcopy.status = KMR_POSTCOPY_ACTIVE;
     }

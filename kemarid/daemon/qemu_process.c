@@ -499,8 +499,7 @@ static void resume(struct kmr_vm *vm)
      * first resync need not compare it. Without one, query-status only serves
      * to wait until QEMU has handled the commands above.
      */
-    vm->assumed_in_sync = vm->pair.disks.boot.equal_copy != 0;
-    if (vm->assumed_in_sync) {
+    if (vm->pair.disks.boot.equal_copy != 0) {
         kmr_local_replica_uuid(vm->pair.disks.boot.equal_copy, peer_uuid);
         snprintf(command, sizeof(command),
                  "{\"execute\":\"x-kemari-assume-in-sync\","

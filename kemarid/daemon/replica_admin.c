@@ -304,6 +304,9 @@ void kmr_replica_admin_info(GPtrArray *pool, const struct kmr_vm *vm,
                 .open = replica->meta.open,
                 .unusable = replica->images == KMR_IMAGES_UNUSABLE,
                 .intact = kmr_replica_is_intact(replica),
+                .changed =
+                    !replica->empty && (replica->meta.tainted ||
+                                        replica->images == KMR_IMAGES_CHANGED),
                 .empty = replica->empty && !replica->meta.open,
                 .diverged = has_diverged(&vm->pair, &entry),
                 .kept = is_kept(&vm->pair, &entry),

@@ -48,8 +48,6 @@ struct kmr_vm {
     char replica_uuid[KMR_UUID_MAX]; /* QEMU's ID for the local disk replica */
 
     struct kmr_verify_run verify; /* the current or last online verify */
-    bool assumed_in_sync; /* The boot skipped the comparison of the replicas. */
-    uint64_t peer_boot;   /* boot ID of the last peer node, or 0 */
     uint8_t sync_channels; /* from the last INVITE or READY; 0 means 1 */
     /* the hash of live_domain.h at the last invitation, or 0 */
     uint64_t invited_settings;

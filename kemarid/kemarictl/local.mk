@@ -37,6 +37,7 @@ kemarictl_SOURCES = \
 	%D%/disk/swtpm.c %D%/disk/swtpm.h \
 	%D%/disk/tpm_image.c %D%/disk/tpm_image.h \
 	%D%/vm/boot_time.c %D%/vm/boot_time.h \
+	%D%/vm/changed_replica.c %D%/vm/changed_replica.h \
 	%D%/vm/cib.c %D%/vm/cib.h \
 	%D%/vm/cib_intent.c %D%/vm/cib_intent.h \
 	%D%/vm/cib_rule.c %D%/vm/cib_rule.h \

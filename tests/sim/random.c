@@ -309,6 +309,9 @@ static bool episode(uint64_t seed, unsigned nodes)
         sim_daemon_set_disks(&sim, n);
     }
     sim_replica_init(&sim);
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        sim.node[n].replica.on_device = sim.seed % 7 == 0;
+    }
     sim.faults.mistakes = mistakes;
     sim.faults.suspensions = suspensions;
     sim.faults.loads = loads;

@@ -53,7 +53,8 @@ static struct kmr_replica inspect(const struct sim *sim,
     const struct sim_store *store = &replica->store;
     struct kmr_replica found = { .meta = store->meta,
                                  .defined_vm = sim->data.vm,
-                                 .images = KMR_IMAGES_INTACT };
+                                 .images = KMR_IMAGES_INTACT,
+                                 .has_device = replica->on_device };
 
     if (store->meta.open) {
         return found;

@@ -40,6 +40,7 @@ struct sim_replica {
     struct sim_image image, backup;
     struct sim_store store, backup_store;
     uint64_t due_ms; /* when the pending request completes */
+    bool on_device;  /* The image is a block device. */
 };
 
 /* The history of the data: a tree of states, each containing its parent. */

@@ -271,6 +271,61 @@ static void test_force_boot_while_promote_waits(void **state)
     assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_DEGRADED);
 }
 
+static int paired_on_devices(void **state)
+{
+    (void)state;
+    scenario_init(3);
+    sim.node[0].replica.on_device = sim.node[1].replica.on_device = true;
+    start(0);
+    start(1);
+    scenario_run(100);
+    scenario_protect();
+    return 0;
+}
+
+/* Returns true if node2 keeps its data ID over a pause of `away_ms`. */
+static bool bitmap_applies_after(uint64_t away_ms)
+{
+    uint64_t copy = scenario_pair(1)->disks.replica.meta.copy;
+
+    scenario_kill_qemu(1);
+    scenario_stop_for_move(1);
+    scenario_run(away_ms);
+    scenario_event(1, KMR_EVENT_START);
+    scenario_run(10000);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
+    return scenario_pair(1)->disks.replica.meta.copy == copy;
+}
+
+static void test_unused_device_is_compared(void **state)
+{
+    (void)state;
+    assert_true(bitmap_applies_after(2000));
+    assert_false(bitmap_applies_after(KMR_DEVICE_UNUSED_MS));
+}
+
+static void test_unused_file_is_not_compared(void **state)
+{
+    (void)state;
+    scenario_protect();
+    assert_true(bitmap_applies_after(KMR_DEVICE_UNUSED_MS));
+}
+
+static void test_device_is_compared_after_a_reboot(void **state)
+{
+    uint64_t copy = scenario_pair(1)->disks.replica.meta.copy;
+
+    (void)state;
+    scenario_power_off(1);
+    scenario_run(2000);
+    scenario_power_on(1);
+    scenario_run(2000);
+    start(1);
+    scenario_run(10000);
+    assert_int_equal(scenario_pair(1)->phase, KMR_PHASE_SYNCHRONIZED);
+    assert_int_not_equal(scenario_pair(1)->disks.replica.meta.copy, copy);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -290,6 +345,11 @@ int main(void)
         cmocka_unit_test_setup(test_no_handover_to_a_full_standby, paired),
         cmocka_unit_test_setup(test_guest_tries_each_full_node_once, paired),
         cmocka_unit_test_setup(test_force_boot_while_promote_waits, paired),
+        cmocka_unit_test_setup(test_unused_device_is_compared,
+                               paired_on_devices),
+        cmocka_unit_test_setup(test_unused_file_is_not_compared, started),
+        cmocka_unit_test_setup(test_device_is_compared_after_a_reboot,
+                               paired_on_devices),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

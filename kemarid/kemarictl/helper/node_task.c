@@ -25,6 +25,7 @@
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
+#include "kemarictl/vm/changed_replica.h"
 #include "kemarictl/vm/client.h"
 #include "kemarictl/vm/forward.h"
 #include "kemarictl/vm/nodes.h"
@@ -134,6 +135,7 @@ static const struct {
     const char *name;
     json_t *(*run)(const char *node, const json_t *request);
 } tasks[] = {
+    { "changed-replica", kmr_ctl_changed_replica_node },
     { "checksum", kmr_ctl_checksum_node },
     { "copy", kmr_ctl_file_copy_node },
     { "forward", forward },

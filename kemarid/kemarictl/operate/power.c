@@ -7,6 +7,7 @@
 #include "kemarictl/doctor/precondition.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
+#include "kemarictl/vm/changed_replica.h"
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/consequences.h"
 #include "kemarictl/vm/constraints.h"
@@ -39,7 +40,8 @@ static int check_start(struct kmr_ctl_operation *op, char **ret_error)
     }
     if (err || (!vm->resource.running &&
                 ((err = kmr_ctl_site_record_check_boot(vm->name, ret_error)) ||
-                 (err = check_cluster(vm, ret_error))))) {
+                 (err = check_cluster(vm, ret_error)) ||
+                 (err = kmr_ctl_changed_replica_check(vm, ret_error))))) {
         return err;
     }
     printf("Plan: %s %s.\n", vm->name,

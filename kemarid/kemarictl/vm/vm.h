@@ -23,6 +23,7 @@ struct kmr_ctl_replica {
     bool current;  /* The ownership record says that it has the newest data. */
     bool reported; /* Its node has inspected it. Otherwise the rest is unset. */
     bool intact;   /* Its images are as the guest has left them. */
+    bool changed;  /* They have data from outside Kemari. */
     bool unusable; /* One of them is missing, or cannot be opened. */
     bool empty;    /* None of them has data. */
     bool open;     /* A QEMU uses it. */

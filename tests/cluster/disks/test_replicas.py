@@ -300,7 +300,7 @@ def test_write_to_idle_block_device_is_noticed(guest):
         guest.stop()
         guest.start()
         guest.write()
-        guest.wait_for_output("node1", "events", "the replicas were verified")
+        assert compared_mib(guest) >= 2 * 64
 
         guest.stop()
         pair.shell("node2",
@@ -310,3 +310,45 @@ def test_write_to_idle_block_device_is_noticed(guest):
         assert_kept(guest, "node2", digest)
         guest.kemarictl("node2", "discard", "--accept-data-loss")
         guest.write()
+
+
+def test_unnoticed_repair_of_a_block_device_reaches_the_standby(guest):
+    """The write bypasses the device's node, and misses the stamp's samples."""
+    repair = "-P 88 1000M 4k"
+    guest.formats, guest.size = dict.fromkeys(NODES, "raw"), "1G"
+    guest.define()
+    guest.install("node1")
+    with guest.block_devices():
+        guest.create()
+        guest.write()
+        guest.stop()
+        guest.qemu_io("node1", f"write {repair}")
+        guest.start()
+        primary, standby = guest.wait_protected()
+        assert primary == "node1"
+        guest.qemu_io(standby, f"read {repair}", "-rU")
+        guest.kemarictl("node1", "handover")
+        guest.write()
+        assert compared_mib(guest) < 128
+        guest.stop()
+
+
+def test_start_asks_before_it_passes_over_a_repair(guest):
+    repair = "-P 88 60M 4k"
+    guest.define()
+    guest.install("node1")
+    pair.on("node1", "kemarictl", "define", guest.xml, "--disks=replicated")
+    guest.create_image("node2")
+    guest.kemarictl("node1", "start")
+    guest.write()
+    guest.stop()
+    guest.qemu_io("node1", f"write {repair}")
+    refusal = " ".join(guest.output("node3", "start").split())
+    assert "replica on node1 was changed outside Kemari" in refusal
+    assert f"on node1: kemarictl force-boot {guest.name}" in refusal
+    pacemaker.settle()
+    assert not guest.qemu_nodes()
+    guest.kemarictl("node1", "force-boot", "--accept-data-loss")
+    guest.kemarictl("node3", "start")
+    guest.write()
+    guest.qemu_io("node2", f"read {repair}", "-rU")
