@@ -49,6 +49,7 @@ kemari_core_sources = \
 	kemarid/core/postcopy.c kemarid/core/postcopy.h \
 	kemarid/core/process.c kemarid/core/process.h \
 	kemarid/core/promote.c kemarid/core/promote.h \
+	kemarid/core/read_only.c kemarid/core/read_only.h \
 	kemarid/core/reason.h \
 	kemarid/core/rebalance.c kemarid/core/rebalance.h \
 	kemarid/core/release.c kemarid/core/release.h \
@@ -141,6 +142,9 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/qemu_process.c kemarid/daemon/qemu_process.h \
 	kemarid/daemon/quorum_request.c kemarid/daemon/quorum_request.h \
 	kemarid/daemon/reader_socket.c kemarid/daemon/reader_socket.h \
+	kemarid/daemon/read_only_compare.c kemarid/daemon/read_only_compare.h \
+	kemarid/daemon/read_only_images.c kemarid/daemon/read_only_images.h \
+	kemarid/daemon/read_only_watch.c kemarid/daemon/read_only_watch.h \
 	kemarid/daemon/rebalance_request.c kemarid/daemon/rebalance_request.h \
 	kemarid/daemon/replica_admin.c kemarid/daemon/replica_admin.h \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/replica_mismatch.h \

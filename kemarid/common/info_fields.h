@@ -99,6 +99,10 @@
     X(replicas, LIST(replica))                 \
     X(kept, INT)
 
+#define KMR_INFO_READ_ONLY_FAULT(X, OPTIONAL) \
+    X(node, TEXT)                             \
+    X(text, TEXT)
+
 #define KMR_INFO_VERIFY(X, OPTIONAL) \
     X(state, TEXT)                   \
     X(repair, BOOL)                  \
@@ -168,6 +172,7 @@
     X(spare, OBJECT_OR_NULL(instance))                    \
     X(spare_plan, OBJECT(spare_plan))                     \
     X(standby_storage_fault, TEXT)                        \
+    X(read_only_faults, LIST(read_only_fault))            \
     X(unmanaged_on, TEXT)                                 \
     X(missing_voters, TEXTS)                              \
     X(verify, OBJECT_OR_NULL(verify))                     \
@@ -229,6 +234,7 @@
     X(disk, KMR_INFO_DISK)                         \
     X(replica, KMR_INFO_REPLICA)                   \
     X(replicated_disks, KMR_INFO_REPLICATED_DISKS) \
+    X(read_only_fault, KMR_INFO_READ_ONLY_FAULT)   \
     X(verify, KMR_INFO_VERIFY)                     \
     X(local, KMR_INFO_LOCAL)                       \
     X(unmet, KMR_INFO_UNMET)                       \

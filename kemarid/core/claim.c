@@ -183,13 +183,10 @@ bool kmr_claim_voters_wanted(const struct kmr_pair *pair)
            make_record(pair, KMR_CLAIM_VOTERS, &next);
 }
 
-enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
+static enum kmr_blocker writable_disks_blocker(const struct kmr_pair *pair)
 {
     const struct kmr_record *record = &pair->consensus.record;
 
-    if (kmr_pair_has_refused_peer(pair)) {
-        return KMR_BLOCKER_REFUSED;
-    }
     if (pair->disks.replicated) {
         return kmr_replica_boot_blocker(pair);
     }
@@ -198,6 +195,19 @@ enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
         return KMR_BLOCKER_NOT_SHARED;
     }
     return kmr_record_may_boot(record, pair->node);
+}
+
+enum kmr_blocker kmr_pair_may_boot(const struct kmr_pair *pair)
+{
+    enum kmr_blocker blocker = kmr_pair_has_refused_peer(pair)
+                                   ? KMR_BLOCKER_REFUSED
+                                   : writable_disks_blocker(pair);
+
+    if (blocker != KMR_BLOCKER_NONE || pair->read_only == KMR_READ_ONLY_EQUAL) {
+        return blocker;
+    }
+    return pair->read_only == KMR_READ_ONLY_DIFFERENT ? KMR_BLOCKER_READ_ONLY
+                                                      : KMR_BLOCKER_HASHING;
 }
 
 void kmr_claim_propose(struct kmr_step *step, enum kmr_claim claim)

@@ -31,7 +31,7 @@ bool kmr_disks_is_blocker(const struct kmr_pair *pair, enum kmr_blocker blocker)
         blocker == KMR_BLOCKER_STANDBY_ALIVE) {
         return pair->consensus.record.replicated;
     }
-    return kmr_blocker_is_data_error(blocker);
+    return kmr_blocker_is_data_error(blocker) || blocker == KMR_BLOCKER_HASHING;
 }
 
 enum kmr_blocker kmr_disks_boot_blocker(const struct kmr_pair *pair)
@@ -127,10 +127,11 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
     /*
      * Keep the caller's choice if no node is available at all, if several
      * standbys in a row have failed, or if the last peer's hardware is failing
-     * or it cannot vote.
+     * or it cannot vote, or its read-only images differ.
      */
     if (!*best || pair->failures >= KMR_LAST_PEER_TRIES ||
         (last && (kmr_color_is_unhealthy(last->color) ||
+                  last->read_only == KMR_READ_ONLY_DIFFERENT ||
                   last->side.fault == KMR_SIDE_NO_VOTE))) {
         return false;
     }

@@ -31,6 +31,7 @@
 #include "core/migration.h"
 #include "core/network.h"
 #include "core/ownership_record.h"
+#include "core/read_only.h"
 #include "core/side_state.h"
 #include "core/spare_state.h"
 
@@ -46,6 +47,7 @@
     X(UNMANAGED, "unmanaged domain")                                       \
     X(HEALTH, "health")                                                    \
     X(NETWORK, "network")                                                  \
+    X(READ_ONLY, "read-only images")                                       \
     X(SAMPLE, "sample")                                                    \
     X(PROBED, "probed")                                                    \
     X(PLACE, "place")                                                      \
@@ -371,6 +373,12 @@ struct kmr_event_network {
     bool down; /* This node has lost a network of the guest. */
 };
 
+/* A node's read-only images compare differently. `reason` is about ours. */
+struct kmr_event_read_only {
+    enum kmr_read_only local;
+    enum kmr_read_only peers[KMR_PEERS_MAX]; /* as in the pair's peers */
+};
+
 struct kmr_event {
     enum kmr_event_type type;
     uint64_t now_ms; /* the monotonic time */
@@ -414,6 +422,7 @@ struct kmr_event {
         struct kmr_event_force_boot force_boot;
         struct kmr_override force_quorum;
         struct kmr_event_network network;
+        struct kmr_event_read_only read_only;
         struct kmr_side_sample sample; /* `reason` names unreachable storage. */
         struct kmr_event_probed probed;
     };

@@ -111,6 +111,9 @@ const char *kmr_move_rules_out(const struct kmr_pair *pair,
     if (peer->side.fault == KMR_SIDE_NO_VOTE) {
         return kmr_side_fault_clause(peer->side.fault);
     }
+    if (peer->read_only == KMR_READ_ONLY_DIFFERENT) {
+        return KMR_TEXT_READ_ONLY_DIFFERENT;
+    }
     if (kmr_move_is_pending(pair) && to[0] != '\0' &&
         !kmr_text_equal(to, peer->node)) {
         return " is not the requested node";

@@ -113,9 +113,11 @@ struct kmr_record {
     X(EMPTY, "this node's images are empty")                              \
     X(OUTDATED, "this node's replica is older than the VM's last state")  \
     X(OTHER_VM, "the XML's <uuid> is not that of the VM in the replicas") \
+    X(READ_ONLY, "this node's read-only images are not the guest's")      \
     X(CONFLICT, "another node may have the better replica")               \
     X(NODE_OFFLINE, "an offline node may have the better replica")        \
     X(UNINSPECTED, "the replicas are being inspected")                    \
+    X(HASHING, "the read-only images are being compared")                 \
     X(NOT_OWNER, "this QEMU is not the primary")                          \
     X(NOT_STANDBY, "this QEMU is not the synchronized standby")           \
     X(TOO_MANY_OWNERS, "too many earlier owners are not confirmed dead")

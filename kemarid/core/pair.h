@@ -82,6 +82,7 @@ struct kmr_peer {
     bool was_started;            /* `started` when the node was last present */
     enum kmr_reachability reachability;
     enum kmr_color color;
+    enum kmr_read_only read_only; /* Only the owner knows this. */
     struct kmr_side_report side;
     uint64_t answered, passed_ms; /* our last request that it answered; when */
     uint64_t avoid_until_ms;      /* the backoff after a failed standby */
@@ -192,6 +193,9 @@ struct kmr_pair {
         bool down;
         bool overruled; /* Hand over anyway, to avoid a shutdown. */
     } network;
+
+    enum kmr_read_only read_only;        /* this node's read-only images */
+    char read_only_text[KMR_REASON_MAX]; /* names one that is not EQUAL */
 
     struct kmr_disks disks;
     struct kmr_side side;

@@ -22,6 +22,7 @@
 #include "core/owner.h"
 #include "core/owner_reconcile.h"
 #include "core/postcopy.h"
+#include "core/read_only.h"
 #include "core/replica_lifecycle.h"
 #include "core/spare.h"
 #include "core/standby.h"
@@ -79,6 +80,7 @@ static void reconcile_common(struct kmr_step *step)
     warn_of_duplicate(pair);
     kmr_disks_reconcile(pair);
     kmr_kept_memory_reconcile(pair, step->event->now_ms);
+    kmr_read_only_reconcile(step);
     kmr_replica_lifecycle_reconcile(step);
     /*
      * `down_id` is an owner that this node stopped on purpose. Propose to

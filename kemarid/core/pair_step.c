@@ -29,6 +29,7 @@
 #include "core/pair_reconcile.h"
 #include "core/postcopy.h"
 #include "core/promote.h"
+#include "core/read_only.h"
 #include "core/replica_lifecycle.h"
 #include "core/side_health.h"
 #include "core/spare.h"
@@ -412,6 +413,9 @@ static void apply_event(struct kmr_step *step)
         break;
     case KMR_EVENT_NETWORK:
         kmr_owner_network_update(step);
+        break;
+    case KMR_EVENT_READ_ONLY:
+        kmr_read_only_on_event(step);
         break;
     case KMR_EVENT_SAMPLE:
         kmr_side_health_on_sample(step);

@@ -25,6 +25,7 @@ enum criterion {
     BY_FAULT,
     BY_HEALTH,
     BY_REFUSAL,
+    BY_HASHING,
     BY_FAILED_SPARE,
     BY_ROOM,
     BY_RESYNC,
@@ -46,10 +47,12 @@ bool kmr_placement_is_available(const struct kmr_peer *peer, uint64_t now_ms)
      * The slot is in use, the node's kemarid is online (`present`), and
      * Pacemaker has started the resource there, but it has no QEMU (`idle`).
      * No stop is planned, its heartbeats to us have not timed out, and the
-     * backoff after its last failed standby is over.
+     * backoff after its last failed standby is over. Its read-only images are
+     * not known to differ.
      */
     return peer->node[0] != '\0' && peer->present && peer->started &&
            peer->idle && !peer->draining &&
+           peer->read_only != KMR_READ_ONLY_DIFFERENT &&
            peer->reachability != KMR_REACH_LOST &&
            peer->reachability != KMR_REACH_INDIRECT &&
            now_ms >= peer->avoid_until_ms;
@@ -191,6 +194,7 @@ static struct rating rating_of(const struct kmr_step *step,
     rating.by[BY_FAULT] = peer->side.fault == KMR_SIDE_NO_VOTE;
     rating.by[BY_HEALTH] = kmr_color_rank(peer->color);
     rating.by[BY_REFUSAL] = resync == RESYNC_REFUSED;
+    rating.by[BY_HASHING] = peer->read_only == KMR_READ_ONLY_SLOW;
     rating.by[BY_FAILED_SPARE] =
         step->pair->spare.failures != 0 &&
         kmr_text_equal(peer->node, step->pair->spare.failed_node);
@@ -284,7 +288,11 @@ void kmr_placement_invite_or_queue(struct kmr_step *step,
     struct kmr_pair *pair = step->pair;
     const char *busy = busy_node(step, peer);
 
-    if (busy) {
+    if (peer->read_only != KMR_READ_ONLY_EQUAL) {
+        kmr_step_set_reason(pair, KMR_REASON_OTHER,
+                            "its read-only images are compared with those on ");
+        kmr_text_add(pair->reason, sizeof(pair->reason), peer->node);
+    } else if (busy) {
         kmr_step_set_reason(pair, KMR_REASON_QUEUED, "queued: ");
         kmr_text_add(pair->reason, sizeof(pair->reason), busy);
         kmr_text_add(pair->reason, sizeof(pair->reason),
@@ -315,7 +323,8 @@ const struct kmr_peer *kmr_placement_best_for_spare(
             best = peer;
         }
     }
-    if (!best || kmr_load_delays_spare(from, &from->sending) ||
+    if (!best || best->read_only != KMR_READ_ONLY_EQUAL ||
+        kmr_load_delays_spare(from, &from->sending) ||
         kmr_load_delays_spare(load_of(step, best),
                               &load_of(step, best)->receiving)) {
         return NULL;

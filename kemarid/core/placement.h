@@ -48,7 +48,10 @@ const struct kmr_peer *kmr_placement_best(const struct kmr_step *step);
 bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
                                         const struct kmr_peer *best);
 
-/* Invites `peer`, unless it or this node has too many synchronizations. */
+/*
+ * Invites `peer`, unless its read-only images have yet to be compared, or it or
+ * this node has too many synchronizations.
+ */
 void kmr_placement_invite_or_queue(struct kmr_step *step,
                                    const struct kmr_peer *peer);
 

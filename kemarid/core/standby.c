@@ -46,6 +46,14 @@ static bool admit(struct kmr_step *step)
         refuse(step, invite->standby, "it is being drained");
         return false;
     }
+    if (step->pair->read_only != KMR_READ_ONLY_EQUAL) {
+        struct kmr_effect *effect =
+            refuse(step, invite->standby, step->pair->read_only_text);
+
+        /* The owner has yet to get our report, which is no failure. */
+        effect->reason_code = KMR_REASON_QUEUED;
+        return false;
+    }
     if (lacks_mib != 0) {
         kmr_text_add_u64(text, sizeof(text), lacks_mib);
         kmr_text_add(text, sizeof(text), " MiB of memory; see vm_memory_mib");

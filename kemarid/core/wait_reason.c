@@ -242,6 +242,10 @@ struct kmr_wait kmr_wait_reason_format(const struct kmr_pair *pair,
     case KMR_BLOCKER_UNUSABLE:
         append(ret_text, pair->disks.problem, "");
         break;
+    case KMR_BLOCKER_READ_ONLY:
+    case KMR_BLOCKER_HASHING:
+        append(ret_text, pair->read_only_text, "");
+        break;
     case KMR_BLOCKER_CHANGED:
     case KMR_BLOCKER_EMPTY:
     case KMR_BLOCKER_OUTDATED:
@@ -288,6 +292,9 @@ static const char *why_unavailable(const struct kmr_peer *peer)
     }
     if (peer->draining) {
         return " is about to stop the resource";
+    }
+    if (peer->read_only == KMR_READ_ONLY_DIFFERENT) {
+        return KMR_TEXT_READ_ONLY_DIFFERENT;
     }
     if (!peer->idle) {
         return " still has a QEMU";
@@ -354,7 +361,7 @@ static bool explain_no_memory(struct kmr_step *step)
 void kmr_wait_reason_no_standby(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_peer *offline = NULL, *present = NULL;
+    const struct kmr_peer *offline = NULL, *present = NULL, *unfit = NULL;
     char *text = pair->reason;
 
     if (shows_failure(step) || explain_no_memory(step)) {
@@ -372,13 +379,20 @@ void kmr_wait_reason_no_standby(struct kmr_step *step)
         const struct kmr_peer *peer = &pair->peers[i];
 
         if (peer->present && peer->started && !peer->draining) {
-            return;
-        }
-        if (peer->present) {
+            if (peer->read_only != KMR_READ_ONLY_DIFFERENT) {
+                return;
+            }
+            unfit = peer;
+        } else if (peer->present) {
             present = peer;
         } else if (peer->node[0] != '\0') {
             offline = peer;
         }
+    }
+    if (unfit) {
+        kmr_step_set_reason(pair, KMR_REASON_OTHER, "no node for a standby: ");
+        append(text, unfit->node, KMR_TEXT_READ_ONLY_DIFFERENT);
+        return;
     }
     /* `failures` counts the standbys that have failed in a row. */
     if (pair->failures != 0 || (!present && !offline)) {

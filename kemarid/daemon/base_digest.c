@@ -5,35 +5,84 @@
 #include <inttypes.h>
 
 #include <glib.h>
+#include <jansson.h>
 #include <qb/qblog.h>
 
 #include "common/child.h"
+#include "common/clock.h"
+#include "common/format.h"
 
-#define RESULTS_MAX 4096 /* kemarictl has them in a file, too. */
+#define CACHE_FILE KMR_STATE_DIR "/base-digests"
+#define FORMAT_VERSION 1
+#define RESULTS_MAX 8192 /* kemarictl has half as many in its file. */
+/* A large or hung image must not hold up all others. */
+#define CHILDREN_MAX 4u
+#define RETRY_MS 60000u
+
+struct result {
+    char *digest;       /* "" after a failure, and NULL before the first end */
+    uint64_t failed_ms; /* of the first failure */
+    uint64_t retry_ms;
+    struct kmr_child *child;
+    struct kmr_base_digests *all;
+};
 
 struct kmr_base_digests {
     GHashTable *results; /* by the stamp in hexadecimal */
     unsigned serial;
-    struct kmr_child *child;
-    char *stamp; /* the child's, or NULL */
+    unsigned children;
 };
 
-static void on_hashed(const struct kmr_child_result *result, void *user)
+static void free_result(void *data)
 {
-    struct kmr_base_digests *digests = user;
-    bool ok = result->end == KMR_CHILD_EXITED && result->code == 0;
+    struct result *result = data;
 
+    kmr_child_cancel(result->child);
+    g_free(result->digest);
+    g_free(result);
+}
+
+static struct result *add_result(struct kmr_base_digests *digests,
+                                 const char *key)
+{
+    struct result *result = g_new0(struct result, 1);
+
+    result->all = digests;
+    g_hash_table_insert(digests->results, g_strdup(key), result);
+    return result;
+}
+
+static gboolean is_idle(G_GNUC_UNUSED void *key, void *data,
+                        G_GNUC_UNUSED void *unused)
+{
+    const struct result *result = data;
+
+    return result->child == NULL;
+}
+
+static void on_hashed(const struct kmr_child_result *child, void *user)
+{
+    struct result *result = user;
+    bool ok = child->end == KMR_CHILD_EXITED && child->code == 0;
+
+    if (g_hash_table_size(result->all->results) >= RESULTS_MAX) {
+        g_hash_table_foreach_remove(result->all->results, is_idle, NULL);
+    }
+    result->child = NULL;
+    result->all->children--;
+    /* A bad sector near the end must not keep the disk busy. */
+    result->retry_ms = kmr_now_ms() + RETRY_MS + 10 * (uint64_t)child->took_ms;
+    if (!ok && result->digest) {
+        return;
+    }
     if (!ok) {
-        qb_log(LOG_INFO, "cannot hash a base image: %s",
-               result->err[0] ? result->err : "it takes too long");
+        qb_log(LOG_INFO, "cannot hash a read-only image: %s",
+               child->err[0] ? child->err : "it takes too long");
+        result->failed_ms = kmr_now_ms();
     }
-    if (g_hash_table_size(digests->results) >= RESULTS_MAX) {
-        g_hash_table_remove_all(digests->results);
-    }
-    g_hash_table_insert(digests->results, g_steal_pointer(&digests->stamp),
-                        g_strdup(ok ? result->out : ""));
-    digests->child = NULL;
-    digests->serial++;
+    g_free(result->digest);
+    result->digest = g_strchomp(g_strdup(ok ? child->out : ""));
+    result->all->serial++;
 }
 
 const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
@@ -42,28 +91,57 @@ const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
     g_autofree char *key = g_strdup_printf("%" PRIx64, stamp);
     const char *argv[] = { "kemarictl", "digest", path, key, NULL };
     const struct kmr_child_spec spec = { .argv = argv,
-                                         .timeout_ms =
-                                             KMR_CHILD_DEADLINE_MAX_MS,
+                                         .timeout_ms = KMR_CHILD_JOB_MAX_MS,
                                          .out_max = KMR_CHILD_OUTPUT_MAX };
     struct kmr_base_digests *digests = daemon->base_digests;
-    const char *digest;
+    struct result *result = g_hash_table_lookup(digests->results, key);
 
-    if (!digests) {
-        digests = daemon->base_digests = g_new0(struct kmr_base_digests, 1);
-        digests->results =
-            g_hash_table_new_full(g_str_hash, g_str_equal, g_free, g_free);
+    if (!result) {
+        result = add_result(digests, key);
     }
-    digest = g_hash_table_lookup(digests->results, key);
-    if (!digest && !digests->stamp &&
-        kmr_child_start(&spec, on_hashed, digests, &digests->child) == 0) {
-        digests->stamp = g_steal_pointer(&key);
+    if ((!result->digest || !*result->digest) && !result->child &&
+        kmr_now_ms() >= result->retry_ms && digests->children < CHILDREN_MAX &&
+        kmr_child_start(&spec, on_hashed, result, &result->child) == 0) {
+        digests->children++;
     }
-    return digest;
+    return result->digest;
+}
+
+uint64_t kmr_base_digest_failed_ms(const struct kmr_daemon *daemon,
+                                   uint64_t stamp)
+{
+    g_autofree char *key = g_strdup_printf("%" PRIx64, stamp);
+    const struct result *result =
+        g_hash_table_lookup(daemon->base_digests->results, key);
+
+    return result && result->failed_ms ? kmr_now_ms() - result->failed_ms : 0;
 }
 
 unsigned kmr_base_digest_serial(const struct kmr_daemon *daemon)
 {
-    return daemon->base_digests ? daemon->base_digests->serial : 0;
+    return daemon->base_digests->serial;
+}
+
+/* With the stored digests, no boot waits for a child after a restart. */
+void kmr_base_digest_start(struct kmr_daemon *daemon)
+{
+    struct kmr_base_digests *digests = g_new0(struct kmr_base_digests, 1);
+    json_auto_t *cache = json_load_file(CACHE_FILE, 0, NULL);
+    const char *key;
+    json_t *digest;
+
+    daemon->base_digests = digests;
+    digests->results =
+        g_hash_table_new_full(g_str_hash, g_str_equal, g_free, free_result);
+    if (kmr_format_check_json(CACHE_FILE, cache, FORMAT_VERSION, NULL) != 0) {
+        return;
+    }
+    json_object_foreach(cache, key, digest) {
+        if (json_is_string(digest)) {
+            add_result(digests, key)->digest =
+                g_strdup(json_string_value(digest));
+        }
+    }
 }
 
 void kmr_base_digest_stop(struct kmr_daemon *daemon)
@@ -72,8 +150,6 @@ void kmr_base_digest_stop(struct kmr_daemon *daemon)
         g_steal_pointer(&daemon->base_digests);
 
     if (digests) {
-        kmr_child_cancel(digests->child);
         g_hash_table_unref(digests->results);
-        g_free(digests->stamp);
     }
 }

@@ -3,13 +3,16 @@
 #define KMR_DAEMON_BASE_DIGEST_H
 
 /*
- * This module knows the content of base images, so that an identical copy does
- * not count as damage. One child process at a time hashes them for all VMs.
+ * This module knows the content of base images and other read-only images. A
+ * few child processes hash them for all VMs, once for each stamp.
  */
 
 #include <stdint.h>
 
 #include "daemon/context.h"
+
+/* Reads the stored digests, which may block. */
+void kmr_base_digest_start(struct kmr_daemon *daemon);
 
 /*
  * Returns the digest of the file that has or had `stamp` (storage/imagewatch.h)
@@ -19,10 +22,14 @@
 const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
                                 uint64_t stamp);
 
+/* Returns for how long the result for `stamp` has been "". */
+uint64_t kmr_base_digest_failed_ms(const struct kmr_daemon *daemon,
+                                   uint64_t stamp);
+
 /* Returns a number that grows with each new result. */
 unsigned kmr_base_digest_serial(const struct kmr_daemon *daemon);
 
-/* Kills the child process, and frees the results. */
+/* Kills the child processes, and frees the results. */
 void kmr_base_digest_stop(struct kmr_daemon *daemon);
 
 #endif

@@ -27,6 +27,7 @@
 #define KMR_VMS_MAX 256 /* VMs in memory at a time */
 #define KMR_STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
 #define KMR_RUN_DIR "/run/kemari"
+#define KMR_READ_ONLY_SUFFIX ".read-only"      /* see read_only_watch.c */
 #define KMR_RECORDING KMR_RUN_DIR "/recording" /* see state/recorder.h */
 
 /* A child process gets this long to read a path that may be on NFS. */
@@ -91,7 +92,7 @@ struct kmr_daemon {
 
     /* Each writer has threads, so a vote never waits for another file. */
     struct kmr_statefile *state_writer;    /* VM.state */
-    struct kmr_statefile *mismatch_writer; /* VM.mismatches */
+    struct kmr_statefile *mismatch_writer; /* VM.mismatches, VM.read-only */
     struct kmr_statefile *run_writer;      /* files in KMR_RUN_DIR */
 
     struct kmr_group group; /* the kemarids of the cluster, with this one */
@@ -100,8 +101,9 @@ struct kmr_daemon {
     /* Peers that have yet to forget these names must not bring them back. */
     GQueue forgotten;
     /*
-     * This has the text of each VM.state and VM.mismatches, by the file's name.
-     * Only the startup reads them, because their file system may hang later.
+     * This has the text of each VM.state, VM.mismatches and VM.read-only, by
+     * the file's name. Only the startup reads them, because their file system
+     * may hang later.
      */
     GData *file_texts;
 

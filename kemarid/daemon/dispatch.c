@@ -53,6 +53,7 @@
 #include "daemon/qemu_binary.h"
 #include "daemon/qemu_events.h"
 #include "daemon/qemu_process.h"
+#include "daemon/read_only_watch.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/replica_watch.h"
 #include "daemon/self_fence.h"
@@ -344,6 +345,7 @@ static void step(struct kmr_vm *vm, struct kmr_event *event)
     kmr_oom_score_update(vm);
     kmr_memory_keeper_update(vm);
     kmr_nvram_watch_update(vm);
+    kmr_read_only_watch_update(vm);
     check_phase(vm);
     report_postcopy(vm, code, fallback_ms);
     report_spare(vm, feed_state, spare_failures);
@@ -427,6 +429,7 @@ static void attach_modules(struct kmr_vm *vm)
     kmr_persist_attach(vm);
     kmr_qemu_attach(vm);
     kmr_qemu_binary_attach(vm);
+    kmr_read_only_watch_attach(vm);
     kmr_standby_invite_attach(vm);
     kmr_status_attach(vm);
     kmr_storage_fence_attach(vm);
@@ -454,6 +457,7 @@ static void detach_modules(struct kmr_vm *vm)
     kmr_online_verify_detach(vm);
     kmr_persist_detach(vm);
     kmr_qemu_binary_detach(vm);
+    kmr_read_only_watch_detach(vm);
     kmr_standby_invite_detach(vm);
     kmr_status_detach(vm);
     kmr_storage_fence_detach(vm);

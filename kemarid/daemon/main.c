@@ -238,6 +238,7 @@ static int start(struct kmr_daemon *daemon)
         kmr_statefile_new(KMR_STATE_DIR, kmr_mismatch_on_written, daemon);
     daemon->run_writer = kmr_statefile_new(KMR_RUN_DIR, NULL, NULL);
     daemon->attr = kmr_attr_new("attrd_updater");
+    kmr_base_digest_start(daemon);
     kmr_storage_watch_start(daemon);
     kmr_peer_fence_start(daemon);
     kmr_self_fence_start(daemon);

@@ -29,6 +29,7 @@
 #include "daemon/online_verify.h"
 #include "daemon/peer_fence.h"
 #include "daemon/qemu_binary.h"
+#include "daemon/read_only_watch.h"
 #include "daemon/replica_watch.h"
 #include "daemon/vm.h"
 
@@ -85,6 +86,7 @@ static void route_vm_message(struct kmr_daemon *daemon,
      */
     if (msg->type == KMR_MSG_FROZEN || msg->type == KMR_MSG_READY) {
         kmr_replica_watch_check(vm);
+        kmr_read_only_watch_check(vm);
     }
     if (msg->type == KMR_MSG_INVITE) {
         kmr_domain_config_on_invite(vm, msg);
@@ -183,6 +185,8 @@ void kmr_peer_messages_cpg(uint32_t nodeid, const uint8_t *buf, size_t len,
                     strcmp(msg.id, KMR_HISTORY_TASK_ID) == 0)) {
             kmr_history_on_message(daemon, node, &msg);
             kmr_notify_on_message(daemon, node, &msg);
+        } else if (kmr_read_only_watch_is_report(&msg)) {
+            kmr_read_only_watch_on_report(daemon, node, &msg);
         } else if (msg.type == KMR_MSG_DOCTOR_REQUEST ||
                    msg.type == KMR_MSG_DOCTOR_REPLY ||
                    msg.type == KMR_MSG_TASK_REQUEST ||

@@ -547,13 +547,14 @@ void kmr_persist_load(struct kmr_vm *vm)
     load_text(vm, file, 0);
 }
 
-static void read_mismatches(struct kmr_daemon *daemon, DIR *directory)
+static void read_disk_files(struct kmr_daemon *daemon, DIR *directory)
 {
     g_autofree char *text = g_malloc(KMR_MISMATCH_FILE_MAX);
     struct dirent *entry;
 
     while ((entry = readdir(directory))) {
-        if (g_str_has_suffix(entry->d_name, ".mismatches")) {
+        if (g_str_has_suffix(entry->d_name, ".mismatches") ||
+            g_str_has_suffix(entry->d_name, KMR_READ_ONLY_SUFFIX)) {
             kmr_file_read(text, KMR_MISMATCH_FILE_MAX, KMR_STATE_DIR "/%s",
                           entry->d_name);
             g_datalist_set_data_full(&daemon->file_texts, entry->d_name,
@@ -571,7 +572,7 @@ int kmr_persist_load_all(struct kmr_daemon *daemon)
     if (!directory) {
         return -errno;
     }
-    read_mismatches(daemon, directory);
+    read_disk_files(daemon, directory);
     while ((entry = readdir(directory))) {
         size_t len = strlen(entry->d_name);
         size_t end = strlen(".state");
@@ -659,6 +660,8 @@ int kmr_persist_copy(struct kmr_daemon *daemon, const char *from,
         set_file_text(daemon, to, ".state", renamed_text(text, to, resource));
         set_file_text(daemon, to, ".mismatches",
                       g_strdup(file_text(daemon, from, ".mismatches")));
+        set_file_text(daemon, to, KMR_READ_ONLY_SUFFIX,
+                      g_strdup(file_text(daemon, from, KMR_READ_ONLY_SUFFIX)));
         if (!(vm = kmr_vm_lookup(daemon, to, true))) {
             return -EBUSY;
         }

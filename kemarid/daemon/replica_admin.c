@@ -227,6 +227,7 @@ static bool needs_choice(const struct kmr_pair *pair)
     if (pair->logged_blocker != KMR_BLOCKER_STALE && !has_lost_images(pair)) {
         return kmr_blocker_is_data_error(pair->logged_blocker) &&
                pair->logged_blocker != KMR_BLOCKER_NOT_ORIGIN &&
+               pair->logged_blocker != KMR_BLOCKER_READ_ONLY &&
                pair->logged_blocker != KMR_BLOCKER_UNUSABLE;
     }
     /* Look for a node that can boot instead. */

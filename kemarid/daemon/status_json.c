@@ -27,6 +27,7 @@
 #include "core/wire.h"
 #include "daemon/disk_report.h"
 #include "daemon/host_survey.h"
+#include "daemon/read_only_watch.h"
 #include "daemon/replica_mismatch.h"
 #include "daemon/status.h"
 #include "daemon/storage_watch.h"
@@ -510,6 +511,7 @@ char *kmr_status_json_pairs(struct kmr_daemon *daemon, const char *vm)
         if (!vm || strcmp(vm, daemon->vms[i]->pair.vm) == 0) {
             struct kmr_info_pair pair = pair_info(status->pool, daemon->vms[i]);
 
+            kmr_read_only_watch_info(status->pool, daemon->vms[i], &pair);
             if (!pair.primary.present && !pair.standby.present) {
                 show_blocked_boot(status->pool, daemon->vms[i], &pair);
                 show_stuck_qemu(daemon->vms[i], &pair);

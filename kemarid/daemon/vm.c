@@ -119,6 +119,7 @@ void kmr_vm_ignore(struct kmr_daemon *daemon, const char *name)
 int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
 {
     g_autofree char *file = g_strconcat(name, ".state", NULL);
+    g_autofree char *images = g_strconcat(name, KMR_READ_ONLY_SUFFIX, NULL);
     struct kmr_vm *vm = kmr_vm_lookup(daemon, name, false);
 
     if (vm && !(kmr_pair_is_dormant(&vm->pair) && daemon->hooks->evict(vm))) {
@@ -133,6 +134,7 @@ int kmr_vm_forget(struct kmr_daemon *daemon, const char *name)
     kmr_vm_ignore(daemon, name);
     kmr_statefile_write(daemon->state_writer, file, NULL);
     g_datalist_remove_data(&daemon->file_texts, file);
+    g_datalist_remove_data(&daemon->file_texts, images);
     return 0;
 }
 

@@ -48,7 +48,7 @@ struct kmr_vm {
     char replica_uuid[KMR_UUID_MAX]; /* QEMU's ID for the local disk replica */
 
     struct kmr_verify_run verify; /* the current or last online verify */
-    uint8_t sync_channels; /* from the last INVITE or READY; 0 means 1 */
+    uint8_t sync_channels;        /* from the last INVITE or READY; 0 means 1 */
     /* the hash of live_domain.h at the last invitation, or 0 */
     uint64_t invited_settings;
 
@@ -87,6 +87,7 @@ struct kmr_vm {
     struct kmr_persist *persist;
     struct kmr_qemu *qemu;
     struct kmr_qemu_binary *binary;
+    struct kmr_read_only_watch *read_only;
     struct kmr_side_watch *side;
     struct kmr_standby_invite_state *invite;
     struct kmr_status *status;

@@ -116,6 +116,23 @@ static char **list_sources(const xmlNode *domain, const char *predicate)
     return g_strv_builder_end(list);
 }
 
+static char **list_paths(const xmlNode *domain, const char *sources)
+{
+    g_autoptr(GStrvBuilder) list = g_strv_builder_new();
+    xmlNode *found;
+
+    for (int i = 1; (found = kmr_xml_findf(domain, "(%s/@file | %s/@dev)[%d]",
+                                           sources, sources, i));
+         i++) {
+        g_autofree char *path = kmr_xml_text(found);
+
+        if (path && g_path_is_absolute(path)) {
+            g_strv_builder_add(list, path);
+        }
+    }
+    return g_strv_builder_end(list);
+}
+
 static void add_swtpm(struct kmr_live_domain *live, const xmlNode *domain)
 {
     g_autofree char *id = kmr_xml_text(kmr_xml_find(domain, "@id"));
@@ -179,6 +196,8 @@ void kmr_live_domain_clear(struct kmr_live_domain *live)
     g_free(live->display);
     g_strfreev(live->files);
     g_strfreev(live->volumes);
+    g_strfreev(live->read_only);
+    g_strfreev(live->bases);
     *live = (struct kmr_live_domain){ 0 };
 }
 
@@ -214,6 +233,9 @@ void kmr_live_domain_update(struct kmr_live_domain *live, const char *vm)
         .display = kmr_live_domain_display(domain),
         .files = list_sources(domain, "@file"),
         .volumes = list_sources(domain, "not(@file)"),
+        .read_only = list_paths(domain, "devices/disk[readonly]//source"),
+        .bases = list_paths(domain,
+                            "devices/disk[not(readonly)]/backingStore//source"),
         .file = file,
     };
     add_swtpm(live, domain);

@@ -37,6 +37,9 @@ struct kmr_live_domain {
     /* The images of its hard disks with their bases, and swtpm's directory. */
     char **files;   /* or NULL */
     char **volumes; /* its other hard disks (storage/pathprobe.h), or NULL */
+    /* These two have the paths of files and block devices, or are NULL. */
+    char **read_only; /* of its read-only disks and CDs, with their bases */
+    char **bases;     /* of the backing images of its other disks */
     pid_t qemu;
     struct kmr_proc swtpm; /* Its pid is 0 if there is none. */
     struct stat file;      /* private */

@@ -10,4 +10,5 @@ kemarid_storage_libkmrstorage_a_SOURCES = \
 	kemarid/storage/pathprobe.c kemarid/storage/pathprobe.h \
 	kemarid/storage/qcow2.c kemarid/storage/qcow2.h \
 	kemarid/storage/shareddisk.c kemarid/storage/shareddisk.h \
-	kemarid/storage/sharedfs.c kemarid/storage/sharedfs.h
+	kemarid/storage/sharedfs.c kemarid/storage/sharedfs.h \
+	kemarid/storage/stamp_poll.c kemarid/storage/stamp_poll.h

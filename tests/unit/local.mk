@@ -66,6 +66,7 @@ unit_tests = \
 	tests/unit/test_pathprobe \
 	tests/unit/test_qmp \
 	tests/unit/test_qomwalk \
+	tests/unit/test_read_only \
 	tests/unit/test_reason \
 	tests/unit/test_replica \
 	tests/unit/test_sampling \
@@ -155,6 +156,7 @@ tests_unit_test_pathprobe_LDADD = $(io_test_libs)
 tests_unit_test_qmp_client_LDADD = $(io_test_libs)
 tests_unit_test_qmp_LDADD = $(io_test_libs)
 tests_unit_test_qomwalk_LDADD = $(io_test_libs)
+tests_unit_test_read_only_LDADD = $(io_test_libs)
 tests_unit_test_sampling_LDADD = $(io_test_libs)
 tests_unit_test_shared_storage_LDADD = $(io_test_libs)
 tests_unit_test_state_LDADD = $(io_test_libs)
@@ -197,6 +199,8 @@ tests_unit_test_pathprobe_LDFLAGS = $(AM_LDFLAGS) \
 tests_unit_test_state_SOURCES = tests/unit/test_state.c \
 	kemarid/daemon/persist.c
 tests_unit_test_state_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=fsync
+tests_unit_test_read_only_SOURCES = tests/unit/test_read_only.c \
+	kemarid/daemon/read_only_compare.c
 tests_unit_test_mismatch_SOURCES = tests/unit/test_mismatch.c \
 	kemarid/daemon/replica_mismatch.c kemarid/daemon/new_uuid.c
 tests_unit_test_mismatch_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=kmr_statefile_write

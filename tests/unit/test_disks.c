@@ -326,6 +326,64 @@ static void test_device_is_compared_after_a_reboot(void **state)
     assert_int_not_equal(scenario_pair(1)->disks.replica.meta.copy, copy);
 }
 
+/* Tells node `n` how the read-only images of node `of` compare. */
+static void images_are(unsigned n, unsigned of, enum kmr_read_only state)
+{
+    const struct kmr_pair *pair = scenario_pair(n);
+    struct kmr_event event = { .type = KMR_EVENT_READ_ONLY,
+                               .reason = "cd.iso differs",
+                               .read_only.local =
+                                   n == of ? state : pair->read_only };
+
+    for (unsigned i = 0; i < KMR_PEERS_MAX; i++) {
+        event.read_only.peers[i] =
+            strcmp(pair->peers[i].node, sim.node[of].name) == 0
+                ? state
+                : pair->peers[i].read_only;
+    }
+    scenario_step(n, &event);
+}
+
+static void test_other_image_moves_the_standby(void **state)
+{
+    (void)state;
+    images_are(0, 2, KMR_READ_ONLY_PENDING);
+    images_are(0, 1, KMR_READ_ONLY_DIFFERENT);
+    images_are(1, 1, KMR_READ_ONLY_DIFFERENT);
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_DEGRADED);
+    assert_non_null(strstr(scenario_pair(0)->reason, "with those on node3"));
+    assert_true(sim.node[1].qemu < 0 && sim.node[2].qemu < 0);
+    images_are(0, 2, KMR_READ_ONLY_EQUAL);
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
+/* A restarted kemarid has to hash again, which must cost no standby. */
+static void test_hashing_keeps_the_standby(void **state)
+{
+    (void)state;
+    images_are(0, 1, KMR_READ_ONLY_SLOW);
+    images_are(1, 1, KMR_READ_ONLY_PENDING);
+    scenario_run(5000);
+    assert_int_equal(scenario_pair(0)->phase, KMR_PHASE_PROTECTED);
+}
+
+static void test_other_image_does_not_boot(void **state)
+{
+    (void)state;
+    images_are(0, 0, KMR_READ_ONLY_DIFFERENT);
+    assert_int_equal(kmr_ocf_promotion_score(scenario_pair(0)),
+                     KMR_SCORE_NEVER);
+    images_are(0, 0, KMR_READ_ONLY_PENDING);
+    scenario_event(0, KMR_EVENT_PROMOTE);
+    scenario_run(1000);
+    assert_true(sim.node[0].qemu < 0);
+    images_are(0, 0, KMR_READ_ONLY_EQUAL);
+    scenario_run(1000);
+    assert_true(kmr_pair_owns(scenario_pair(0)));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -350,6 +408,9 @@ int main(void)
         cmocka_unit_test_setup(test_unused_file_is_not_compared, started),
         cmocka_unit_test_setup(test_device_is_compared_after_a_reboot,
                                paired_on_devices),
+        cmocka_unit_test_setup(test_other_image_moves_the_standby, paired),
+        cmocka_unit_test_setup(test_hashing_keeps_the_standby, paired),
+        cmocka_unit_test_setup(test_other_image_does_not_boot, started),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

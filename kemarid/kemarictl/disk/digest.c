@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <sys/stat.h>
 
 #include <gnutls/crypto.h>
 
@@ -17,7 +18,6 @@
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/error.h"
 #include "kemarictl/util/fd.h"
-#include "kemarictl/util/json.h"
 #include "storage/imagewatch.h"
 
 #define STATE_DIR KMR_LOCALSTATEDIR "/lib/kemari"
@@ -25,6 +25,8 @@
 #define FORMAT_VERSION 1
 #define CACHE_MAX 4096 /* A copy of a forgotten image counts as changed. */
 #define SHA256_BYTES 32
+#define LOCK_TRIES 500
+#define LOCK_RETRY_US 20000
 
 int kmr_ctl_digest_range(int fd, off_t offset, off_t bytes, char **ret_text)
 {
@@ -83,16 +85,32 @@ static int check_stamp(int fd, const char *stamp)
                : -ESTALE;
 }
 
-static int add_to_cache(json_t *cache, const char *path, const char *stamp)
+/* kemarid names a file that has left its path by a descriptor of its QEMU. */
+static int open_image(const char *path)
 {
-    KMR_CTL_FD_AUTO int fd = kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
-    g_autofree char *digest = NULL, *text = NULL;
-    int err;
+    KMR_CTL_FD_AUTO int found = -1;
 
-    if ((err = MIN(fd, 0)) || (err = check_stamp(fd, stamp)) ||
-        (err = kmr_ctl_digest_range(fd, 0, INT64_MAX, &digest)) ||
-        (err = check_stamp(fd, stamp))) {
-        return err;
+    if (!g_str_has_prefix(path, "/proc/")) {
+        return kmr_safepath_open(path, O_RDONLY | O_NONBLOCK);
+    }
+    found = open(path, O_PATH | O_CLOEXEC);
+    return found < 0 ? -errno
+                     : kmr_safepath_reopen(found, O_RDONLY | O_NONBLOCK);
+}
+
+/* kemarid runs several of these commands, which must not lose each other's. */
+static void add_to_cache(const char *stamp, const char *digest)
+{
+    json_auto_t *cache = NULL;
+    g_autofree char *text = NULL;
+
+    for (unsigned i = 0;
+         i < LOCK_TRIES && kmr_file_lock(KMR_CTL_RUN_DIR, CACHE_NAME) != 0;
+         i++) {
+        g_usleep(LOCK_RETRY_US);
+    }
+    if (!(cache = load_cache(NULL))) {
+        return;
     }
     if (json_object_size(cache) >= CACHE_MAX) {
         json_object_del(cache, json_object_iter_key(json_object_iter(cache)));
@@ -100,27 +118,48 @@ static int add_to_cache(json_t *cache, const char *path, const char *stamp)
     json_object_set_new(cache, stamp, json_string(digest));
     json_object_set_new(cache, KMR_FORMAT_KEY, json_integer(FORMAT_VERSION));
     text = json_dumps(cache, JSON_INDENT(1));
-    return kmr_file_replace(STATE_DIR, CACHE_NAME, text);
+    kmr_file_replace(STATE_DIR, CACHE_NAME, text); /* It only saves time. */
 }
 
-/* kemarid runs one of these at a time. */
+static int hash_image(const char *path, const char *stamp, char **ret_digest)
+{
+    KMR_CTL_FD_AUTO int fd = open_image(path);
+    g_autofree char *digest = NULL;
+    struct stat status;
+    int err;
+
+    /* A device's stamp means nothing outside of this run of kemarid. */
+    if (fd >= 0 && fstat(fd, &status) == 0 && S_ISBLK(status.st_mode)) {
+        return kmr_ctl_digest_range(fd, 0, INT64_MAX, ret_digest);
+    }
+    if ((err = MIN(fd, 0)) || (err = check_stamp(fd, stamp)) ||
+        (err = kmr_ctl_digest_range(fd, 0, INT64_MAX, &digest)) ||
+        (err = check_stamp(fd, stamp))) {
+        return err;
+    }
+    add_to_cache(stamp, digest);
+    *ret_digest = g_steal_pointer(&digest);
+    return 0;
+}
+
 static int digest_main(const struct kmr_ctl_args *args)
 {
     const char *path = args->operands[0], *stamp = args->operands[1];
-    g_autofree char *error = NULL;
+    g_autofree char *error = NULL, *digest = NULL;
     json_auto_t *cache = load_cache(&error);
     int err;
 
     if (!cache) {
         return kmr_ctl_error_exit_status(error);
     }
-    err = json_object_get(cache, stamp) ? 0 : add_to_cache(cache, path, stamp);
+    digest = g_strdup(json_string_value(json_object_get(cache, stamp)));
+    err = digest ? 0 : hash_image(path, stamp, &digest);
     if (err) {
         fprintf(stderr, "%s: %s\n", path,
                 err == -ESTALE ? "it has changed meanwhile" : strerror(-err));
         return KMR_CTL_FAILED;
     }
-    puts(kmr_ctl_json_str(cache, stamp));
+    puts(digest);
     return KMR_CTL_SUCCESS;
 }
 
@@ -128,7 +167,7 @@ KMR_CTL_COMMAND(digest) = {
     .name = "digest",
     .operands = "FILE STAMP",
     .group = KMR_CTL_GROUP_INTERNAL,
-    .summary = "Print and remember the digest of a base image",
+    .summary = "Print and remember the digest of a read-only image",
     .unprivileged = true,
     .main = digest_main,
 };

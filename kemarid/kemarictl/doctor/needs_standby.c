@@ -221,6 +221,19 @@ void kmr_ctl_needs_standby_replica(struct kmr_ctl_facts *facts)
     visit_third_hosts(facts, check_replica);
 }
 
+void kmr_ctl_needs_standby_read_only(struct kmr_ctl_facts *facts)
+{
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        KMR_INFO_EACH(fault, pair->read_only_faults) {
+            if (is_host(facts, fault->node, resource_of(pair)) &&
+                !find_obstacle(facts, fault->node, pair->name)) {
+                KMR_CTL_UNMET(facts, .node = fault->node, .vm = pair->name,
+                              .value = fault->text);
+            }
+        }
+    }
+}
+
 static void check_memory(struct kmr_ctl_facts *facts,
                          const struct kmr_info_pair *pair, const char *node)
 {

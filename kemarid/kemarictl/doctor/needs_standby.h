@@ -12,6 +12,7 @@ kmr_ctl_facts_check kmr_ctl_needs_standby_in_service;
 kmr_ctl_facts_check kmr_ctl_needs_standby_port;
 kmr_ctl_facts_check kmr_ctl_needs_standby_instance;
 kmr_ctl_facts_check kmr_ctl_needs_standby_replica;
+kmr_ctl_facts_check kmr_ctl_needs_standby_read_only;
 kmr_ctl_facts_check kmr_ctl_needs_standby_memory;
 
 /* Reports a clone that has fewer instances than its VM needs. */

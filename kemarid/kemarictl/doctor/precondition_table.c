@@ -623,6 +623,17 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .command = "kemarictl {name} {vm}",
         .at = "{node}",
     },
+    /* Its [read-only images](vms.md#read-only-images) equal the guest's. */
+    {
+        .id = "image-differs",
+        .topic = "storage",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
+        .check = kmr_ctl_needs_standby_read_only,
+        .cause = "{value}",
+        .action = "move each wrong copy aside, and run: {command}",
+        .command = "kemarictl provision {vm}",
+    },
     /* It has the memory for a standby. */
     {
         .id = "memory-short",

@@ -49,6 +49,7 @@ static const struct file {
     { STATE, ".mismatches", HISTORY | FOLLOWS },
     { STATE, ".libvirt.xml", HISTORY },
     { STATE, ".bitmap", FOLLOWS },
+    { STATE, ".read-only", FOLLOWS },
     { STATE, ".nvram", FOLLOWS },
     { STATE, ".nvram.old", FOLLOWS },
     { STATE, ".nvram.part", 0 },
