@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Polls the file of a running guest's UEFI variables, and has it published. */
+/*
+ * Has the file of a running guest's UEFI variables published when it changes.
+ * QEMU reports its own changes, and holds the disks' writes until they are
+ * copied. A poll finds the others, and those of an older QEMU.
+ */
 #include "daemon/nvram_watch.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include <glib.h>
@@ -12,6 +17,7 @@
 #include "common/loop.h"
 #include "common/throwaway.h"
 #include "core/text.h"
+#include "daemon/qemu_monitor.h"
 #include "hypervisor/live_domain.h"
 #include "hypervisor/xmltree.h"
 #include "storage/filepoll.h"
@@ -31,6 +37,8 @@ struct kmr_nvram_watch {
     struct kmr_filepoll *poll;   /* NULL once it has ended */
     uint64_t stamp;              /* of the file */
     uint64_t joins;              /* grows when a node joins */
+    uint64_t changes;            /* QEMU's count of those in the file */
+    uint64_t copied;             /* that count when the last copy began */
     bool due;                    /* The other nodes lack the latest state. */
     bool failed;                 /* The last copy did not succeed. */
     struct kmr_child *child;
@@ -38,6 +46,17 @@ struct kmr_nvram_watch {
 };
 
 static void on_timer(void *data);
+
+/* An older QEMU does not know the command, and holds nothing. */
+static void release_writes(struct kmr_vm *vm)
+{
+    g_autofree char *command =
+        g_strdup_printf("{\"execute\":\"x-kemari-flash-stored\","
+                        "\"arguments\":{\"changes\":%" PRIu64 "}}",
+                        vm->nvram->copied);
+
+    kmr_qemu_monitor_send(vm, command, NULL);
+}
 
 static void on_published(const struct kmr_child_result *result, void *user)
 {
@@ -53,8 +72,13 @@ static void on_published(const struct kmr_child_result *result, void *user)
                vm->pair.vm, result->err[0] ? result->err : "timed out");
         /* The file of a guest that has ended may be gone for good. */
         watch->due |= watch->poll != NULL;
+        kmr_timer_start(&watch->timer, RETRY_MS, on_timer, vm);
+        return;
     }
-    kmr_timer_start(&watch->timer, ok ? POLL_MS : RETRY_MS, on_timer, vm);
+    if (watch->poll) {
+        release_writes(vm);
+    }
+    kmr_timer_start(&watch->timer, watch->due ? 0 : POLL_MS, on_timer, vm);
 }
 
 /* When a node joins, all VMs are due. One child at a time serves them. */
@@ -82,6 +106,7 @@ static void publish(struct kmr_vm *vm)
                                          .timeout_ms = PUBLISH_TIMEOUT_MS,
                                          .out_max = KMR_CHILD_OUTPUT_MAX };
 
+    watch->copied = watch->changes;
     watch->due = kmr_child_start(&spec, on_published, vm, &watch->child) != 0;
 }
 
@@ -128,6 +153,7 @@ static void forget_file(struct kmr_nvram_watch *watch)
     g_clear_pointer(&watch->uuid, g_free);
     g_clear_pointer(&watch->path, g_free);
     watch->due = watch->failed = false;
+    watch->changes = watch->copied = 0;
 }
 
 /* Only libvirt's live XML is sure to name the file. */
@@ -192,6 +218,23 @@ void kmr_nvram_watch_update(struct kmr_vm *vm)
     g_clear_pointer(&watch->poll, kmr_filepoll_free);
     watch->due = kmr_inst_is(&record->owner, watch->instance);
     kmr_timer_start(&watch->timer, 0, on_timer, vm);
+}
+
+void kmr_nvram_watch_on_written(struct kmr_vm *vm, const char *data)
+{
+    struct kmr_nvram_watch *watch = vm->nvram;
+    json_auto_t *event = json_loads(data, 0, NULL);
+
+    /* QEMU repeats an early event after the first copy. */
+    if (!watch->poll) {
+        return;
+    }
+    watch->changes =
+        (uint64_t)json_integer_value(json_object_get(event, "changes"));
+    watch->due = true;
+    if (!watch->child && !watch->failed) {
+        kmr_timer_start(&watch->timer, 0, on_timer, vm);
+    }
 }
 
 bool kmr_nvram_watch_is_failing(const struct kmr_vm *vm)

@@ -17,6 +17,9 @@ void kmr_nvram_watch_detach(struct kmr_vm *vm);
 /* Follows the VM's state. Call this after each step. */
 void kmr_nvram_watch_update(struct kmr_vm *vm);
 
+/* Handles KEMARI_FLASH_WRITTEN, whose "data" object is `data`. */
+void kmr_nvram_watch_on_written(struct kmr_vm *vm, const char *data);
+
 /* Returns true if the last copy of a running guest's variables has failed. */
 bool kmr_nvram_watch_is_failing(const struct kmr_vm *vm);
 

@@ -10,7 +10,9 @@
 #include "common/child.h"
 #include "common/loop.h"
 #include "core/guest_off.h"
+#include "daemon/qemu_monitor.h"
 #include "hypervisor/live_domain.h"
+#include "hypervisor/qmp.h"
 
 /* The resource may be enabled again before Pacemaker has stopped it. */
 #define INTERVAL_MS 2000u
@@ -98,6 +100,14 @@ static void query(struct kmr_vm *vm, const char *cause, kmr_child_cb done)
     }
 }
 
+/* An older QEMU does not know the command, and has not waited for it. */
+static void pass_button(struct kmr_vm *vm)
+{
+    if (vm->monitor) {
+        kmr_qemu_monitor_send(vm, KMR_QMP("x-kemari-pass-powerdown"), NULL);
+    }
+}
+
 static void on_request_stored(const struct kmr_child_result *result, void *user)
 {
     struct kmr_vm *vm = user;
@@ -106,16 +116,19 @@ static void on_request_stored(const struct kmr_child_result *result, void *user)
     if (result->err[0]) {
         qb_log(LOG_WARNING, "pair %s: %s", vm->pair.vm, result->err);
     }
+    pass_button(vm);
     kmr_off_watch_check(vm);
 }
 
 /*
  * libvirt's note stays on this host, but the guest may finish its shutdown on
- * another. The verdict waits for this child, and so finds the request.
+ * another. So the guest sees the button only when the CIB has the request.
  */
 void kmr_off_watch_on_button(struct kmr_vm *vm)
 {
-    if (kmr_pair_owns(&vm->pair) && !vm->off->child && libvirt_reboots(vm)) {
+    if (!kmr_pair_hosts_guest(&vm->pair) || !libvirt_reboots(vm)) {
+        pass_button(vm);
+    } else if (!vm->off->child) {
         query(vm, "cause=request", on_request_stored);
     }
 }

@@ -14,7 +14,10 @@
 void kmr_off_watch_attach(struct kmr_vm *vm);
 void kmr_off_watch_detach(struct kmr_vm *vm);
 
-/* Stores a `virsh reboot` in the CIB, if that has pressed the power button. */
+/*
+ * Lets the guest see its power button. If `virsh reboot` has pressed that, the
+ * request is first stored in the CIB.
+ */
 void kmr_off_watch_on_button(struct kmr_vm *vm);
 
 /* Notes why the guest has powered off. Call it before the POWEROFF event. */

@@ -18,6 +18,7 @@
 #include "daemon/guest_watch.h"
 #include "daemon/host_health.h"
 #include "daemon/memory_keeper.h"
+#include "daemon/nvram_watch.h"
 #include "daemon/off_watch.h"
 #include "daemon/online_verify.h"
 #include "daemon/qemu_process.h"
@@ -179,6 +180,7 @@ static void on_event(const char *name, const char *data, void *user)
         { "KEMARI_BITMAP_FILE", kmr_bitmap_file_on_event },
         { "KEMARI_MEMORY_COMPARED", kmr_memory_keeper_on_compared },
         { "KEMARI_BAD_SECTOR", on_bad_sector },
+        { "KEMARI_FLASH_WRITTEN", kmr_nvram_watch_on_written },
         { "POWERDOWN", on_powerdown },
         { "SHUTDOWN", on_shutdown },
         { "RESET", on_reset },
@@ -202,7 +204,14 @@ static void on_event(const char *name, const char *data, void *user)
     }
 }
 
+static void on_connected(void *vm)
+{
+    kmr_engine_driver_on_connected(vm);
+    /* This makes the button wait for kemarid. A press may already do so. */
+    kmr_off_watch_on_button(vm);
+}
+
 const struct kmr_qmp_client_ops kmr_qemu_events_ops = {
-    .connected = kmr_engine_driver_on_connected,
+    .connected = on_connected,
     .event = on_event,
 };

@@ -15,7 +15,7 @@ from kmrtest.engine import bare_metal
 from kmrtest.lab import base, cluster, configure, faults, pacemaker, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.nonpromotable import create, wait_running
-from kmrtest.wait import wait_for
+from kmrtest.wait import assert_stays, wait_for
 
 RELAXED = cluster.RELAXED_TIMEOUTS
 pytestmark = [pytest.mark.parallel, pytest.mark.lab(**{
@@ -104,6 +104,24 @@ def test_failing_copy_is_a_warning():
     pair.shell(other, f"rmdir {COPY}")
     pair.wait_for_output(other, "kemarictl status", "OK:", 30)
     wait_copied(other, 1)
+
+
+def test_disk_writes_wait_for_the_copies():
+    """QEMU logs it if kemarid has not ended that wait within four seconds."""
+    def has_timed_out():
+        log = live_path(node, "/var/log/libvirt/qemu/vm0.log").read_text()
+        return "not copied in time" in log
+
+    create()
+    node = wait_running()
+    other = pair.others(node)[0]
+    for count in 1, 2:
+        wait_copied(other, count)
+        assert_stays("the copies keep up", lambda: not has_timed_out(), 5, 1)
+        if count == 2:
+            pair.shell(other, f"rm {COPY}; mkdir {COPY}")
+        pair.shell(node, "virsh reset vm0")
+    wait_for("the writes to go on", has_timed_out, 20)
 
 
 def test_boot_waits_for_the_only_host_that_has_them():

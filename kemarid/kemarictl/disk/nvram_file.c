@@ -88,6 +88,10 @@ int kmr_ctl_nvram_file_read(const char *path, char **ret_image,
         g_autofree char *image = NULL;
 
         if (!(err = read_once(fd, &image)) && g_strcmp0(image, last) == 0) {
+            /* A boot prefers the file, so it must not fall behind a copy. */
+            if (fdatasync(fd) != 0 && errno != EINVAL && errno != EROFS) {
+                return kmr_ctl_error_file("flush", path, -errno, ret_error);
+            }
             *ret_image = g_steal_pointer(&image);
             return 0;
         }

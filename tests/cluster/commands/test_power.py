@@ -147,6 +147,22 @@ def test_reboot_by_virsh_follows_a_failover(vm):
     vm.start_client()
 
 
+def test_guest_sees_no_reboot_that_the_cib_lacks(vm):
+    """The primary dies while it stores the request, so the guest goes on."""
+    assert_kemarictl(vm.third, "edit vm0 --on-poweroff destroy", 0)
+    faults.install_wrapper(vm.primary, "kemarictl", f"""#!/bin/sh
+        case $* in *cause=request*)
+            rm $0; sleep 1; kill -9 {pair.qemu_pid(vm.primary)}; exit 1
+        esac
+        exec /usr/bin/kemarictl "$@" """)
+    admin.run("virsh suspend vm0; virsh reboot vm0 --mode acpi", vm.primary)
+    admin.wait_for_phase(vm.since_us, "PROTECTED")
+    admin.run("virsh resume vm0", vm.standby)
+    assert_stays("vm0 is protected", pair.roles, 5, 1)
+    vm.client.wait_for_answers()
+    admin.run("crm_resource --cleanup")
+
+
 def test_stop_by_force(vm):
     """A paused guest ignores its button, and so keeps `stop` waiting."""
     vm.verify()

@@ -51,6 +51,7 @@
 #define HOLD_CHECK_MS 500
 
 static QEMUTimer *hold_timer;
+static bool disks_delayed;      /* see kemari_output_delay_disks() */
 
 /*
  * Notes that output is held, and requests a checkpoint.  This hot path runs in
@@ -85,6 +86,11 @@ static void output_held(KemariReason reason)
 static void write_held(void)
 {
     output_held(KEMARI_REASON_WRITE);
+}
+
+/* Without a standby, a held write needs no checkpoint. */
+static void write_delayed(void)
+{
 }
 
 static void packet_held(const struct iovec *iov, int iovcnt, size_t offset)
@@ -209,6 +215,14 @@ static void schedule_hold_check(void)
     timer_mod(hold_timer, 0);
 }
 
+/* A TPM's driver would time out. */
+static bool is_delayed(BlockBackend *blk)
+{
+    return disks_delayed &&
+           !object_dynamic_cast(OBJECT(blk_get_attached_dev(blk)),
+                                TYPE_TPM_STORE);
+}
+
 /* kemari_devices_check() has verified that this covers all writable disks. */
 static void set_hold_writes(bool on)
 {
@@ -216,9 +230,15 @@ static void set_hold_writes(bool on)
 
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
         if (kemari_blk_can_hold_writes(blk)) {
-            blk_set_output_commit(blk, on);
+            blk_set_output_commit(blk, on || is_delayed(blk));
         }
     }
+}
+
+static void hold_only_delayed_writes(void)
+{
+    blk_output_commit_begin_epoch(kemari_primary.epoch, write_delayed);
+    set_hold_writes(false);
 }
 
 void kemari_output_release(uint64_t epoch)
@@ -227,7 +247,9 @@ void kemari_output_release(uint64_t epoch)
 
     kemari_output_note_released(epoch);
     for (blk = blk_all_next(NULL); blk; blk = blk_all_next(blk)) {
-        blk_output_commit_release(blk, epoch);
+        if (!is_delayed(blk)) {
+            blk_output_commit_release(blk, epoch);
+        }
     }
     filter_kemari_release(epoch);
     output_gates_release(epoch);
@@ -253,6 +275,19 @@ void kemari_output_release_committed(void *opaque)
             kemari_state->state == KEMARI_STATE_PROTECTED :
             kemari_primary.journaling) {
         kemari_output_release(kemari_primary.committed_epoch);
+    }
+}
+
+void kemari_output_delay_disks(bool delay)
+{
+    if (delay == disks_delayed) {
+        return;
+    }
+    disks_delayed = delay;
+    if (!kemari_primary.buffering && !kemari_primary.journaling) {
+        hold_only_delayed_writes();
+    } else if (!delay) {
+        kemari_output_release_committed(NULL);
     }
 }
 
@@ -302,7 +337,7 @@ void kemari_output_stop_buffering(void)
         kemari_primary.journaling = false;
         kemari_journal_end();
         kemari_output_note_released(UINT64_MAX);
-        set_hold_writes(false);
+        hold_only_delayed_writes();
         filter_kemari_remove();
         /* Without a callback, the gates open. */
         output_gates_hold(NULL);

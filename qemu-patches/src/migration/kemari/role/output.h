@@ -44,6 +44,14 @@ bool kemari_output_only_packets_held(void);
 void kemari_output_release_committed(void *opaque);
 
 /**
+ * kemari_output_delay_disks:
+ *
+ * With @delay, hold the writes to shared disks, even if they are committed or
+ * there is no standby.
+ */
+void kemari_output_delay_disks(bool delay);
+
+/**
  * kemari_output_begin_epoch:
  *
  * Start the next epoch.  The guest is frozen and the iothreads are parked.
