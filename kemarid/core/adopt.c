@@ -111,6 +111,18 @@ static void adopt_owner(struct kmr_step *step)
     }
 }
 
+/*
+ * A standby's engine reports nothing until it has all of the memory, so ask
+ * the owner's status. Without one, the owner's kemarid may be restarting, too.
+ */
+static bool may_receive_memory(const struct kmr_pair *pair)
+{
+    const struct kmr_peer *owner = kmr_pair_peer(pair, pair->peer_node);
+
+    return pair->engine == KMR_ENGINE_PREPARING && !pair->nonpromotable &&
+           (!owner || !owner->present || owner->may_sync);
+}
+
 void kmr_adopt_on_engine(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
@@ -152,6 +164,9 @@ void kmr_adopt_on_engine(struct kmr_step *step)
     } else if (event->engine.feed.state == KMR_FEED_LISTENING) {
         kmr_step_transition(step, KMR_PHASE_SPARE, "adopted");
         pair->spare.is_local = true;
+    } else if (may_receive_memory(pair)) {
+        kmr_step_transition(step, KMR_PHASE_STANDBY_READY, "adopted");
+        kmr_step_set_timeout(step, KMR_RESTART_MS + KMR_PROGRESS_MS);
     } else {
         kmr_step_kill(step, "after kemarid's restart, the standby has no "
                             "stream from its primary");

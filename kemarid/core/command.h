@@ -18,6 +18,7 @@
     X(CREATE_STANDBY, "start the standby's domain")                     \
     X(PREPARE, "prepare the standby") /* Listen for the primary. */     \
     X(SYNC, "start the synchronization")                                \
+    X(ADOPT_SYNC, "adopt the synchronization")                          \
     X(CONFIRM, "confirm") /* Release output on acknowledgment. */       \
     X(RELEASE, "release") /* Release all output; stop replicating. */   \
     X(TAKEOVER, "take over")                                            \

@@ -164,6 +164,7 @@ struct kmr_event_peer {
     bool no_space;  /* A file system of its replica is full. */
     bool is_spare;  /* Its instance is a spare. */
     bool listens;   /* That spare accepts a feed from our instance. */
+    bool may_sync;  /* Its instance sends a first copy, or is being adopted. */
     char instance[KMR_UUID_MAX];
     struct kmr_side_report side;
     struct kmr_spare_choice spare; /* the choice of an owner */

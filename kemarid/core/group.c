@@ -501,6 +501,8 @@ static bool peer_event(const struct kmr_group *group,
         event->peer.started = view->want != KMR_WANT_STOPPED;
         event->peer.idle = event->peer.started && view->phase == KMR_PHASE_IDLE;
         event->peer.has_qemu = view->instance[0] != '\0';
+        event->peer.may_sync = view->phase == KMR_PHASE_SYNCING ||
+                               view->phase == KMR_PHASE_ADOPTING;
         event->peer.unmanaged = view->unmanaged;
         event->peer.draining = view->draining;
         event->peer.full =

@@ -133,9 +133,11 @@ void kmr_liveness_on_peer(struct kmr_step *step)
          peer->replica.meta.discarded != event->peer.replica.meta.discarded)) {
         peer->avoid_until_ms = 0; /* An operator has fixed its images. */
     }
-    if (peer->present && !event->peer.present &&
-        kmr_record_voters(&step->pair->consensus.record) > 3) {
-        step->pair->keep_voters_ms = event->now_ms + KMR_KEEP_VOTER_MS;
+    if (peer->present && !event->peer.present) {
+        peer->left_ms = event->now_ms;
+        if (kmr_record_voters(&step->pair->consensus.record) > 3) {
+            step->pair->keep_voters_ms = event->now_ms + KMR_KEEP_VOTER_MS;
+        }
     }
     /* struct kmr_event_peer describes these members. */
     peer->replica = event->peer.replica;
@@ -152,6 +154,7 @@ void kmr_liveness_on_peer(struct kmr_step *step)
     kmr_text_set(peer->instance, sizeof(peer->instance), event->peer.instance);
     peer->is_spare = event->peer.is_spare;
     peer->listens = event->peer.listens;
+    peer->may_sync = event->peer.may_sync;
     peer->refused = event->peer.refused;
     peer->reported = event->peer.reported;
     peer->reachability = event->peer.reachability;

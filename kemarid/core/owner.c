@@ -28,6 +28,16 @@ void kmr_owner_forget_candidate(struct kmr_pair *pair)
     pair->peer_node[0] = '\0';
 }
 
+const struct kmr_peer *kmr_owner_find_candidate(const struct kmr_pair *pair)
+{
+    for (unsigned i = 0; pair->peer[0] != '\0' && i < KMR_PEERS_MAX; i++) {
+        if (kmr_text_equal(pair->peers[i].instance, pair->peer)) {
+            return &pair->peers[i];
+        }
+    }
+    return NULL;
+}
+
 void kmr_owner_forget_failures(struct kmr_pair *pair)
 {
     pair->failures = 0;

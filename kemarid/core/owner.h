@@ -35,6 +35,9 @@ void kmr_owner_invite(struct kmr_step *step, const struct kmr_peer *peer);
 /* Clears the pair's `peer` and `peer_node`. */
 void kmr_owner_forget_candidate(struct kmr_pair *pair);
 
+/* Returns the online node that reports the QEMU `peer`, or NULL. */
+const struct kmr_peer *kmr_owner_find_candidate(const struct kmr_pair *pair);
+
 /* Forgets how many standbys have failed, and on which nodes. */
 void kmr_owner_forget_failures(struct kmr_pair *pair);
 

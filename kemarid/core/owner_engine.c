@@ -92,6 +92,23 @@ static void on_released(struct kmr_step *step)
     }
 }
 
+/* R7: from now on, no RELEASE of the previous kemarid can take effect. */
+static void on_sync_adopted(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+    const struct kmr_peer *peer = kmr_owner_find_candidate(pair);
+
+    if (pair->phase != KMR_PHASE_SYNCING && pair->phase != KMR_PHASE_IN_SYNC) {
+        return;
+    }
+    if (!step->event->done.ok) {
+        pair->retry_ms = 0;
+        kmr_step_transition(step, KMR_PHASE_HOLDING, step->event->reason);
+    } else if (peer) {
+        kmr_text_set(pair->peer_node, sizeof(pair->peer_node), peer->node);
+    }
+}
+
 /*
  * A result is ignored if the phase that issued the command is over. A failed
  * command may still have taken effect, so QUERY then asks for the real state.
@@ -119,6 +136,9 @@ void kmr_owner_engine_on_done(struct kmr_step *step)
             kmr_owner_lost_candidate(step, event->reason);
             kmr_step_command(step, KMR_COMMAND_QUERY, 0);
         }
+        break;
+    case KMR_COMMAND_ADOPT_SYNC:
+        on_sync_adopted(step);
         break;
     case KMR_COMMAND_CONFIRM:
         if (pair->phase == KMR_PHASE_IN_SYNC) {

@@ -100,21 +100,56 @@ static void reconcile_degraded(struct kmr_step *step)
     }
 }
 
+/*
+ * A restarted kemarid knows only its candidate's QEMU. Once a node reports
+ * that, the synchronization goes on. Returns true while that is being settled.
+ * The target of a migration is forgotten, so Pacemaker repeats the migration.
+ */
+static bool adopts_sync(struct kmr_step *step)
+{
+    struct kmr_pair *pair = step->pair;
+
+    if (pair->peer_node[0] != '\0' || pair->nonpromotable ||
+        !kmr_owner_find_candidate(pair)) {
+        return false;
+    }
+    if (pair->command == KMR_COMMAND_NONE) {
+        kmr_step_command(step, KMR_COMMAND_ADOPT_SYNC,
+                         kmr_step_next_generation(step));
+    }
+    return true;
+}
+
+/* A stream needs no kemarid, so it is left alone while that restarts. */
+static bool candidate_has_left(struct kmr_step *step)
+{
+    const struct kmr_pair *pair = step->pair;
+    const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
+
+    if (pair->peer_node[0] == '\0' || (peer && peer->present)) {
+        return false;
+    }
+    return !peer || !peer->up || pair->phase != KMR_PHASE_SYNCING ||
+           pair->nonpromotable ||
+           kmr_step_has_reached(step, peer->left_ms + KMR_RESTART_MS);
+}
+
 /* Gives up a new standby whose node has left, or that takes too long. */
 static void reconcile_candidate(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
-    const struct kmr_peer *peer = kmr_pair_peer(pair, pair->peer_node);
 
     if (kmr_nonpromotable_reconcile_standby(step)) {
         return;
     }
-    if (pair->peer_node[0] != '\0' && (!peer || !peer->present)) {
+    if (candidate_has_left(step)) {
         kmr_owner_lost_candidate(step, "its kemarid went offline");
     } else if (kmr_step_expired(step)) {
         kmr_owner_lost_candidate(step, pair->phase == KMR_PHASE_INVITING
                                            ? "not ready in time"
                                            : "the synchronization stalled");
+    } else {
+        adopts_sync(step);
     }
 }
 
@@ -146,7 +181,7 @@ static void reconcile_in_sync(struct kmr_step *step)
         }
         return;
     }
-    if (pair->claim != KMR_CLAIM_NONE) {
+    if (pair->claim != KMR_CLAIM_NONE || adopts_sync(step)) {
         return;
     }
     if (pair->peer_node[0] == '\0') {
@@ -158,6 +193,14 @@ static void reconcile_in_sync(struct kmr_step *step)
         return;
     }
     blocker = kmr_claim_blocker(pair, KMR_CLAIM_PAIR);
+    if (blocker == KMR_BLOCKER_NO_MAJORITY && !pair->proposed &&
+        !kmr_pair_is_online(pair, pair->peer_node)) {
+        /* The guest's output must not wait for that kemarid's return. */
+        pair->retry_ms = 0;
+        kmr_step_transition(step, KMR_PHASE_HOLDING,
+                            "the standby's kemarid went offline");
+        return;
+    }
     if (blocker != KMR_BLOCKER_NONE) {
         kmr_claim_report_blocker(step, KMR_CLAIM_PAIR, blocker);
         return;

@@ -77,9 +77,10 @@ struct kmr_peer {
     uint64_t fenced_boot;    /* the boot ID that was fenced, or 0 */
     /* struct kmr_event_peer describes these flags. */
     bool present, up, started, idle, has_qemu, reported, unmanaged, draining,
-        full, no_space, is_spare, listens, refused;
+        full, no_space, is_spare, listens, refused, may_sync;
     char instance[KMR_UUID_MAX]; /* its QEMU, or "" */
     bool was_started;            /* `started` when the node was last present */
+    uint64_t left_ms;            /* when it ceased to be present */
     enum kmr_reachability reachability;
     enum kmr_color color;
     enum kmr_read_only read_only; /* Only the owner knows this. */

@@ -35,6 +35,9 @@
  */
 #define KMR_ADOPT_MS 15000u
 
+/* A synchronization outlasts the standby's kemarid for this long. */
+#define KMR_RESTART_MS 15000u
+
 /* An owner reports the progress of a synchronization at this interval. */
 #define KMR_PROGRESS_MS 5000u
 

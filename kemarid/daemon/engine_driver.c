@@ -314,6 +314,7 @@ void kmr_engine_driver_execute(struct kmr_vm *vm,
             return;
         }
         break;
+    case KMR_COMMAND_ADOPT_SYNC:
     case KMR_COMMAND_CONFIRM:
     case KMR_COMMAND_RELEASE:
     case KMR_COMMAND_TAKEOVER:

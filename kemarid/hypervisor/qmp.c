@@ -568,6 +568,7 @@ int kmr_qmp_engine_command(enum kmr_command command, const char *instance,
                            uint64_t generation, char *ret_text, size_t size)
 {
     static const char *const names[] = {
+        [KMR_COMMAND_ADOPT_SYNC] = "x-kemari-adopt-sync",
         [KMR_COMMAND_CONFIRM] = "x-kemari-confirm",
         [KMR_COMMAND_RELEASE] = "x-kemari-release",
         [KMR_COMMAND_TAKEOVER] = "x-kemari-takeover",

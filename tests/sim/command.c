@@ -187,6 +187,13 @@ static bool execute(struct sim *sim, enum kmr_command command, int index,
         return true;
     case KMR_COMMAND_SYNC:
         return start_sync(sim, index, generation, peer);
+    case KMR_COMMAND_ADOPT_SYNC:
+        if (!newer || (inst->state != KMR_ENGINE_SYNCING &&
+                       inst->state != KMR_ENGINE_IN_SYNC)) {
+            return false;
+        }
+        inst->generation = generation;
+        return true;
     case KMR_COMMAND_CONFIRM:
         if (!newer || !primary || inst->state != KMR_ENGINE_IN_SYNC) {
             return false;

@@ -100,9 +100,6 @@ static void report(struct sim *sim, unsigned n,
         }
         return;
     }
-    if (entry->state == KMR_ENGINE_SYNCING && node->script.sync_unreported) {
-        return;
-    }
     if (entry->poweroff) {
         if (entry->in_sync) {
             sim_daemon_event(sim, n, KMR_EVENT_IN_SYNC);
@@ -110,7 +107,10 @@ static void report(struct sim *sim, unsigned n,
         sim_daemon_event(sim, n, KMR_EVENT_POWEROFF);
         return;
     }
-    event.engine.state = entry->state;
+    event.engine.state =
+        entry->state == KMR_ENGINE_SYNCING && node->script.sync_unreported
+            ? KMR_ENGINE_PREPARING
+            : entry->state;
     event.engine.role = entry->role;
     event.engine.postcopy = entry->postcopy;
     event.engine.generation = entry->generation;

@@ -32,6 +32,7 @@ scenario_tests = \
 	tests/unit/test_side_health \
 	tests/unit/test_spare \
 	tests/unit/test_suspension \
+	tests/unit/test_sync_restart \
 	tests/unit/test_voters
 
 unit_tests = \
@@ -112,6 +113,7 @@ tests_unit_test_refused_node_LDADD = $(scenario_libs)
 tests_unit_test_side_health_LDADD = $(scenario_libs)
 tests_unit_test_spare_LDADD = $(scenario_libs)
 tests_unit_test_suspension_LDADD = $(scenario_libs)
+tests_unit_test_sync_restart_LDADD = $(scenario_libs)
 tests_unit_test_voters_LDADD = $(scenario_libs)
 
 core_test_libs = kemarid/libkmrcore.a $(CMOCKA_LIBS)

@@ -75,6 +75,18 @@ def test_move_during_initial_sync(vm, pinned, command, undo):
     vm.assert_recovers(on=vm.standby)
 
 
+def test_sync_outlasts_both_kemarids(vm):
+    start_slow_sync(vm)
+    standby = pair.status()["standby"]
+    for node in standby["node"], vm.primary:
+        faults.systemctl(node, "restart", "kemarid")
+        wait_for(f"{node} to go on", lambda: (status := pair.status(
+            nodes=[node])) and status["local"]["phase"] != "ADOPTING", 30)
+    assert pair.status()["state"] == "syncing"
+    status = pair.wait_protected()
+    assert status["standby"]["instance"] == standby["instance"]
+
+
 def test_progress_ends_with_its_sync(vm):
     start_slow_sync(vm)
     pair.wait_for_output(vm.third, "kemarictl status vm0", " left)")

@@ -132,6 +132,17 @@ void qmp_x_kemari_compress(Error **errp)
     }
 }
 
+/* Makes sure that no earlier command can end the synchronization any more. */
+void qmp_x_kemari_adopt_sync(const char *instance, uint64_t generation,
+                             Error **errp)
+{
+    if (kemari_check_command(instance, generation, errp) &&
+        check_state(KEMARI_STATE_SYNCING, KEMARI_STATE_IN_SYNC, "adopting",
+                    errp)) {
+        kemari_set_generation(generation);
+    }
+}
+
 /* Lets the primary release output, now that its standby is registered. */
 void qmp_x_kemari_confirm(const char *instance, uint64_t generation,
                           Error **errp)
