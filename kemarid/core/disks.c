@@ -103,6 +103,25 @@ static bool rebuild_is_quicker(const struct kmr_step *step,
            resync_ms != 0 && resync_ms < step->pair->timeouts.node_return_ms;
 }
 
+/*
+ * Returns true while `last` is probably about to become available: its old QEMU
+ * is exiting, or Pacemaker restarts its instance. That takes seconds, so it is
+ * awaited in any case, but no longer than a full copy would take.
+ */
+static bool is_about_to_return(const struct kmr_step *step,
+                               const struct kmr_peer *last)
+{
+    const struct kmr_pair *pair = step->pair;
+    uint64_t waited_ms = step->event->now_ms + pair->timeouts.rebuild_delay_ms -
+                         pair->disks.rebuild_ms;
+
+    return last && last->present && !last->idle && !last->draining &&
+           last->reachability != KMR_REACH_LOST &&
+           last->reachability != KMR_REACH_INDIRECT &&
+           waited_ms < KMR_LAST_PEER_GRACE_MS &&
+           waited_ms < kmr_placement_full_copy_ms(pair);
+}
+
 bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
                                   const struct kmr_peer **best)
 {
@@ -141,12 +160,13 @@ bool kmr_disks_wait_for_last_peer(struct kmr_step *step,
         }
         return false;
     }
-    /* A guest that has to leave this node can't wait. */
-    if (kmr_placement_is_urgent(pair) || kmr_color_is_unhealthy(pair->color) ||
-        now_ms >= disks->rebuild_ms) {
+    if (now_ms >= disks->rebuild_ms) {
         return false;
     }
-    if (rebuild_is_quicker(step, last, *best)) {
+    /* A guest that has to leave this node can't wait for long. */
+    if (!is_about_to_return(step, last) &&
+        (kmr_placement_is_urgent(pair) || kmr_color_is_unhealthy(pair->color) ||
+         rebuild_is_quicker(step, last, *best))) {
         return false;
     }
     kmr_wait_reason_last_standby(pair);

@@ -23,6 +23,8 @@
 #define KMR_OWNER_FIRST_MS 300u
 /* After this many failures with the last peer, a third node is used. */
 #define KMR_LAST_PEER_TRIES 2u
+/* An online last peer has this long to get ready for a standby. */
+#define KMR_LAST_PEER_GRACE_MS 10000u
 /* A node whose disk has failed gets no standby for this long. */
 #define KMR_FAILED_DISK_AVOID_MS 60000u
 

@@ -145,6 +145,7 @@ static void on_reaped(struct kmr_step *step)
     pair->suspended_until_ms = 0;
     pair->postcopy = (struct kmr_postcopy){ 0 };
     kmr_owner_cancel_migration(step, reason);
+    kmr_owner_forget_failures(pair);
     kmr_guest_fault_reset(pair);
     kmr_side_health_reset(pair);
     pair->disks.inspect = true; /* The images may have changed. */

@@ -260,8 +260,12 @@ bool kmr_placement_wait_for_kept_memory(struct kmr_step *step,
 
     if (!best || !last || !kmr_kept_memory_is_on(pair, last, now_ms) ||
         now_ms >= pair->unpaired_ms + KMR_KEPT_MEMORY_WAIT_MS ||
-        kmr_placement_is_urgent(pair) || !last->present || !last->started ||
-        last->draining) {
+        !last->present || last->draining) {
+        return false;
+    }
+    /* Only a large guest waits although it must move, or `last` is stopped. */
+    if ((kmr_placement_is_urgent(pair) || !last->started) &&
+        !copy_is_slow(step, best)) {
         return false;
     }
     /*

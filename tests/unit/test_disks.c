@@ -192,6 +192,67 @@ static void test_waits_only_if_resync_is_slower(void **state)
     assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
 }
 
+static void set_disk_mib(uint32_t disk_mib)
+{
+    for (unsigned n = 0; n < sim.nodes; n++) {
+        scenario_pair(n)->demand.disk_mib = disk_mib;
+    }
+}
+
+static void expect_no_copy_to_node3(unsigned standby)
+{
+    scenario_run(5000);
+    assert_null(strstr(scenario_log(), "starting a standby on node3"));
+    assert_int_equal(scenario_pair(standby)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
+/* A constraint makes Pacemaker undo a handover at once. */
+static void test_demoted_guest_awaits_the_old_qemu(void **state)
+{
+    (void)state;
+    set_disk_mib(10240);
+    sim.node[0].script.exit_hangs = true;
+    scenario_event(0, KMR_EVENT_HANDOVER);
+    scenario_run(100);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+    scenario_demote_for_move(1);
+    scenario_run(2000);
+    assert_true(kmr_phase_has_qemu(scenario_pair(0)->phase));
+    scenario_kill_qemu(0);
+    expect_no_copy_to_node3(1);
+}
+
+/* After a crash of QEMU, Pacemaker stops the instance and starts it again. */
+static void test_recovered_instance_is_awaited(void **state)
+{
+    (void)state;
+    set_disk_mib(10240);
+    scenario_kill_qemu(0);
+    scenario_event(0, KMR_EVENT_STOP);
+    scenario_run(3000);
+    scenario_event(0, KMR_EVENT_START);
+    expect_no_copy_to_node3(0);
+
+    scenario_stop_for_move(0);
+    scenario_run(KMR_LAST_PEER_GRACE_MS + 5000);
+    assert_int_equal(scenario_pair(2)->phase, KMR_PHASE_SYNCHRONIZED);
+}
+
+/* They would count against the last peer when a guest next runs here. */
+static void test_failures_end_with_their_qemu(void **state)
+{
+    (void)state;
+    scenario_event(2, KMR_EVENT_STOP);
+    sim.node[0].script.sync_fails = true;
+    scenario_kill_qemu(1);
+    scenario_run(10000);
+    assert_true(scenario_pair(0)->failures >= KMR_LAST_PEER_TRIES);
+    scenario_event(0, KMR_EVENT_POWEROFF);
+    scenario_run(1000);
+    assert_int_equal(scenario_pair(0)->failures, 0);
+    assert_int_equal(kmr_pair_peer(scenario_pair(0), "node2")->failed_ms, 0);
+}
+
 /* Corosync keeps a dead node for seconds. The wait may end with that. */
 static void test_no_wait_is_announced_for_a_silent_member(void **state)
 {
@@ -397,6 +458,9 @@ int main(void)
         cmocka_unit_test_setup(test_last_peer_after_a_crash, paired),
         cmocka_unit_test_setup(test_no_force_while_it_may_run, paired),
         cmocka_unit_test_setup(test_waits_only_if_resync_is_slower, paired),
+        cmocka_unit_test_setup(test_demoted_guest_awaits_the_old_qemu, paired),
+        cmocka_unit_test_setup(test_recovered_instance_is_awaited, paired),
+        cmocka_unit_test_setup(test_failures_end_with_their_qemu, paired),
         cmocka_unit_test_setup(test_no_wait_is_announced_for_a_silent_member,
                                paired),
         cmocka_unit_test_setup(test_no_wait_after_io_error, paired),

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Tests how long a node keeps a guest's memory, and when it is preferred. */
+#include <string.h>
+
 #include "core/kept_memory.h"
 #include "tests/sim/scenario.h"
 
@@ -184,6 +186,17 @@ static void test_small_guest_does_not_wait(void **state)
     expect_standby(2, 1000);
 }
 
+static void test_demoted_guest_waits_for_the_exit(void **state)
+{
+    (void)state;
+    scenario_pair(0)->demand.memory_mib = 4096;
+    sim.node[1].script.hung = true;
+    scenario_engine(0, KMR_ENGINE_HOLDING, "the link is cut");
+    scenario_demote_for_move(0);
+    scenario_run(2000);
+    assert_null(strstr(scenario_log(), "starting a standby on node3"));
+}
+
 static void test_requested_node_wins(void **state)
 {
     (void)state;
@@ -217,6 +230,7 @@ int main(void)
         cmocka_unit_test_setup(test_wait_is_limited, protect),
         cmocka_unit_test_setup(test_large_guest_waits_for_carrier, protect),
         cmocka_unit_test_setup(test_small_guest_does_not_wait, protect),
+        cmocka_unit_test_setup(test_demoted_guest_waits_for_the_exit, protect),
         cmocka_unit_test_setup(test_requested_node_wins, protect),
         cmocka_unit_test_setup(test_drained_node_is_avoided, protect),
     };
