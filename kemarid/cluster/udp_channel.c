@@ -25,6 +25,7 @@
 #include "cluster/udp_socket.h"
 #include "common/loop.h"
 #include "common/clock.h"
+#include "common/crash.h"
 
 /*
  * A datagram consists of the sender's node ID (u32), a payload and an HMAC.
@@ -387,6 +388,7 @@ static void *heartbeat_thread(void *data)
     uint64_t next = kmr_now_ms(), send_until = 0;
     unsigned changes = 0;
 
+    kmr_crash_prepare_thread();
     memset(&group, 0, sizeof(group));
     while (polled[1].revents == 0) {
         uint64_t now = kmr_now_ms();

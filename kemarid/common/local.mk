@@ -6,6 +6,7 @@ kemarid_common_libkmrcommon_a_SOURCES = \
 	kemarid/common/child.c kemarid/common/child.h \
 	kemarid/common/clock.h \
 	kemarid/common/config.c kemarid/common/config.h \
+	kemarid/common/crash.c kemarid/common/crash.h \
 	kemarid/common/file.c kemarid/common/file.h \
 	kemarid/common/file_holder.c kemarid/common/file_holder.h \
 	kemarid/common/format.c kemarid/common/format.h \

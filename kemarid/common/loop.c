@@ -11,6 +11,7 @@
 #include <glib.h>
 
 #include "common/clock.h"
+#include "common/crash.h"
 
 struct work_item {
     void *owner, *payload;
@@ -309,15 +310,35 @@ void kmr_loop_on_signal(int number, void (*fn)(int number, void *data),
     qb_loop_signal_add(kmr_loop(), QB_LOOP_HIGH, number, data, on_signal, NULL);
 }
 
+struct thread_start {
+    void *(*run)(void *);
+    void *data;
+};
+
+static void *start_thread(void *data)
+{
+    struct thread_start start = *(struct thread_start *)data;
+
+    g_free(data);
+    kmr_crash_prepare_thread();
+    return start.run(start.data);
+}
+
 int kmr_loop_thread(void *(*run)(void *), void *data)
 {
+    struct thread_start *start = g_new(struct thread_start, 1);
     sigset_t all, old;
     pthread_t thread;
     int err;
 
+    *start = (struct thread_start){ run, data };
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &old);
-    err = pthread_create(&thread, NULL, run, data);
+    err = pthread_create(&thread, NULL, start_thread, start);
     pthread_sigmask(SIG_SETMASK, &old, NULL);
-    return err ? -err : -pthread_detach(thread);
+    if (err) {
+        g_free(start);
+        return -err;
+    }
+    return -pthread_detach(thread);
 }

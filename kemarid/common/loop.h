@@ -87,7 +87,7 @@ void kmr_watch_stop(struct kmr_watch *watch);
 void kmr_loop_on_signal(int number, void (*fn)(int number, void *data),
                         void *data);
 
-/* Starts a detached thread with all signals blocked. Returns 0 or -errno. */
+/* Starts a detached thread that gets only fatal signals; 0 or -errno. */
 int kmr_loop_thread(void *(*run)(void *), void *data);
 
 #endif

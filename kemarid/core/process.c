@@ -12,6 +12,13 @@
 #include "core/pair_timing.h"
 #include "core/text.h"
 
+#define X(name, text) text,
+KMR_TEXT_OF(kmr_process_stage_text, kmr_process_stage, KMR_PROCESS_STAGES(X))
+KMR_TEXT_OF(kmr_process_event_text, kmr_process_event_type,
+            KMR_PROCESS_EVENTS(X))
+KMR_TEXT_OF(kmr_process_action_text, kmr_process_action, KMR_PROCESS_ACTIONS(X))
+#undef X
+
 /* Remembers that libvirtd may still start this QEMU. */
 static void abandon_start(struct kmr_process *process)
 {

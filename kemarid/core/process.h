@@ -31,15 +31,26 @@
 #define KMR_ABANDONED_MAX 16 /* abandoned starts that are remembered */
 #define KMR_PROCESS_BUSY_RETRY_MS 200u /* the delay before a start is retried */
 
+#define KMR_PROCESS_STAGES(X)                          \
+    X(NONE, "none")                                    \
+    /* The state file must name the instance first. */ \
+    X(PERSISTING, "persisting")                        \
+    /* The start is due at `due_ms`. */                \
+    X(SCHEDULED, "scheduled")                          \
+    /* The daemon prepares the domain. */              \
+    X(PREPARING, "preparing")                          \
+    /* libvirtd is creating the domain. */             \
+    X(CREATING, "creating")                            \
+    /* QEMU exists, and libvirtd is resuming it. */    \
+    X(PAUSED, "paused")                                \
+    /* The start is over, and QEMU may exist. */       \
+    X(ACTIVE, "active")                                \
+    /* An adopted instance has no process yet. */      \
+    X(SEARCHING, "searching")
 enum kmr_process_stage {
-    KMR_PROCESS_NONE,
-    KMR_PROCESS_PERSISTING, /* The state file must name the instance first. */
-    KMR_PROCESS_SCHEDULED,  /* The start is due at `due_ms`. */
-    KMR_PROCESS_PREPARING,  /* The daemon prepares the domain. */
-    KMR_PROCESS_CREATING,   /* libvirtd is creating the domain. */
-    KMR_PROCESS_PAUSED,     /* QEMU exists, and libvirtd is resuming it. */
-    KMR_PROCESS_ACTIVE,     /* The start is over, and QEMU may exist. */
-    KMR_PROCESS_SEARCHING   /* An adopted instance has no process yet. */
+#define X(name, text) KMR_PROCESS_##name,
+    KMR_PROCESS_STAGES(X)
+#undef X
 };
 
 struct kmr_process {
@@ -71,18 +82,31 @@ enum kmr_process_result {
     KMR_PROCESS_RESULT_BUSY     /* The VM's previous domain still exists. */
 };
 
+#define KMR_PROCESS_EVENTS(X)                          \
+    /* The pair wants a QEMU. */                       \
+    X(START, "start")                                  \
+    /* `due_ms` has passed. */                         \
+    X(TIMER, "timer")                                  \
+    /* The preparation must be retried shortly. */     \
+    X(BUSY, "busy")                                    \
+    /* The request was sent to libvirtd. */            \
+    X(SUBMITTED, "submitted")                          \
+    /* The request has completed with `result`. */     \
+    X(REPLY, "reply")                                  \
+    /* The pair wants QEMU dead. */                    \
+    X(KILL, "kill")                                    \
+    /* The same, within KMR_RETIRE_MS. */              \
+    X(RETIRE, "retire")                                \
+    /* The process has exited. */                      \
+    X(EXITED, "exited")                                \
+    /* A previous kemarid started the instance. */     \
+    X(ADOPT, "adopt")                                  \
+    /* The daemon has looked for the process again. */ \
+    X(SEARCHED, "searched")
 enum kmr_process_event_type {
-    KMR_PROCESS_EVENT_START,     /* The pair wants a QEMU. */
-    KMR_PROCESS_EVENT_TIMER,     /* `due_ms` has passed. */
-    KMR_PROCESS_EVENT_BUSY,      /* The preparation must be retried shortly. */
-    KMR_PROCESS_EVENT_SUBMITTED, /* The request was sent to libvirtd. */
-    KMR_PROCESS_EVENT_REPLY,     /* The request has completed with `result`. */
-    KMR_PROCESS_EVENT_KILL,      /* The pair wants QEMU dead. */
-    KMR_PROCESS_EVENT_RETIRE,    /* The same, within KMR_RETIRE_MS. */
-    KMR_PROCESS_EVENT_EXITED,    /* The process has exited. */
-    KMR_PROCESS_EVENT_ADOPT,     /* A previous kemarid started the instance. */
-    /* The daemon has looked for the process again. */
-    KMR_PROCESS_EVENT_SEARCHED
+#define X(name, text) KMR_PROCESS_EVENT_##name,
+    KMR_PROCESS_EVENTS(X)
+#undef X
 };
 
 struct kmr_process_event {
@@ -95,16 +119,31 @@ struct kmr_process_event {
     enum kmr_process_result result;
 };
 
+#define KMR_PROCESS_ACTIONS(X)                          \
+    X(DO_NOTHING, "do nothing")                         \
+    /* Prepare the domain, and submit it. */            \
+    X(DO_START, "start")                                \
+    /* Ask libvirtd to resume the guest. */             \
+    X(DO_RESUME, "resume")                              \
+    X(DO_KILL, "kill")                                  \
+    /* Ask QEMU to store its dirty log, and to exit. */ \
+    X(DO_RETIRE, "retire")                              \
+    /* Pass libvirtd's result to the pair. */           \
+    X(REPORT_RESULT, "report the result")               \
+    /* Tell the pair that the start has failed. */      \
+    X(REPORT_FAILURE, "report a failure")               \
+    /* Tell the pair that QEMU is dead. */              \
+    X(REPORT_DEATH, "report the death")
 enum kmr_process_action {
-    KMR_PROCESS_DO_NOTHING,
-    KMR_PROCESS_DO_START,  /* Prepare the domain, and submit it. */
-    KMR_PROCESS_DO_RESUME, /* Ask libvirtd to resume the guest. */
-    KMR_PROCESS_DO_KILL,
-    KMR_PROCESS_DO_RETIRE, /* Ask QEMU to store its dirty log, and to exit. */
-    KMR_PROCESS_REPORT_RESULT,  /* Pass libvirtd's result to the pair. */
-    KMR_PROCESS_REPORT_FAILURE, /* Tell the pair that the start has failed. */
-    KMR_PROCESS_REPORT_DEATH    /* Tell the pair that QEMU is dead. */
+#define X(name, text) KMR_PROCESS_##name,
+    KMR_PROCESS_ACTIONS(X)
+#undef X
 };
+
+/* These return the texts from the tables above, as static strings. */
+const char *kmr_process_stage_text(enum kmr_process_stage stage);
+const char *kmr_process_event_text(enum kmr_process_event_type type);
+const char *kmr_process_action_text(enum kmr_process_action action);
 
 /*
  * Applies `event`, and returns what the caller must do. With REPORT_FAILURE,

@@ -26,6 +26,7 @@
 #include "cluster/quorum.h"
 #include "cluster/udp_channel.h"
 #include "common/config.h"
+#include "common/crash.h"
 #include "common/file.h"
 #include "common/ipc.h"
 #include "common/log.h"
@@ -134,22 +135,6 @@ static void on_crash(int signal_number)
 }
 
 /*
- * Installs `handler` for the fatal signals. systemd's watchdog sends SIGABRT to
- * a hung kemarid, and GLib raises SIGTRAP when it runs out of memory.
- */
-static void set_crash_handler(void (*handler)(int))
-{
-    static const int signals[] = { SIGABRT, SIGBUS,  SIGFPE,
-                                   SIGILL,  SIGSEGV, SIGTRAP };
-    struct sigaction action = { .sa_handler = handler,
-                                .sa_flags = (int)SA_RESETHAND };
-
-    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
-        sigaction(signals[i], &action, NULL);
-    }
-}
-
-/*
  * Returns a nonzero ID for this boot of the node. The kernel's boot_id does not
  * change when a container restarts, so the start time of pid 1 and the pid
  * namespace are hashed in as well.
@@ -229,8 +214,8 @@ static int start(struct kmr_daemon *daemon)
     kmr_history_start(daemon, kmr_notify_on_history);
     kmr_chronicle_start(daemon);
     kmr_notify_configure(daemon);
-    daemon->recorder = crash_recorder = kmr_recorder_new();
-    set_crash_handler(on_crash);
+    daemon->recorder = crash_recorder = kmr_recorder_new(&daemon->group);
+    kmr_crash_set_handler(on_crash);
     daemon->state_writer =
         kmr_statefile_new(KMR_STATE_DIR, kmr_dispatch_on_state_written, daemon);
     kmr_statefile_keep_reserves(daemon->state_writer, ".state");
@@ -308,7 +293,7 @@ static void stop(struct kmr_daemon *daemon)
     kmr_statefile_free(daemon->mismatch_writer);
     kmr_statefile_free(daemon->run_writer);
     kmr_history_stop(daemon);
-    set_crash_handler(SIG_DFL);
+    kmr_crash_set_handler(SIG_DFL);
     kmr_recorder_free(daemon->recorder);
 }
 

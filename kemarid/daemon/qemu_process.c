@@ -36,6 +36,7 @@
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/saved_state.h"
+#include "state/recorder.h"
 
 /* Before a killed QEMU is examined, it has this long to exit. */
 #define EXIT_CHECK_MS 200u
@@ -89,6 +90,15 @@ int kmr_qemu_call_libvirt(struct kmr_vm *vm, enum kmr_virt_op op,
 
 static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
                          const struct kmr_virt_reply *reply);
+
+static enum kmr_process_action record_and_step(
+    struct kmr_vm *vm, const struct kmr_process_event *event,
+    const char **ret_reason)
+{
+    kmr_recorder_add_process(vm->daemon->recorder, vm->pair.vm, &vm->lifecycle,
+                             event);
+    return kmr_process_step(&vm->lifecycle, event, ret_reason);
+}
 
 void kmr_qemu_disconnect(struct kmr_vm *vm)
 {
@@ -308,7 +318,7 @@ void kmr_qemu_adopt(struct kmr_vm *vm, struct kmr_event *event)
     };
     const char *reason;
 
-    kmr_process_step(&vm->lifecycle, &found, &reason);
+    record_and_step(vm, &found, &reason);
     kmr_vm_step(vm, event);
     if (vm->proc.pid != 0 && !vm->qemu->watch) {
         /* This needs the instance ID, which the step has set. */
@@ -527,7 +537,7 @@ static void step_process(struct kmr_vm *vm, struct kmr_process_event *event,
     event->now_ms = kmr_now_ms();
     event->start_ms = start_timeout_ms(vm);
     event->exists = vm->proc.pid != 0;
-    action = kmr_process_step(&vm->lifecycle, event, &reason);
+    action = record_and_step(vm, event, &reason);
     arm_deadline(vm);
     if (vm->lifecycle.stage != KMR_PROCESS_PREPARING) {
         kmr_domain_prepare_cancel(vm);

@@ -12,6 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/text.h"
+
 struct entry {
     struct entry *next;
     uint32_t len;
@@ -23,15 +25,18 @@ struct kmr_recorder {
     size_t bytes;
     const struct kmr_event *event; /* the current step's event, or NULL */
     struct kmr_pair before;        /* the state before the current step */
+    const struct kmr_group *group;
+    struct kmr_group last_group; /* as last recorded */
     uint8_t packed[KMR_RECORDER_STEP_MAX];
 };
 
-struct kmr_recorder *kmr_recorder_new(void)
+struct kmr_recorder *kmr_recorder_new(const struct kmr_group *group)
 {
     struct kmr_recorder *recorder = calloc(1, sizeof(*recorder));
 
     if (recorder) {
         recorder->last = &recorder->first;
+        recorder->group = group;
     }
     return recorder;
 }
@@ -123,30 +128,30 @@ size_t kmr_recorder_unpack(const uint8_t *packed, size_t size, void *ret_data,
 _Static_assert((sizeof(struct kmr_pair) + sizeof(struct kmr_event)) * 5 / 2 <
                    KMR_RECORDER_STEP_MAX,
                "KMR_RECORDER_STEP_MAX is too small");
+static_assert(sizeof(struct kmr_group) * 5 / 2 + 5 < KMR_RECORDER_STEP_MAX);
 
-void kmr_recorder_begin(struct kmr_recorder *recorder,
-                        const struct kmr_pair *pair,
-                        const struct kmr_event *event)
+/* Packs an entry of one struct into `recorder->packed`; returns its length. */
+static uint32_t pack_entry(struct kmr_recorder *recorder,
+                           enum kmr_recorder_kind kind, const void *data,
+                           size_t size)
 {
-    if (recorder) {
-        recorder->before = *pair;
-        recorder->event = event;
-    }
+    recorder->packed[0] = (uint8_t)kind;
+    return 1 + (uint32_t)kmr_recorder_pack(data, size, recorder->packed + 1);
 }
 
 static uint32_t pack_step(struct kmr_recorder *recorder)
 {
-    size_t len = kmr_recorder_pack(&recorder->before, sizeof(recorder->before),
-                                   recorder->packed);
+    size_t len = pack_entry(recorder, KMR_RECORDER_PAIR, &recorder->before,
+                            sizeof(recorder->before));
 
     len += kmr_recorder_pack(recorder->event, sizeof(*recorder->event),
                              recorder->packed + len);
     return (uint32_t)len;
 }
 
-static void append_step(struct kmr_recorder *recorder)
+/* Appends the first `len` bytes of `recorder->packed`. */
+static void append(struct kmr_recorder *recorder, uint32_t len)
 {
-    uint32_t len = pack_step(recorder);
     struct entry *entry = malloc(sizeof(*entry) + len);
 
     if (!entry) {
@@ -163,6 +168,38 @@ static void append_step(struct kmr_recorder *recorder)
     }
 }
 
+static uint32_t pack_group(struct kmr_recorder *recorder)
+{
+    return pack_entry(recorder, KMR_RECORDER_GROUP, recorder->group,
+                      sizeof(*recorder->group));
+}
+
+static void follow_group(struct kmr_recorder *recorder)
+{
+    struct kmr_group *last = &recorder->last_group;
+
+    /* The loads change all the time, and each PLACE event has them. */
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        memcpy(&last->members[i].load, &recorder->group->members[i].load,
+               sizeof(last->members[i].load));
+    }
+    if (memcmp(last, recorder->group, sizeof(*last)) != 0) {
+        memcpy(last, recorder->group, sizeof(*last));
+        append(recorder, pack_group(recorder));
+    }
+}
+
+void kmr_recorder_begin(struct kmr_recorder *recorder,
+                        const struct kmr_pair *pair,
+                        const struct kmr_event *event)
+{
+    if (recorder) {
+        follow_group(recorder);
+        recorder->before = *pair;
+        recorder->event = event;
+    }
+}
+
 void kmr_recorder_end(struct kmr_recorder *recorder,
                       const struct kmr_pair *pair, bool has_effects)
 {
@@ -170,9 +207,27 @@ void kmr_recorder_end(struct kmr_recorder *recorder,
         return;
     }
     if (has_effects || memcmp(&recorder->before, pair, sizeof(*pair)) != 0) {
-        append_step(recorder);
+        append(recorder, pack_step(recorder));
     }
     recorder->event = NULL;
+}
+
+void kmr_recorder_add_process(struct kmr_recorder *recorder, const char *vm,
+                              const struct kmr_process *process,
+                              const struct kmr_process_event *event)
+{
+    struct kmr_recorder_process step = {};
+
+    if (!recorder) {
+        return;
+    }
+    kmr_text_set(step.vm, sizeof(step.vm), vm);
+    kmr_text_set(step.id, sizeof(step.id), event->id ? event->id : "");
+    step.before = *process;
+    step.event = *event;
+    step.event.id = NULL;
+    append(recorder,
+           pack_entry(recorder, KMR_RECORDER_PROCESS, &step, sizeof(step)));
 }
 
 static int write_bytes(int fd, const void *data, size_t len)
@@ -205,6 +260,10 @@ int kmr_recorder_write(struct kmr_recorder *recorder, const char *path)
     for (const struct entry *entry = recorder->first; entry && !err;
          entry = entry->next) {
         err = write_step(fd, entry->data, entry->len);
+    }
+    /* The membership may not have changed for longer than the steps reach. */
+    if (!err) {
+        err = write_step(fd, recorder->packed, pack_group(recorder));
     }
     /* After a crash within a step, include that unfinished step. */
     if (!err && recorder->event) {

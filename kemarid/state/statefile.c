@@ -10,6 +10,7 @@
 #include <qb/qblog.h>
 
 #include "common/clock.h"
+#include "common/crash.h"
 #include "common/file.h"
 #include "common/loop.h"
 #include "state/reserve.h"
@@ -115,6 +116,7 @@ static void write_file(void *name, void *files)
 {
     struct item *item;
 
+    kmr_crash_prepare_thread();
     while ((item = take_item(files, name))) {
         write_item(files, item);
     }

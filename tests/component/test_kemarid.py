@@ -209,7 +209,10 @@ def test_recording_is_written_on_request_and_on_crash(orphan, start_kemarid):
     daemon = start_kemarid()
     daemon.wait_output("vm0: .*found a running QEMU")
     recording = kemarictl("recording").strip()
-    assert re.search("(STOPPED|IDLE): adopt", run(replay, recording))
+    steps = run(replay, recording)
+    assert re.search("(STOPPED|IDLE): adopt", steps)
+    assert "vm0, process none: adopt, QEMU exists" in steps
+    assert "membership: " in steps
 
     resource.prlimit(daemon.pid, resource.RLIMIT_CORE, (0, 0))
     daemon.send_signal(signal.SIGABRT)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Replays a file from `kemarictl recording`, and prints each event with the
- * effects that the core produces. Exits with 1 if a step reports a bug, and
- * with 2 if the file cannot be read.
+ * effects that the core produces, and each membership. Exits with 1 if a step
+ * reports a bug, and with 2 if the file cannot be read.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -86,12 +86,91 @@ static bool replay_step(struct kmr_pair *pair, struct kmr_event *event)
     return ok;
 }
 
+static void replay_process(struct kmr_recorder_process *step)
+{
+    enum kmr_process_stage before = step->before.stage;
+    const char *reason = "";
+    enum kmr_process_action action;
+
+    step->event.id = step->id[0] ? step->id : NULL;
+    action = kmr_process_step(&step->before, &step->event, &reason);
+    printf("%10" PRIu64 " ms %s, process %s: %s%s\n", step->event.now_ms,
+           step->vm, kmr_process_stage_text(before),
+           kmr_process_event_text(step->event.type),
+           step->event.exists ? ", QEMU exists" : "");
+    printf("              %s, then %s%s%s\n", kmr_process_action_text(action),
+           kmr_process_stage_text(step->before.stage), reason[0] ? ": " : "",
+           reason);
+}
+
+static void print_group(const struct kmr_group *group)
+{
+    printf("membership: %s, %s, %u of %u nodes up\n",
+           group->joined ? "joined" : "not joined",
+           group->quorate ? "quorate" : "no quorum", group->up_count,
+           group->listed);
+    KMR_GROUP_EACH(member, group) {
+        printf("              %s (%" PRIu32 "), boot %016" PRIx64
+               ": %s%s%s%s%s%s\n",
+               member->name, member->nodeid, member->boot,
+               member->up ? "up" : "down", member->present ? ", present" : "",
+               member->reported ? ", reported" : "",
+               member->unresponsive ? ", unresponsive" : "",
+               member->reachability == KMR_REACH_LOST ? ", no heartbeat" : "",
+               member->fenced_ms ? ", fencing deferred" : "");
+    }
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_fencing_op *fencing = &group->fencings[i];
+
+        if (fencing->node[0]) {
+            printf("              fencing of %s, boot %016" PRIx64
+                   ", since %" PRIu64 " ms%s\n",
+                   fencing->node, fencing->boot, fencing->since_ms,
+                   fencing->done_ms ? ", confirmed" : "");
+        }
+    }
+}
+
+enum outcome { REPLAYED, HAS_BUG, DAMAGED };
+
+static enum outcome replay_entry(uint8_t kind, const uint8_t *packed,
+                                 size_t len)
+{
+    static struct kmr_recorder_process process;
+    static struct kmr_group group;
+    static struct kmr_event event;
+    static struct kmr_pair pair;
+    size_t used;
+
+    switch (kind) {
+    case KMR_RECORDER_PAIR:
+        used = kmr_recorder_unpack(packed, len, &pair, sizeof(pair));
+        if (used == 0 || kmr_recorder_unpack(packed + used, len - used, &event,
+                                             sizeof(event)) == 0) {
+            return DAMAGED;
+        }
+        return replay_step(&pair, &event) ? REPLAYED : HAS_BUG;
+    case KMR_RECORDER_PROCESS:
+        if (kmr_recorder_unpack(packed, len, &process, sizeof(process)) == 0) {
+            return DAMAGED;
+        }
+        replay_process(&process);
+        return REPLAYED;
+    case KMR_RECORDER_GROUP:
+        if (kmr_recorder_unpack(packed, len, &group, sizeof(group)) == 0) {
+            return DAMAGED;
+        }
+        print_group(&group);
+        return REPLAYED;
+    default:
+        return DAMAGED;
+    }
+}
+
 int main(int argc, char **argv)
 {
     static const char magic[] = KMR_RECORDER_MAGIC;
     static uint8_t packed[KMR_RECORDER_STEP_MAX];
-    static struct kmr_event event;
-    static struct kmr_pair pair;
     char first[sizeof(magic)] = "";
     FILE *file = argc == 2 ? fopen(argv[1], "re") : NULL;
     bool ok = true;
@@ -109,19 +188,19 @@ int main(int argc, char **argv)
         return 2;
     }
     while (fread(&len, sizeof(len), 1, file) == 1) {
-        size_t used;
+        enum outcome outcome;
 
-        if (len > sizeof(packed) || fread(packed, 1, len, file) != len) {
+        if (len == 0 || len > sizeof(packed) ||
+            fread(packed, 1, len, file) != len) {
             fprintf(stderr, "%s is truncated\n", argv[1]);
             return 2;
         }
-        used = kmr_recorder_unpack(packed, len, &pair, sizeof(pair));
-        if (used == 0 || kmr_recorder_unpack(packed + used, len - used, &event,
-                                             sizeof(event)) == 0) {
+        outcome = replay_entry(packed[0], packed + 1, len - 1);
+        if (outcome == DAMAGED) {
             fprintf(stderr, "%s is damaged, or from another build\n", argv[1]);
             return 2;
         }
-        ok = replay_step(&pair, &event) && ok;
+        ok = ok && outcome == REPLAYED;
     }
     fclose(file);
     return ok ? 0 : 1;

@@ -46,6 +46,7 @@ unit_tests = \
 	tests/unit/test_config_docs \
 	tests/unit/test_cost_meter \
 	tests/unit/test_cost_model \
+	tests/unit/test_crash \
 	tests/unit/test_devices \
 	tests/unit/test_udp_channel \
 	tests/unit/test_domxml \
@@ -142,6 +143,7 @@ tests_unit_test_config_LDADD = $(io_test_libs)
 tests_unit_test_config_docs_LDADD = $(io_test_libs)
 tests_unit_test_cost_model_LDADD = $(io_test_libs) -lm
 tests_unit_test_cpg_LDADD = $(io_test_libs)
+tests_unit_test_crash_LDADD = $(io_test_libs)
 tests_unit_test_devices_LDADD = $(io_test_libs)
 tests_unit_test_udp_channel_LDADD = $(io_test_libs)
 tests_unit_test_domxml_LDADD = $(io_test_libs)
