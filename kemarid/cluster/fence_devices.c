@@ -21,7 +21,10 @@ G_DEFINE_AUTOPTR_CLEANUP_FUNC(xmlXPathObject, xmlXPathFreeObject)
 /* These agents succeed without stopping the node's processors. */
 static const char fabric_agents[] =
     "fence_aws_vpc_net fence_brocade fence_cisco_mds fence_compute "
-    "fence_heuristics_ping fence_ifmib fence_mpath fence_sanbox2 fence_scsi";
+    "fence_evacuate fence_heuristics_ping fence_ifmib fence_mpath "
+    "fence_sanbox2 fence_scsi";
+/* Unless told otherwise, these reboot with method=cycle. */
+static const char cycling_agents[] = "fence_gce fence_rcd_serial";
 /* These cannot fence a node that has lost its power. */
 static const char auxiliary_agents[] =
     "fence_heuristics_ping fence_kdump fence_kemari " WATCHDOG_AGENT;
@@ -88,6 +91,29 @@ static char *setting_of(const xmlNode *device, const char *path)
                : text_of(find_by(device, "//template", "@id", id), path);
 }
 
+/*
+ * Returns true if the setting can have another value than `allowed`.
+ * Each of its values counts, because a rule may select any of them.
+ */
+static bool may_differ(const xmlNode *device, const char *path,
+                       const char *preset, const char *allowed)
+{
+    g_autofree char *own = text_of(device, path);
+    g_autofree char *id = text_of(device, "@template");
+    g_autoptr(xmlXPathObject) values =
+        select_all(*own || !*id ? device
+                                : find_by(device, "//template", "@id", id),
+                   path);
+    const xmlNode *value;
+
+    for (int i = 0; (value = item(values, i)); i++) {
+        if (!text_is(value, ".", allowed)) {
+            return true;
+        }
+    }
+    return !item(values, 0) && strcmp(preset, allowed) != 0;
+}
+
 /* An entry of pcmk_host_map continues with a colon or an equals sign. */
 static bool has_word(const char *list, const char *word)
 {
@@ -135,6 +161,48 @@ static bool is_fabric(const xmlNode *device, const char *listed)
     return has_word(listed, id) || has_agent(device, fabric_agents) ||
            (strcmp(provides, "unfencing") == 0 &&
             !has_agent(device, "fence_sbd"));
+}
+
+/*
+ * With method=cycle, an agent succeeds once its device has accepted the reboot,
+ * and does not wait for the power to go. fence_sbd waits for the watchdog.
+ */
+static bool reboot_only_cycles(const xmlNode *device)
+{
+    return !has_agent(device, "fence_sbd") &&
+           may_differ(device, PARAMETER("method"),
+                      has_agent(device, cycling_agents) ? "cycle" : "onoff",
+                      "onoff");
+}
+
+/* `path` is the parameter by which Pacemaker replaces the action `preset`. */
+static enum kmr_fence_doubt doubt_action(const xmlNode *device,
+                                         const char *path, const char *preset)
+{
+    if (!may_differ(device, path, preset, "off")) {
+        return KMR_FENCE_DOUBT_NONE;
+    }
+    if (may_differ(device, path, preset, "reboot")) {
+        return KMR_FENCE_DOUBT_ACTION;
+    }
+    return reboot_only_cycles(device) ? KMR_FENCE_DOUBT_CYCLE
+                                      : KMR_FENCE_DOUBT_NONE;
+}
+
+/* For a level with several devices, Pacemaker turns a reboot into "off". */
+static enum kmr_fence_doubt doubt_device(const xmlNode *device, bool is_alone,
+                                         const char *listed)
+{
+    enum kmr_fence_doubt doubt;
+
+    if (is_fabric(device, listed)) {
+        return KMR_FENCE_DOUBT_FABRIC;
+    }
+    doubt = doubt_action(device, PARAMETER("pcmk_off_action"), "off");
+    if (doubt == KMR_FENCE_DOUBT_NONE && is_alone) {
+        doubt = doubt_action(device, PARAMETER("pcmk_reboot_action"), "reboot");
+    }
+    return doubt;
 }
 
 static bool level_applies(const xmlNode *config, const xmlNode *level,
@@ -220,30 +288,41 @@ bool kmr_fence_devices_allow_watchdog(const xmlNode *config, const char *target)
     return !device || reaches(device, target);
 }
 
-static bool is_only_fabric(const xmlNode *config, char **ids,
-                           const char *target, const char *listed)
+/* Returns the doubt about the first device, if there is one about each. */
+static enum kmr_fence_doubt doubt_way(const xmlNode *config, char **ids,
+                                      const char *target, const char *listed)
 {
+    enum kmr_fence_doubt first = KMR_FENCE_DOUBT_NONE;
+
     for (char **id = ids; *id; id++) {
         const xmlNode *device = find_by(config, DEVICES, "@id", *id);
+        enum kmr_fence_doubt doubt = device && reaches(device, target)
+                                         ? doubt_device(device, !ids[1], listed)
+                                         : KMR_FENCE_DOUBT_NONE;
 
-        if (!device || !reaches(device, target) || !is_fabric(device, listed)) {
-            return false;
+        if (doubt == KMR_FENCE_DOUBT_NONE) {
+            return doubt;
         }
+        first = id == ids ? doubt : first;
     }
-    return *ids != NULL;
+    return first;
 }
 
-char *kmr_fence_devices_find_fabric(const xmlNode *config, const char *target,
-                                    const char *listed)
+enum kmr_fence_doubt kmr_fence_devices_doubt(const xmlNode *config,
+                                             const char *target,
+                                             const char *listed,
+                                             char **ret_device)
 {
     g_autoptr(GPtrArray) ways = list_ways(config, target);
 
     for (unsigned i = 0; i < ways->len; i++) {
         g_auto(GStrv) ids = g_strsplit(ways->pdata[i], ",", -1);
+        enum kmr_fence_doubt doubt = doubt_way(config, ids, target, listed);
 
-        if (is_only_fabric(config, ids, target, listed)) {
-            return g_strdup(ids[0]);
+        if (doubt != KMR_FENCE_DOUBT_NONE) {
+            *ret_device = g_strdup(ids[0]);
+            return doubt;
         }
     }
-    return NULL;
+    return KMR_FENCE_DOUBT_NONE;
 }

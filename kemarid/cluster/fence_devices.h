@@ -24,13 +24,23 @@ bool kmr_fence_devices_cover(const xmlNode *config, const char *target,
 bool kmr_fence_devices_allow_watchdog(const xmlNode *config,
                                       const char *target);
 
+/* Why the success of a device does not prove that its target is dead. */
+enum kmr_fence_doubt {
+    KMR_FENCE_DOUBT_NONE,
+    KMR_FENCE_DOUBT_FABRIC, /* It only isolates the node. */
+    KMR_FENCE_DOUBT_CYCLE,  /* It does not wait for the power to go. */
+    KMR_FENCE_DOUBT_ACTION, /* Its action is another one, such as "diag". */
+};
+
 /*
- * Returns the ID of a fabric device by which the fencing of `target` can
- * succeed while its QEMUs keep running, to g_free(), or NULL. A fencing level
- * that also has a power device is harmless. `listed` names further fabric
- * devices, separated by spaces or commas.
+ * Tells whether the fencing of `target` can succeed while its QEMUs still run.
+ * If so, `ret_device` gets the ID of such a device, to g_free(). A fencing
+ * level is harmless if one of its devices is beyond doubt. `listed` names
+ * further fabric devices, separated by spaces or commas.
  */
-char *kmr_fence_devices_find_fabric(const xmlNode *config, const char *target,
-                                    const char *listed);
+enum kmr_fence_doubt kmr_fence_devices_doubt(const xmlNode *config,
+                                             const char *target,
+                                             const char *listed,
+                                             char **ret_device);
 
 #endif

@@ -130,11 +130,12 @@ static void read_config(struct kmr_fencewatch *watch)
 static bool proves_power_cut(const struct kmr_fencewatch *watch,
                              const char *target)
 {
-    g_autofree char *fabric =
-        kmr_fence_devices_find_fabric(xmlDocGetRootElement(watch->config),
-                                      target, watch->fabric);
+    g_autofree char *device = NULL;
 
-    return watch->config && !fabric;
+    return watch->config &&
+           kmr_fence_devices_doubt(xmlDocGetRootElement(watch->config), target,
+                                   watch->fabric,
+                                   &device) == KMR_FENCE_DOUBT_NONE;
 }
 
 /* Completes `event` and posts a copy to the event loop. */

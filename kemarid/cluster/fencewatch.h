@@ -12,7 +12,7 @@
  * measured to arrive 5 to 7 ms after the completion.
  *
  * The fencer does not say which device it used. A success counts as power
- * fencing unless fabric devices alone could have fenced the target
+ * fencing unless it may have come from devices that do not verify a power cut
  * (fence_devices.h). An administrator's confirmation always counts.
  * fence_kemari counts as power fencing: it succeeds only after the target's
  * QEMUs are dead and the node is gone (docs/design/ownership.md).
@@ -44,7 +44,7 @@ struct kmr_fence_event {
     char target[256]; /* node name */
     char action[16];  /* "reboot", "off" */
     bool ok;          /* Failures are reported only for the log. */
-    bool power;       /* ok, and no fabric-only device took part */
+    bool power;       /* ok, and the target is certainly dead */
     bool history;     /* found in the history; may be old */
     /* The wall-clock time of the completion, or of the notification. */
     uint64_t completed_us;

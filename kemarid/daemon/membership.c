@@ -397,13 +397,13 @@ void kmr_membership_on_fencing_result(const struct kmr_fence_event *event,
     }
     qb_log(event->ok ? LOG_NOTICE : LOG_ERR, "fencing (%s) of %s: %s%s%s",
            event->action, event->target, event->ok ? "confirmed" : "failed",
-           event->ok && !event->power ? ", but not by a power device" : "",
+           event->ok && !event->power ? ", but no power cut is proved" : "",
            event->history ? " (history)" : "");
     if (event->ok && !event->history) {
         kmr_history_add(daemon, "", "host", "fenced", event->target,
                         "was fenced");
     }
-    /* Fabric fencing does not prove that the node's QEMUs are dead. */
+    /* Only a verified power cut proves that the node's QEMUs are dead. */
     if (!event->ok || !event->power) {
         kmr_group_fencing_fails(&daemon->group, event->target);
         return;

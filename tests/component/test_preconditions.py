@@ -28,6 +28,7 @@ WEEKEND = """<cluster_property_set id="weekend" score="1">
 <rule id="r" score="0"><date_expression id="d" operation="date_spec">
 <date_spec id="s" years="1999"/></date_expression></rule>{}
 </cluster_property_set>"""
+CYCLE = {"method": "cycle"}
 REPLICATED = {"replicated_disks": {"current": NODES[:2], "replicas": []}}
 
 
@@ -38,10 +39,12 @@ def nvpairs(owner, **values):
         for name in [key if "pcmk" in key else key.replace("_", "-")])
 
 
-def device(name, agent="fence_ipmilan", hosts="node1 node2 node3", **meta):
+def device(name, agent="fence_ipmilan", hosts="node1 node2 node3", options={},
+           **meta):
     return (f"<primitive id='{name}' class='stonith' type='{agent}'>"
             f"<instance_attributes id='{name}-i'>"
-            f"{nvpairs(name, pcmk_host_list=hosts)}</instance_attributes>"
+            f"{nvpairs(name, pcmk_host_list=hosts, **options)}"
+            "</instance_attributes>"
             f"<meta_attributes id='{name}-m'>{nvpairs(name, **meta)}"
             "</meta_attributes></primitive>")
 
@@ -168,6 +171,8 @@ def define(workdir):
              "device scsi"),
        unfencing=(dict(devices=device("ipmi") + device(
            "san", "fence_own", provides="unfencing")), "fabric-fencing", "san"),
+       cycle=(dict(devices=device("ipmi", options=CYCLE)), "fabric-fencing",
+              "pcs stonith update ipmi method=onoff"),
        fallback=(dict(devices=device("ipmi") + device("scsi", "fence_mpath"),
                       topology=levels("ipmi", "scsi")), "fabric-fencing",
                  "device scsi"))
@@ -189,6 +194,38 @@ def test_fabric_device_can_be_harmless(cluster):
     cluster(devices=scsi)
     set_status(**REPLICATED)
     assert not unmet()
+    set_status(**REPLICATED, voters=NODES[:2])
+    assert "fabric-fencing" in unmet()
+
+
+@cases("agent, options, is_proof",
+       capitals=("fence_ilo4", {"method": "Cycle"}, False),
+       by_default=("fence_rcd_serial", {}, False),
+       default_replaced=("fence_gce", {"method": "onoff"}, True),
+       sbd=("fence_sbd", CYCLE, True),
+       only_off=("fence_idrac", CYCLE | {"pcmk_reboot_action": "off"}, True),
+       nmi=("fence_ipmilan", {"pcmk_reboot_action": "diag"}, False))
+def test_device_must_see_the_power_go(cluster, agent, options, is_proof):
+    cluster(devices=device("bmc", agent, options=options))
+    assert list(unmet()) == ([] if is_proof else ["fabric-fencing"])
+
+
+@cases("options, is_proof", switched_off=(CYCLE, True),
+       rebooted=(CYCLE | {"pcmk_off_action": "reboot"}, False))
+def test_level_of_two_devices_is_not_cycled(cluster, options, is_proof):
+    cluster(devices=device("ipmi", options=options)
+            + device("scsi", "fence_scsi"), topology=levels("ipmi,scsi"))
+    assert list(unmet()) == ([] if is_proof else ["fabric-fencing"])
+
+
+def test_installed_agents_that_cycle_are_known(cluster):
+    cycling = [agent.name for agent in Path("/usr/sbin").glob("fence_*")
+               if re.search(rb'"method"]\["default"] *= *"cycle"',
+                            agent.read_bytes())]
+    assert "fence_sbd" in cycling
+    for agent in set(cycling) - {"fence_sbd"}:
+        cluster(devices=device("bmc", agent))
+        assert "fabric-fencing" in unmet(), agent
 
 
 def test_fence_device_can_have_a_template(cluster):

@@ -257,6 +257,9 @@ static void test_fabric(void **state)
     assert_false(counts_as_power("stonith_admin --fence node8 -t 10"));
     assert_true(counts_as_power("stonith_admin --confirm node9"));
     assert_int_equal(sh("sed -i s/fence_scsi/fence_kemari_test/ $CIB_file"), 0);
+    assert_int_equal(sh("crm_resource -r dev-test -p method -v cycle"), 0);
+    assert_false(counts_as_power("stonith_admin --reboot node8 -t 10"));
+    assert_int_equal(sh("crm_resource -r dev-test -p method -v onoff"), 0);
     assert_true(counts_as_power("stonith_admin --fence node8 -t 10"));
 
     restart_watch("other, dev-test");

@@ -11,10 +11,10 @@
 #include "kemarictl/vm/cib.h"
 #include "kemarictl/vm/client.h"
 
-static bool any_has_shared_disks(const struct kmr_info_status *status)
+static bool any_needs_fencing(const struct kmr_info_status *status)
 {
     KMR_INFO_EACH(pair, status->pairs) {
-        if (kmr_ctl_pair_status_has_shared_disks(pair) &&
+        if (kmr_ctl_pair_status_needs_fencing(pair) &&
             !kmr_ctl_pair_status_is_deleted(pair)) {
             return true;
         }
@@ -92,7 +92,7 @@ bool kmr_ctl_doctor_conditions_add_needs(json_t *findings)
                                       config ? kmr_ctl_survey_node(status->node,
                                                                    NULL)
                                              : kmr_ctl_survey_settings());
-    shared = any_has_shared_disks(status);
+    shared = any_needs_fencing(status);
     KMR_INFO_EACH(unmet, all) {
         enum kmr_ctl_condition_part part;
         const struct kmr_ctl_precondition *row =

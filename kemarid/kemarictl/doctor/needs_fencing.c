@@ -153,8 +153,7 @@ static bool waits_for_fencing(const struct kmr_ctl_facts *facts,
            (kmr_ctl_needs_guest_seeks_standby(pair) &&
             waits_for_instance(facts, pair)) ||
            (kmr_ctl_pair_status_is(pair, "holding") &&
-            (kmr_ctl_pair_status_has_shared_disks(pair) ||
-             kmr_info_count(pair->voters) == 2));
+            kmr_ctl_pair_status_needs_fencing(pair));
 }
 
 /*
@@ -190,17 +189,49 @@ void kmr_ctl_needs_fencing_lost_nodes(struct kmr_ctl_facts *facts)
     }
 }
 
+static void report_doubt(struct kmr_ctl_facts *facts, const char *node,
+                         enum kmr_fence_doubt doubt, const char *device)
+{
+    g_autofree char *cause = NULL, *command = NULL, *action = NULL;
+
+    if (doubt == KMR_FENCE_DOUBT_FABRIC) {
+        cause = g_strdup_printf("%s leaves %s running", device, node);
+        action = g_strdup_printf(
+            "use three nodes with replicated or reserved disks, or put a power "
+            "device into each fencing level, as with: pcs stonith level add 1 "
+            "%s %s POWER_DEVICE",
+            node, device);
+    } else if (doubt == KMR_FENCE_DOUBT_CYCLE) {
+        cause = g_strdup_printf("%s succeeds before %s is off (method=cycle)",
+                                device, node);
+        command = g_strdup_printf("pcs stonith update %s method=onoff", device);
+        action =
+            g_strconcat("replace it if it cannot switch off, or else run: ",
+                        command, NULL);
+    } else {
+        cause =
+            g_strdup_printf("%s is told not to switch %s off", device, node);
+        command = g_strdup_printf(
+            "pcs stonith update %s pcmk_off_action= pcmk_reboot_action=",
+            device);
+        action = g_strconcat("run: ", command, NULL);
+    }
+    KMR_CTL_UNMET(facts, .value = cause, .wanted = action, .command = command);
+}
+
 void kmr_ctl_needs_fencing_power(struct kmr_ctl_facts *facts)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
 
     for (char **node = nodes; *node; node++) {
-        g_autofree char *device =
-            kmr_fence_devices_find_fabric(facts->config, *node,
-                                          kmr_ctl_settings()->fabric);
+        g_autofree char *device = NULL;
+        enum kmr_fence_doubt doubt =
+            kmr_fence_devices_doubt(facts->config, *node,
+                                    kmr_ctl_settings()->fabric, &device);
 
-        if (device && !kmr_ctl_facts_only_votes(facts, *node)) {
-            KMR_CTL_UNMET(facts, .name = *node, .value = device);
+        if (doubt != KMR_FENCE_DOUBT_NONE &&
+            !kmr_ctl_facts_only_votes(facts, *node)) {
+            report_doubt(facts, *node, doubt, device);
         }
     }
 }

@@ -158,8 +158,8 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "see why with: pcs stonith status",
     },
     /*
-     * With shared disks, no fencing can succeed by [fabric
-     * devices](install.md#fencing) alone.
+     * With shared disks or two nodes, no fencing can succeed only by [fabric
+     * devices, or devices that cycle](install.md#fencing).
      */
     {
         .id = "fabric-fencing",
@@ -169,11 +169,9 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_SHARED_ONLY |
                  KMR_CTL_PRECONDITION_STALLS_FENCING,
         .check = kmr_ctl_needs_fencing_power,
-        .cause = "the fence device {value} leaves {name} running, but a "
-                 "takeover of shared disks needs its power cut",
-        .action = "use replicated or reserved disks, or put a power device "
-                  "into each fencing level, as with: pcs stonith level add 1 "
-                  "{name} {value} POWER_DEVICE",
+        .cause = "the fence device {value}, but a takeover with shared "
+                 "disks or two nodes needs its power cut",
+        .action = "{wanted}",
     },
 
     /* ---- Pacemaker's properties, and the quorum ---- */

@@ -145,7 +145,7 @@ static void mark_unmet(GPtrArray *pool, struct kmr_info_pair *pair,
                        const struct entry *entry)
 {
     const struct kmr_ctl_precondition *row = entry->row;
-    bool awaits_fencing = kmr_ctl_pair_status_has_shared_disks(pair) &&
+    bool awaits_fencing = kmr_ctl_pair_status_needs_fencing(pair) &&
                           kmr_ctl_pair_status_is(pair, "protected");
 
     KMR_INFO_APPEND(pool, pair->unmet, entry->unmet);
@@ -161,7 +161,7 @@ static void mark_unmet(GPtrArray *pool, struct kmr_info_pair *pair,
 static void diagnose_pair(GPtrArray *pool, struct kmr_info_pair *pair,
                           struct entry *entries, size_t count)
 {
-    bool shared = kmr_ctl_pair_status_has_shared_disks(pair);
+    bool shared = kmr_ctl_pair_status_needs_fencing(pair);
 
     KMR_INFO_SET(pair, unmet, NULL);
     for (struct entry *entry = entries; entry < entries + count; entry++) {

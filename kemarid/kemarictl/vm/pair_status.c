@@ -137,9 +137,10 @@ enum kmr_ctl_verdict kmr_ctl_pair_status_verdict_parse(const char *text)
     return (enum kmr_ctl_verdict)verdict;
 }
 
-bool kmr_ctl_pair_status_has_shared_disks(const struct kmr_info_pair *pair)
+bool kmr_ctl_pair_status_needs_fencing(const struct kmr_info_pair *pair)
 {
-    return !pair->replicated_disks.present && !pair->reserved;
+    return (!pair->replicated_disks.present && !pair->reserved) ||
+           kmr_info_count(pair->voters) == 2;
 }
 
 bool kmr_ctl_pair_status_is_deleted(const struct kmr_info_pair *pair)

@@ -67,8 +67,11 @@ bool kmr_ctl_pair_status_is_copying(const struct kmr_info_pair *pair);
 const char *kmr_ctl_pair_status_verdict_text(enum kmr_ctl_verdict verdict);
 enum kmr_ctl_verdict kmr_ctl_pair_status_verdict_parse(const char *text);
 
-/* Returns true if only fencing keeps an old primary from writing (R6). */
-bool kmr_ctl_pair_status_has_shared_disks(const struct kmr_info_pair *pair);
+/*
+ * Returns true if a takeover waits for fencing: nothing else keeps an old
+ * primary from writing (R6), or the only other voter is lost with it.
+ */
+bool kmr_ctl_pair_status_needs_fencing(const struct kmr_info_pair *pair);
 
 /*
  * Returns true if the VM is down and its resource was deleted. kemarid keeps
