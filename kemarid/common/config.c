@@ -57,7 +57,7 @@ void kmr_config_init(struct kmr_config *config)
     config->vm.timeouts = kmr_timeouts_default();
     kmr_health_limits_init(&config->health);
     config->moves = kmr_move_limits_default();
-    config->network_probes = true;
+    config->vm.network_probes = true;
     config->policy = kmr_guest_policy_default();
 }
 

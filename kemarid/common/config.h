@@ -53,6 +53,9 @@ struct kmr_vm_config {
     uint32_t staging_mib;       /* 0 derives it from the guest's size. */
     enum kmr_switch dirty_ring; /* in place of KVM's dirty bitmap */
 
+    /* [health] */
+    bool network_probes;
+
     /* [timeouts] */
     struct kmr_timeouts timeouts;
 };
@@ -106,7 +109,6 @@ struct kmr_config {
     struct kmr_health_limits health;
     struct kmr_move_limits moves;
     char priority[KMR_CONFIG_LINE_MAX]; /* move_priority */
-    bool network_probes;
 
     /* [log] */
     char log_file[KMR_CONFIG_TEXT_MAX];

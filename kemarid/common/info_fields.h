@@ -67,7 +67,8 @@
 #define KMR_INFO_NETWORK(X, OPTIONAL) \
     X(state, TEXT)                    \
     X(reason, TEXT)                   \
-    X(bridges, TEXTS)
+    X(bridges, TEXTS)                 \
+    X(nics, INT)
 
 #define KMR_INFO_DISK(X, OPTIONAL) \
     X(name, TEXT)                  \

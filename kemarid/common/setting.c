@@ -188,7 +188,7 @@ const struct kmr_setting kmr_setting_table[] = {
     { "health", "move_priority", STRING(vm_list, priority) },
     { "health", "vm_moves_per_hour",
       NUMBER(moves.moves_per_hour, 1, KMR_MOVES_KEPT) },
-    { "health", "network_probes", FIELD(BOOLEAN, network_probes) },
+    { "health", "network_probes", FIELD(BOOLEAN, vm.network_probes) },
 
     { "log", "file", STRING(one_path, log_file) },
     { "log", "level", CHOICE(ENUM, log_level, level_names) },

@@ -145,7 +145,10 @@ static void evaluate_probes(const struct endpoint *primary,
     if (remote == KMR_PROBE_LOST || local == KMR_PROBE_LOST) {
         verdict->state = KMR_NETWORK_SEPARATE;
         verdict->move = KMR_NETWORK_MOVE_REFUSED;
-        append(verdict, primary->nic->bridge, " is not the same network on ");
+        append(verdict,
+               primary->nic->bridge[0] ? primary->nic->bridge
+                                       : "the uplink of its macvtap device",
+               " is not the same network on ");
         append(verdict, primary->node, " and ");
         append(verdict, standby->node,
                ": probes are lost; check the uplinks, the switch ports "
@@ -154,6 +157,38 @@ static void evaluate_probes(const struct endpoint *primary,
         verdict->state = KMR_NETWORK_PROBING;
         verdict->move = KMR_NETWORK_MOVE_DEFERRED;
     }
+}
+
+static void report_unchecked(struct kmr_network_verdict *verdict,
+                             const char *node, const char *cause)
+{
+    verdict->state = KMR_NETWORK_UNCHECKED;
+    append(verdict, "the guest's network cannot be probed on ", node);
+    append(verdict, ": ", cause);
+    append(verdict,
+           "; test it with `kemarictl takeover` and a client, then set "
+           "network_probes = no for the VM",
+           "");
+}
+
+/* Says why two links without a known fault exchange no probes. */
+static void explain_no_probes(const struct endpoint *primary,
+                              const struct endpoint *standby,
+                              struct kmr_network_verdict *verdict)
+{
+    const struct endpoint *end = takes_probes(primary->nic) ? standby : primary;
+    const char *cause = "its port may drop probes, or that kemarid sends none";
+
+    if (!end->nic) {
+        cause = "one of its NICs is not found";
+    } else if (end->nic->link == KMR_LINK_NO_UPLINK) {
+        cause = "its bridge has no uplink";
+    } else if (!is_up(end->nic)) {
+        cause = "its TAP device is on no bridge";
+    } else if (takes_probes(end->nic)) {
+        cause = "both hosts have the same MAC address in it";
+    }
+    report_unchecked(verdict, end->node, cause);
 }
 
 /* Judges one NIC by the primary's link, the standby's, and then the probes. */
@@ -177,8 +212,12 @@ static void evaluate_nic(const struct endpoint *primary,
         verdict->move = KMR_NETWORK_MOVE_REFUSED;
     } else if (kmr_network_probe_target(primary->nic, standby->report)) {
         evaluate_probes(primary, standby, verdict);
-    } else {
+    } else if (!standby->report) {
         verdict->state = KMR_NETWORK_UNCHECKED;
+    } else if (standby->report->token == 0) {
+        verdict->state = KMR_NETWORK_PROBING; /* It has yet to look. */
+    } else {
+        explain_no_probes(primary, standby, verdict);
     }
 }
 
@@ -197,6 +236,8 @@ void kmr_network_evaluate(const struct kmr_network_report *primary,
         ret_verdict->state = KMR_NETWORK_HOST_ONLY;
         append(ret_verdict, "a network of the guest ends at ", primary_node);
         append(ret_verdict, ", so a move breaks its connections", "");
+    } else if (standby && primary->count == KMR_NICS_MAX) {
+        report_unchecked(ret_verdict, primary_node, "it has too many NICs");
     }
     for (unsigned i = 0; i < primary->count; i++) {
         const struct kmr_nic *nic = &primary->nics[i];
@@ -215,6 +256,13 @@ void kmr_network_evaluate(const struct kmr_network_report *primary,
         }
     }
     ret_verdict->move = move;
+}
+
+void kmr_network_accept_unchecked(struct kmr_network_verdict *verdict)
+{
+    if (verdict->state == KMR_NETWORK_UNCHECKED) {
+        verdict->reason[0] = '\0';
+    }
 }
 
 /* ---- The probe session ---- */

@@ -53,7 +53,7 @@ enum kmr_probe {
 struct kmr_nic {
     uint8_t id[KMR_MAC_BYTES];   /* from the guest's; equal on both nodes */
     char bridge[KMR_IFNAME_MAX]; /* the bridge's name, or "" */
-    uint8_t bridge_mac[KMR_MAC_BYTES]; /* all zero if it takes no probes */
+    uint8_t bridge_mac[KMR_MAC_BYTES]; /* where probes go; all zero for none */
     uint8_t link;                      /* enum kmr_link */
     uint8_t probe;                     /* enum kmr_probe */
 };
@@ -101,7 +101,11 @@ enum kmr_network_move {
 struct kmr_network_verdict {
     enum kmr_network_state state;
     enum kmr_network_move move;
-    char reason[KMR_REASON_MAX]; /* a description of the fault, or "" */
+    /*
+     * The fault, or "". For UNCHECKED, it says why a fault would go unnoticed,
+     * unless the guest has no NIC or no standby.
+     */
+    char reason[KMR_REASON_MAX];
 };
 
 /*
@@ -113,6 +117,9 @@ void kmr_network_evaluate(const struct kmr_network_report *primary,
                           const struct kmr_network_report *standby,
                           const char *standby_node,
                           struct kmr_network_verdict *ret_verdict);
+
+/* Makes UNCHECKED no objection, as it is with `network_probes = no`. */
+void kmr_network_accept_unchecked(struct kmr_network_verdict *verdict);
 
 /* Returns the peer's end of `nic` if the two exchange probes, else NULL. */
 const struct kmr_nic *kmr_network_probe_target(

@@ -102,6 +102,13 @@ static void save_recording(const struct request *req)
                   err ? strerror(-err) : "");
 }
 
+/* A network that nobody has checked is no better than a faulty one. */
+static bool risks_network(const struct kmr_network_verdict *network)
+{
+    return network->move == KMR_NETWORK_MOVE_REFUSED ||
+           (network->state == KMR_NETWORK_UNCHECKED && network->reason[0]);
+}
+
 /*
  * Moves the guest to its standby: by a handover, or by a forced takeover from
  * the last committed checkpoint. The reply waits for the change of owner. Such
@@ -118,11 +125,11 @@ static void move_vm(const struct request *req, enum kmr_msg_type type,
     struct kmr_status_view view;
 
     kmr_status_get_view(vm, &view);
-    kmr_status_evaluate_network(&view, &network);
+    kmr_status_evaluate_network(vm, &view, &network);
     /*
      * A move needs quorum, and a standby that is in the ownership record
      * (PAIRED) and is healthy. A handover is also refused if the guest
-     * would lose its network. The request is broadcast, since the QEMUs may be
+     * may lose its network. The request is broadcast, since the QEMUs may be
      * on other nodes.
      */
     if (!req->daemon->group.joined) {
@@ -140,8 +147,7 @@ static void move_vm(const struct request *req, enum kmr_msg_type type,
         reply(req, 1, text);
     } else if (kmr_status_refuses_move(&view, text, sizeof(text))) {
         reply(req, 1, text);
-    } else if (type == KMR_MSG_HANDOVER &&
-               network.move == KMR_NETWORK_MOVE_REFUSED) {
+    } else if (type == KMR_MSG_HANDOVER && risks_network(&network)) {
         snprintf(text, sizeof(text),
                  "not moved: %s\nTo move it anyway: kemarictl takeover %s",
                  network.reason, vm->pair.vm);

@@ -53,11 +53,16 @@
     "{\"execute\":\"announce-self\",\"arguments\":{\"id\":\"kemari\"," \
     "\"initial\":50,\"max\":50,\"step\":50,\"rounds\":1}}"
 
+/* The device for a NIC's probes. If both names are "", it is the bridge. */
+struct probe_path {
+    char tap[KMR_IFNAME_MAX];
+    char lower[KMR_IFNAME_MAX]; /* below a macvtap device */
+};
+
 struct kmr_network_watch {
     struct kmr_network_session session;
     struct kmr_network_session spare_session; /* the owner's, with its spare */
-    /* for each NIC, the TAP device for its probes, or "" to use its bridge */
-    char ports[KMR_NICS_MAX][KMR_IFNAME_MAX];
+    struct probe_path paths[KMR_NICS_MAX];
     struct kmr_live_domain live;
     uint64_t replace_ms; /* time of the next attempt, or 0 before the first */
     enum kmr_network_state reported; /* the state that was logged last */
@@ -75,7 +80,7 @@ static void send_probes(struct kmr_vm *vm,
         struct kmr_network_probe probe = { .from_token = local->token,
                                            .to_token = local->peer_token,
                                            .sequence = local->sent };
-        const char *port = vm->network->ports[i];
+        const struct probe_path *path = &vm->network->paths[i];
         uint8_t frame[ETH_ZLEN];
 
         if (!target) {
@@ -84,19 +89,30 @@ static void send_probes(struct kmr_vm *vm,
         memcpy(probe.nic, nic->id, sizeof(probe.nic));
         kmr_bridge_probe_format(nic->bridge_mac, target->bridge_mac, &probe,
                                 frame);
-        if (port[0]) {
-            kmr_taps_send(kmr_frame_relay_taps(vm), port, frame, sizeof(frame));
+        if (path->tap[0]) {
+            kmr_taps_send(kmr_frame_relay_taps(vm), path->tap, frame,
+                          sizeof(frame));
         } else {
-            kmr_bridge_probe_send(vm->daemon->probe_fd, nic->bridge, frame);
+            kmr_bridge_probe_send(vm->daemon->probe_fd,
+                                  path->lower[0] ? path->lower : nic->bridge,
+                                  frame);
         }
     }
 }
 
-static void count_probe(struct kmr_vm *vm,
-                        const struct kmr_network_probe *probe)
+static void count_probe(struct kmr_vm *vm, struct kmr_network_probe probe)
 {
-    kmr_network_receive(&vm->network->session, probe);
-    kmr_network_receive(&vm->network->spare_session, probe);
+    const struct kmr_network_report *report = &vm->network->session.report;
+
+    /* The report has no bridge for a macvtap device. */
+    for (unsigned i = 0; i < report->count; i++) {
+        if (memcmp(report->nics[i].id, probe.nic, KMR_MAC_BYTES) == 0 &&
+            strcmp(vm->network->paths[i].lower, probe.bridge) == 0) {
+            probe.bridge[0] = '\0';
+        }
+    }
+    kmr_network_receive(&vm->network->session, &probe);
+    kmr_network_receive(&vm->network->spare_session, &probe);
 }
 
 /* The loop does not watch the socket, so a flood can't keep it busy. */
@@ -110,7 +126,7 @@ static void receive_probes(const struct kmr_daemon *daemon)
             return;
         }
         for (unsigned i = 0; !err && i < daemon->vm_count; i++) {
-            count_probe(daemon->vms[i], &probe);
+            count_probe(daemon->vms[i], probe);
         }
     }
 }
@@ -120,8 +136,9 @@ static void receive_on_ports(struct kmr_vm *vm)
     struct kmr_network_session *session = &vm->network->session;
 
     for (unsigned i = 0; i < session->report.count; i++) {
-        int fd = kmr_taps_capture(kmr_frame_relay_taps(vm),
-                                  vm->network->ports[i], KMR_BRIDGE_PROBE_TYPE);
+        int fd =
+            kmr_taps_capture(kmr_frame_relay_taps(vm),
+                             vm->network->paths[i].tap, KMR_BRIDGE_PROBE_TYPE);
 
         for (unsigned n = 0; fd >= 0 && n < FRAMES_MAX; n++) {
             struct kmr_network_probe probe;
@@ -133,7 +150,7 @@ static void receive_on_ports(struct kmr_vm *vm)
             if (!err &&
                 !memcmp(probe.nic, session->report.nics[i].id, KMR_MAC_BYTES)) {
                 strcpy(probe.bridge, session->report.nics[i].bridge);
-                count_probe(vm, &probe);
+                count_probe(vm, probe);
             }
         }
     }
@@ -186,6 +203,8 @@ static void notify_pair(struct kmr_vm *vm,
 
     kmr_network_evaluate(&vm->network->session.report, pair->node, peer,
                          pair->peer_node, &verdict);
+    /* The core's own moves avert harm, and nobody is there to consent. */
+    kmr_network_accept_unchecked(&verdict);
     report_change(vm, &verdict);
     event.network.spare_move = judge_spare(vm, spare);
     /*
@@ -328,21 +347,63 @@ static bool use_guests_port(const struct kmr_vm *vm,
     return true;
 }
 
+/* Clears the NIC's address for probes if none are to be sent. */
+static struct probe_path choose_path(const struct kmr_vm *vm, const char *tap,
+                                     const struct kmr_live_nic *live,
+                                     struct kmr_nic *nic)
+{
+    struct probe_path path = { 0 };
+    struct kmr_macvtap macvtap;
+
+    if (vm->daemon->probe_fd < 0 || !vm->config.network_probes) {
+        memset(nic->bridge_mac, 0, KMR_MAC_BYTES);
+    } else if (live && use_guests_port(vm, live, nic)) {
+        strcpy(path.tap, live->tap);
+    } else if (!nic->bridge[0] &&
+               kmr_macvtap_read(KMR_SYS_NET, tap, &macvtap)) {
+        strcpy(path.lower, macvtap.uplink);
+    }
+    return path;
+}
+
+/*
+ * Gets the devices of the guest's NICs, and returns their number. libvirt also
+ * knows those whose descriptors kemarid may not duplicate.
+ */
+static unsigned list_taps(const struct kmr_vm *vm,
+                          const char *ret_taps[KMR_NICS_MAX])
+{
+    const struct kmr_live_domain *live = &vm->network->live;
+    unsigned count =
+        kmr_taps_names(kmr_frame_relay_taps(vm), ret_taps, KMR_NICS_MAX);
+
+    for (unsigned i = 0; live->qemu == vm->proc.pid && i < live->nic_count;
+         i++) {
+        unsigned at = 0;
+
+        while (at < count && strcmp(ret_taps[at], live->nics[i].tap) != 0) {
+            at++;
+        }
+        if (at == count && count < KMR_NICS_MAX) {
+            ret_taps[count++] = live->nics[i].tap;
+        }
+    }
+    return count;
+}
+
 /* Reads the state of each NIC's bridge. A zero bridge MAC disables probes. */
 static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
 {
     struct kmr_network_session *session = &vm->network->session;
     const char *taps[KMR_NICS_MAX];
     struct kmr_nic nics[KMR_NICS_MAX];
-    unsigned found =
-                 kmr_taps_names(kmr_frame_relay_taps(vm), taps, KMR_NICS_MAX),
-             count = 0;
+    unsigned found, count = 0;
     /* A booting QEMU is paused, so its macvtap devices may still be down. */
     bool has_guest =
         kmr_pair_owns(&vm->pair) && vm->pair.phase != KMR_PHASE_BOOTING;
 
     kmr_live_domain_update(&vm->network->live, vm->pair.vm);
-    memset(vm->network->ports, 0, sizeof(vm->network->ports));
+    found = list_taps(vm, taps);
     for (unsigned i = 0; i < found; i++) {
         const struct kmr_live_nic *live =
             kmr_live_domain_nic(&vm->network->live, taps[i]);
@@ -353,11 +414,8 @@ static void check_links(struct kmr_vm *vm, struct kmr_bridge_scan *scan)
         if (live) {
             identify(vm, live, &nics[count]);
         }
-        if (vm->daemon->probe_fd < 0 || !vm->daemon->config.network_probes) {
-            memset(nics[count].bridge_mac, 0, KMR_MAC_BYTES);
-        } else if (live && use_guests_port(vm, live, &nics[count])) {
-            strcpy(vm->network->ports[count], live->tap);
-        }
+        vm->network->paths[count] =
+            choose_path(vm, taps[i], live, &nics[count]);
         count++;
     }
     /*

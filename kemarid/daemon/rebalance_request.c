@@ -63,7 +63,7 @@ static void add_vm(struct kmr_rebalance *cluster, struct kmr_vm *vm, bool bound)
     unsigned sides = 0;
 
     kmr_status_get_view(vm, &view);
-    kmr_status_evaluate_network(&view, &network);
+    kmr_status_evaluate_network(vm, &view, &network);
     entry->memory_mib = view.best->memory_mib;
     entry->disk_mib = view.best->disk_mib;
     for (unsigned node = 0; node < KMR_GROUP_MAX; node++) {

@@ -414,7 +414,8 @@ bool kmr_status_refuses_move(const struct kmr_status_view *view, char *ret_text,
     return true;
 }
 
-void kmr_status_evaluate_network(const struct kmr_status_view *view,
+void kmr_status_evaluate_network(const struct kmr_vm *vm,
+                                 const struct kmr_status_view *view,
                                  struct kmr_network_verdict *ret_verdict)
 {
     static const struct kmr_network_report none;
@@ -423,6 +424,9 @@ void kmr_status_evaluate_network(const struct kmr_status_view *view,
                          view->node,
                          view->standby ? &view->standby->network : NULL,
                          view->standby_node, ret_verdict);
+    if (!vm->config.network_probes) {
+        kmr_network_accept_unchecked(ret_verdict);
+    }
 }
 
 /* ---- status messages ---- */

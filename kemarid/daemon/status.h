@@ -110,7 +110,8 @@ bool kmr_status_refuses_move(const struct kmr_status_view *view, char *ret_text,
                              size_t size);
 
 /* Compares the guest's network on the owner's and the standby's node. */
-void kmr_status_evaluate_network(const struct kmr_status_view *view,
+void kmr_status_evaluate_network(const struct kmr_vm *vm,
+                                 const struct kmr_status_view *view,
                                  struct kmr_network_verdict *ret_verdict);
 
 /* Broadcasts the status of all VMs now, and periodically from then on. */

@@ -174,10 +174,11 @@ static struct kmr_info_spare_plan spare_plan_info(
 }
 
 static struct kmr_info_network network_info(GPtrArray *pool,
+                                            const struct kmr_vm *vm,
                                             const struct kmr_status_view *view)
 {
     const struct kmr_network_report *report = &view->best->network;
-    struct kmr_info_network info = { 0 };
+    struct kmr_info_network info = { .nics = report->count };
     struct kmr_network_verdict verdict;
 
     for (unsigned i = 0; i < report->count; i++) {
@@ -185,7 +186,7 @@ static struct kmr_info_network network_info(GPtrArray *pool,
             KMR_INFO_APPEND(pool, info.bridges, report->nics[i].bridge);
         }
     }
-    kmr_status_evaluate_network(view, &verdict);
+    kmr_status_evaluate_network(vm, view, &verdict);
     info.state = kmr_network_state_text(verdict.state);
     info.reason = kmr_info_keep(pool, g_strdup(verdict.reason));
     return info;
@@ -446,7 +447,7 @@ static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
         .standby = instance_info(pool, vm, view->standby_node, standby),
         .spare = spare_info(pool, vm, view),
         .spare_plan = spare_plan_info(&best->spare),
-        .network = network_info(pool, view),
+        .network = network_info(pool, vm, view),
         .display = display_of(vm->daemon, view),
 
         .transport = transport_info(pool, view),

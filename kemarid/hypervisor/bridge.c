@@ -146,6 +146,22 @@ static bool needs_fdb_entry(const char *net_dir, const char *port)
            read_number(net_dir, port, "brport/unicast_flood") == 0;
 }
 
+/*
+ * A standby's macvtap device is down, so probes use the lower device. In
+ * passthrough mode, that has the guest's address, which a probe must not use.
+ */
+static void read_uplink_mac(const char *net_dir,
+                            const struct kmr_macvtap *macvtap, uint8_t *ret_mac)
+{
+    uint8_t guest[KMR_MAC_BYTES], uplink[KMR_MAC_BYTES];
+
+    if (macvtap->uplink[0] && read_mac(net_dir, macvtap->name, guest) &&
+        read_mac(net_dir, macvtap->uplink, uplink) &&
+        memcmp(guest, uplink, KMR_MAC_BYTES) != 0) {
+        memcpy(ret_mac, uplink, KMR_MAC_BYTES);
+    }
+}
+
 int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
                        bool has_guest, struct kmr_nic *ret_nic)
 {
@@ -167,6 +183,7 @@ int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
         nic.link = macvtap.uplink_up && (macvtap.up || !has_guest)
                        ? KMR_LINK_UP
                        : KMR_LINK_DOWN;
+        read_uplink_mac(scan->net_dir, &macvtap, nic.bridge_mac);
     }
     if (!bridge &&
         read_number(scan->net_dir, tap, "upper_" OVS_MASTER "/ifindex") > 0) {

@@ -56,8 +56,8 @@ void kmr_bridge_probe_format(const uint8_t from[KMR_MAC_BYTES],
                              const struct kmr_network_probe *probe,
                              uint8_t ret_frame[ETH_ZLEN]);
 
-/* Sends a unicast frame from the bridge's own address, never from the guest's.
- * A probe that can't be sent is lost like any other. */
+/* Sends a unicast frame from the own address of a bridge or a macvtap's lower
+ * device, never from the guest's. A probe that can't be sent is simply lost. */
 void kmr_bridge_probe_send(int fd, const char *bridge,
                            const uint8_t frame[ETH_ZLEN]);
 

@@ -120,7 +120,8 @@ static void duplicate_tap(struct kmr_taps *taps, int pidfd, int number)
         /* EBADF and ESRCH mean that QEMU has closed it meanwhile. */
         if (errno != EBADF && errno != ESRCH) {
             qb_log(LOG_WARNING,
-                   "a guest's network stays unchecked: pidfd_getfd: %s",
+                   "a guest's unread frames cannot be forwarded: "
+                   "pidfd_getfd: %s",
                    strerror(errno));
         }
         return;

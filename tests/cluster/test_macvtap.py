@@ -90,6 +90,19 @@ def test_only_a_takeover_sets_the_uplink_up(vm):
     vm.assert_recovers(on=vm.standby)
 
 
+@pytest.mark.reuse_lab
+def test_standby_in_the_wrong_vlan_is_noticed(vm):
+    port = net.port_name(vm.standby, "guest")
+    pair.wait_for_output(vm.third, "kemarictl status vm0", "network   ok", 20)
+    net.ip_batch("switch", [f"link set {port} nomaster"])
+    admin.wait_for_reason("is not the same network", timeout=20)
+    pair.assert_kemarictl(vm.third, "status vm0", 1, "standby-network")
+    pair.assert_kemarictl(vm.third, "drill vm0", 1, "is not the same network")
+    net.ip_batch("switch", [f"link set {port} master br-guest"])
+    pair.wait_for_output(vm.third, "kemarictl status vm0", "network   ok", 20)
+    vm.client.wait_for_answers()
+
+
 def test_migration(lab):
     use_macvtap()
     nonpromotable.create()

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from kmrtest.lab import faults, ledger, net, ovs, pacemaker, pair
+from kmrtest.lab import configure, faults, ledger, net, ovs, pacemaker, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.pair import assert_kemarictl
 from kmrtest.wait import now_us
@@ -98,6 +98,32 @@ def test_network_that_ends_at_the_host_needs_consent(guest):
     run("handover --dry-run", 0, f"WARNING: {warning}")
     run("handover", 0)
     guest.write()
+
+
+def test_network_without_probes_needs_consent(guest):
+    def run(command, status, text=""):
+        return assert_kemarictl("node1", f"{command} {guest.name}", status,
+                                text)
+
+    for node in ledger.NODES:
+        net.ip_batch(node, ["link add br-routed up type bridge"])
+    prepare(guest, "bridge", "<source bridge='br-routed'/>")
+    guest.create()
+    guest.write()
+    warning = "cannot be probed on node1: its bridge has no uplink"
+    run("protect", 0, warning)
+    run("status", 1, "network-unchecked")
+    for command in "handover", "handover --dry-run", "drill":
+        run(command, 1, warning)
+    assert_kemarictl("node3", "drain node1 --dry-run", 1, "is not probed")
+    for node in ledger.NODES:
+        configure.kemarid(node, f"[health {guest.name}]", "network_probes = no")
+    guest.wait("to lose its warning",
+               lambda: not guest.status()["network"]["reason"])
+    run("handover", 0)
+    guest.write()
+    for node in ledger.NODES:
+        configure.kemarid(node)
 
 
 def test_precreated_tap_is_probed(guest):

@@ -456,6 +456,8 @@ def waits(kind, node=""):
            "on node1: virsh dompmwakeup vm0"),
        nat=({}, dict(network=dict(state="host-only", reason="ends; use a LAN")),
             "network-host-only", "warning", "ends; use a LAN"),
+       unprobed=({}, dict(network=dict(state="unchecked", reason="no; try it")),
+                 "network-unchecked", "warning", "no; try it"),
        kept=({}, dict(replicated_disks=replicas(kept=True)), "replica-kept",
              "warning", "kemarictl discard vm0"),
        copy_stalls=({"node1": {"unreachable": NODES[1:]}},

@@ -63,7 +63,8 @@ static void expect(enum kmr_network_state state, enum kmr_network_move move)
     assert_string_equal(kmr_network_state_text(verdict.state),
                         kmr_network_state_text(state));
     assert_int_equal(verdict.move, move);
-    assert_int_equal(verdict.reason[0] != '\0', state > KMR_NETWORK_PROBING);
+    assert_int_equal(verdict.reason[0] == '\0',
+                     state == KMR_NETWORK_OK || state == KMR_NETWORK_PROBING);
 }
 
 static int connected(void **state)
@@ -162,11 +163,42 @@ static void test_links(void **state)
     expect(KMR_NETWORK_PRIMARY_DOWN, KMR_NETWORK_MOVE_REFUSED);
 }
 
-static void test_older_peer_is_not_refused(void **state)
+static void test_standby_that_has_not_looked_is_awaited(void **state)
 {
     (void)state;
     memset(&ends[STANDBY], 0, sizeof(ends[STANDBY]));
-    expect(KMR_NETWORK_UNCHECKED, KMR_NETWORK_MOVE_ALLOWED);
+    expect(KMR_NETWORK_PROBING, KMR_NETWORK_MOVE_ALLOWED);
+}
+
+static void expect_doubt(const struct kmr_network_report *standby,
+                         const char *text)
+{
+    struct kmr_network_verdict verdict;
+
+    kmr_network_evaluate(&ends[PRIMARY].report, "node1", standby, "node2",
+                         &verdict);
+    assert_int_equal(verdict.state, KMR_NETWORK_UNCHECKED);
+    assert_int_equal(verdict.reason[0] != '\0', text[0] != '\0');
+    assert_non_null(strstr(verdict.reason, text));
+}
+
+static void test_missing_probes_have_a_reason(void **state)
+{
+    struct kmr_network_report *standby = &ends[STANDBY].report;
+
+    (void)state;
+    send_probes(PRIMARY, 1, "br1");
+    send_probes(STANDBY, 1, "br1");
+    expect(KMR_NETWORK_OK, KMR_NETWORK_MOVE_ALLOWED);
+    standby->nics[1].bridge_mac[1] = PRIMARY;
+    expect_doubt(standby, "the same MAC address");
+    memset(standby->nics[1].bridge_mac, 0, KMR_MAC_BYTES);
+    expect_doubt(standby, "on node2: its port may drop probes");
+    standby->count = 1;
+    expect_doubt(standby, "on node2: one of its NICs");
+    expect_doubt(NULL, "");
+    ends[PRIMARY].report.count = 0;
+    expect_doubt(standby, "");
 }
 
 static void test_short_outage_moves_nothing(void **state)
@@ -317,6 +349,12 @@ static void test_uplinks(void **state)
     nic = inspect_after(dir,
                         "mkdir br0/bridge; echo 1 >br0/bridge/vlan_filtering");
     assert_int_equal(nic.bridge_mac[0], 0);
+    nic = inspect_after(dir,
+                        "rm -r tap/brport; mkdir tap/macvtap tap/lower_eth1; "
+                        "echo 6:0:0:0:0:1 >eth1/address");
+    assert_int_equal(nic.bridge_mac[0], 6);
+    nic = inspect_after(dir, "cp tap/address eth1"); /* as with passthrough */
+    assert_int_equal(nic.bridge_mac[0], 0);
     assert_int_equal(system(remove), 0);
 }
 
@@ -328,7 +366,9 @@ int main(void)
         cmocka_unit_test_setup(test_new_session_voids_results, connected),
         cmocka_unit_test_setup(test_links, connected),
         cmocka_unit_test_setup(test_dead_uplink_of_open_vswitch, connected),
-        cmocka_unit_test_setup(test_older_peer_is_not_refused, connected),
+        cmocka_unit_test_setup(test_standby_that_has_not_looked_is_awaited,
+                               connected),
+        cmocka_unit_test_setup(test_missing_probes_have_a_reason, connected),
         cmocka_unit_test_setup(test_short_outage_moves_nothing, connected),
         cmocka_unit_test_setup(test_handover_is_dropped_or_deferred, refused),
         cmocka_unit_test_setup(test_demote_waits, refused),

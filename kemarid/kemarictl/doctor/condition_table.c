@@ -604,6 +604,18 @@ static const struct kmr_ctl_precondition incidents[] = {
         .cause = "{value}",
         .action = "use a bridge to the LAN",
     },
+    /* The guest's network [cannot be probed](monitoring.md#the-guests-network). */
+    {
+        .id = "network-unchecked",
+        .topic = "network",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .flags = KMR_CTL_PRECONDITION_RELAYS,
+        .is = KMR_CTL_PLIGHT_IMPAIRED,
+        .check_vm = kmr_ctl_needs_guest_probed_network,
+        .impact = "The guest may lose its clients in a takeover.",
+        .cause = "{value}",
+        .action = "test it from a client",
+    },
 
     /* ---- Risks ---- */
     /* The replicas [differ](recovery.md#verifying-replicas). */

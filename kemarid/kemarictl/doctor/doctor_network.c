@@ -235,11 +235,13 @@ static void check_guest(json_t *findings, const struct kmr_info_pair *pair)
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "network",
                               "%s: both nodes are on its network", name);
     } else if (kmr_ctl_pair_status_network_is(pair, "unchecked") &&
-               kmr_ctl_pair_status_is(pair, "protected")) {
+               kmr_ctl_pair_status_is(pair, "protected") &&
+               pair->network.nics > 0 && !*pair->network.reason) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "network",
-                              "%s: its network is not probed; run `kemarictl "
-                              "drill %s`, and test the guest from a client",
-                              name, name);
+                              "%s: with network_probes = no, a wrong VLAN goes "
+                              "unnoticed; test each host's switch port after "
+                              "a change",
+                              name);
     }
 }
 
@@ -274,10 +276,10 @@ static void check_guests(json_t *findings, const struct kmr_info_status *status)
     }
 }
 
-static bool has_bridges(const struct kmr_info_status *status)
+static bool has_nics(const struct kmr_info_status *status)
 {
     KMR_INFO_EACH(pair, status->pairs) {
-        if (kmr_info_count(pair->network.bridges) > 0) {
+        if (pair->network.nics > 0) {
             return true;
         }
     }
@@ -298,7 +300,7 @@ void kmr_ctl_doctor_network_check(json_t *findings, const json_t *health,
                     : kmr_info_status_new(NULL);
     elapsed_ms = kmr_now_ms() - start_ms;
     /* The probes need time to detect a change made just before this run. */
-    if (has_bridges(status) && elapsed_ms < KMR_NETWORK_DETECT_MS) {
+    if (has_nics(status) && elapsed_ms < KMR_NETWORK_DETECT_MS) {
         poll(NULL, 0, (int)(KMR_NETWORK_DETECT_MS - elapsed_ms));
         kmr_info_status_clear(&status);
         status = kmr_ctl_client_status(STATUS_TIMEOUT_MS);

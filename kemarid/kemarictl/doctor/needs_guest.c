@@ -383,6 +383,7 @@ static bool has_network_fault(const struct kmr_info_pair *pair)
 {
     return *pair->network.reason &&
            !kmr_ctl_pair_status_network_is(pair, "primary-down") &&
+           !kmr_ctl_pair_status_network_is(pair, "unchecked") &&
            (kmr_ctl_pair_status_is(pair, "protected") || lacks_standby(pair));
 }
 
@@ -400,6 +401,15 @@ void kmr_ctl_needs_guest_lan(struct kmr_ctl_facts *facts,
 {
     if (has_network_fault(pair) &&
         kmr_ctl_pair_status_network_is(pair, "host-only")) {
+        relay(facts, pair->network.reason, "");
+    }
+}
+
+void kmr_ctl_needs_guest_probed_network(struct kmr_ctl_facts *facts,
+                                        const struct kmr_info_pair *pair)
+{
+    if (kmr_ctl_pair_status_is(pair, "protected") && *pair->network.reason &&
+        kmr_ctl_pair_status_network_is(pair, "unchecked")) {
         relay(facts, pair->network.reason, "");
     }
 }

@@ -48,6 +48,7 @@
 #define FILES                                                    \
     "(devices/disk//source/@file | devices/disk//source/@dev | " \
     "os/loader[text()] | " KMR_CTL_READ_ONLY_FILES ")"
+#define LOWER_DEVICES "(devices/interface[@type='direct']/source/@dev)"
 #define SERVERS "(devices/disk//source/host/@name)"
 
 /* ---- The settings ---- */
@@ -194,6 +195,13 @@ static void inspect_vm(json_t *survey, const xmlNode *primitive)
         g_autofree char *server = kmr_xml_text(n);
 
         look_up(survey, server);
+    }
+    for (int i = 1; (n = kmr_xml_findf(root, LOWER_DEVICES "[%d]", i)); i++) {
+        g_autofree char *device = kmr_xml_text(n);
+
+        if (device && if_nametoindex(device) == 0) {
+            add_lack(survey, definition->vm, "file", device);
+        }
     }
     if (definition->storage == KMR_CTL_STORAGE_RESERVED) {
         inspect_reserved(survey, definition);

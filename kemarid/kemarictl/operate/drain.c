@@ -95,7 +95,9 @@ static const char *find_obstacle(const json_t *overview,
                "kemarictl handover";
     }
     if (*pair->network.reason) {
-        return "has a network fault; see kemarictl status";
+        return kmr_ctl_pair_status_network_is(pair, "unchecked")
+                   ? "has a network that is not probed; see kemarictl status"
+                   : "has a network fault; see kemarictl status";
     }
     if (*pair->standby_storage_fault) {
         return "has a standby that cannot reach its storage; see kemarictl "

@@ -110,7 +110,9 @@ static int check_usable(const struct kmr_ctl_vm *vm, char **ret_error)
 
     if (*storage) {
         fault = storage;
-    } else if (kmr_ctl_pair_status_network_is(vm->pair, "host-only")) {
+    } else if (*fault &&
+               (kmr_ctl_pair_status_network_is(vm->pair, "host-only") ||
+                kmr_ctl_pair_status_network_is(vm->pair, "unchecked"))) {
         /* No wait can change that, and the administrator has chosen it. */
         printf("Warning: %s\n", fault);
         return 0;
