@@ -136,6 +136,7 @@ kemarid_kemarid_SOURCES = \
 	kemarid/daemon/peer_messages.c kemarid/daemon/peer_messages.h \
 	kemarid/daemon/pending_request.c kemarid/daemon/pending_request.h \
 	kemarid/daemon/persist.c kemarid/daemon/persist.h \
+	kemarid/daemon/probe_ports.c kemarid/daemon/probe_ports.h \
 	kemarid/daemon/qemu_binary.c kemarid/daemon/qemu_binary.h \
 	kemarid/daemon/qemu_events.c kemarid/daemon/qemu_events.h \
 	kemarid/daemon/qemu_monitor.c kemarid/daemon/qemu_monitor.h \

@@ -44,7 +44,7 @@
 #define HEAD_BYTES 4u
 #define DATAGRAM_MAX (HEAD_BYTES + KMR_UDP_CHANNEL_MESSAGE_MAX + KMR_HMAC_BYTES)
 #define MEMBERS 32u
-#define LINKS 2u          /* Only corosync's first two links are used. */
+#define LINKS KMR_UDP_CHANNEL_LINKS
 #define RECEIVE_MAX 1000u /* A flood must not delay heartbeats. */
 #define LINGER_MS 5000u   /* Heartbeats go on for so long on an idle channel. */
 #define IDLE_INTERVAL_MS 250u
@@ -55,6 +55,7 @@ struct member {
     bool has_link[LINKS];
     struct sockaddr_storage address[LINKS];
     struct kmr_detector detector; /* valid in the thread's copy only */
+    uint64_t silent_ms[LINKS];    /* the thread counts, and publishes it */
 };
 
 struct group {
@@ -145,8 +146,9 @@ static unsigned find_member(const struct group *group, uint32_t nodeid)
     return i;
 }
 
-static bool has_address(const struct member *member,
-                        const struct sockaddr_storage *address)
+/* Returns the link on which the member has `address`, or LINKS. */
+static unsigned find_link(const struct member *member,
+                          const struct sockaddr_storage *address)
 {
     struct in6_addr host = kmr_udp_socket_host(address);
 
@@ -154,10 +156,10 @@ static bool has_address(const struct member *member,
         struct in6_addr link = kmr_udp_socket_host(&member->address[i]);
 
         if (member->has_link[i] && memcmp(&host, &link, sizeof(host)) == 0) {
-            return true;
+            return i;
         }
     }
-    return false;
+    return LINKS;
 }
 
 /*
@@ -264,11 +266,11 @@ static void handle_datagram(struct kmr_udp_channel *channel,
     const uint8_t *data = buf + HEAD_BYTES;
     unsigned sender = find_member(group, nodeid);
     struct member *member = group->list + sender;
+    unsigned link = sender < group->count ? find_link(member, from) : LINKS;
 
     len -= HEAD_BYTES + KMR_HMAC_BYTES;
     /* The address comes first: an HMAC costs time at real-time priority. */
-    if (sender == group->count || !has_address(member, from) ||
-        !group->keys.present ||
+    if (link == LINKS || !group->keys.present ||
         !kmr_hmac_verify(&group->keys, nodeid, 0, data, len, data + len)) {
         return;
     }
@@ -284,6 +286,7 @@ static void handle_datagram(struct kmr_udp_channel *channel,
         post_event(channel, member, data, len);
     } else if (nodeid != group->self) {
         kmr_heartbeat_received(&member->detector, get_heartbeat(data));
+        member->silent_ms[link] = 0;
     }
 }
 
@@ -351,6 +354,33 @@ static void reset_detectors(struct kmr_udp_channel *channel,
 }
 
 /*
+ * Adds an interval to the silence of each link, and publishes the sums. Unlike
+ * a detector, this also counts for a node that has never been heard.
+ */
+static void count_silence(struct kmr_udp_channel *channel, struct group *group,
+                          bool idle)
+{
+    g_mutex_lock(&channel->lock);
+    for (unsigned i = 0; i < group->count; i++) {
+        struct member *member = &group->list[i];
+        unsigned shared = find_member(&channel->group, member->nodeid);
+
+        for (unsigned j = 0; j < LINKS; j++) {
+            member->silent_ms[j] =
+                idle || !member->has_link[j]
+                    ? 0
+                    : member->silent_ms[j] + channel->interval_ms;
+        }
+        if (shared < channel->group.count &&
+            channel->group.list[shared].join == member->join) {
+            memcpy(channel->group.list[shared].silent_ms, member->silent_ms,
+                   sizeof(member->silent_ms));
+        }
+    }
+    g_mutex_unlock(&channel->lock);
+}
+
+/*
  * Updates the thread's copy of the group. Remaining members keep their state.
  */
 static void refresh_group(struct kmr_udp_channel *channel, struct group *group,
@@ -373,6 +403,8 @@ static void refresh_group(struct kmr_udp_channel *channel, struct group *group,
             if (member->nodeid == old.list[j].nodeid &&
                 member->join == old.list[j].join) {
                 member->detector = old.list[j].detector;
+                memcpy(member->silent_ms, old.list[j].silent_ms,
+                       sizeof(member->silent_ms));
             }
         }
     }
@@ -410,6 +442,7 @@ static void *heartbeat_thread(void *data)
             } else {
                 tick_detectors(channel, &group);
             }
+            count_silence(channel, &group, idle);
         }
         poll(polled, 2, next > now ? (int)(next - now) : 0);
         if (polled[0].revents) {
@@ -537,13 +570,41 @@ void kmr_udp_channel_close(struct kmr_udp_channel *channel)
     g_free(channel);
 }
 
-/* Returns the node's current entry, or NULL. */
-static const struct member *current_member(
-    const struct kmr_udp_channel *channel, uint32_t nodeid)
+/* Copies the node's current entry. Returns false if it has none. */
+static bool get_member(struct kmr_udp_channel *channel, uint32_t nodeid,
+                       struct member *ret_member)
 {
-    unsigned i = find_member(&channel->group, nodeid);
+    unsigned index;
+    bool found;
 
-    return i < channel->group.count ? &channel->group.list[i] : NULL;
+    g_mutex_lock(&channel->lock);
+    index = find_member(&channel->group, nodeid);
+    found = index < channel->group.count;
+    if (found) {
+        *ret_member = channel->group.list[index];
+    }
+    g_mutex_unlock(&channel->lock);
+    return found;
+}
+
+unsigned kmr_udp_channel_links(
+    struct kmr_udp_channel *channel, uint32_t nodeid,
+    struct kmr_udp_channel_link ret_links[KMR_UDP_CHANNEL_LINKS])
+{
+    struct member member, self;
+    unsigned count = 0;
+
+    if (!channel || !get_member(channel, nodeid, &member) ||
+        !get_member(channel, channel->group.self, &self)) {
+        return 0;
+    }
+    for (unsigned i = 0; i < LINKS; i++) {
+        if (member.has_link[i] && self.has_link[i]) {
+            kmr_udp_socket_text(&member.address[i], ret_links[count].address);
+            ret_links[count++].silent_ms = member.silent_ms[i];
+        }
+    }
+    return count;
 }
 
 void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
@@ -559,13 +620,10 @@ void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
     }
     for (unsigned i = 0; i < count && group.count < MEMBERS; i++) {
         struct member *member = &group.list[group.count++];
-        const struct member *before = current_member(channel, nodeids[i]);
         char text[LINKS][64];
         unsigned links = address(nodeids[i], text, LINKS, user);
 
-        if (before) {
-            *member = *before;
-        } else {
+        if (!get_member(channel, nodeids[i], member)) {
             member->nodeid = nodeids[i];
             member->join = ++channel->joins;
         }

@@ -17,6 +17,7 @@
  * waits for them.
  */
 
+#include <netinet/in.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -24,6 +25,7 @@
 #include "cluster/hmac.h"
 
 #define KMR_UDP_CHANNEL_MESSAGE_MAX 8192u /* bytes of a message */
+#define KMR_UDP_CHANNEL_LINKS 2u /* Only corosync's first links are used. */
 
 struct kmr_udp_channel;
 
@@ -76,6 +78,20 @@ void kmr_udp_channel_set_members(struct kmr_udp_channel *channel,
                                  unsigned count,
                                  kmr_udp_channel_address_fn address,
                                  void *user);
+
+struct kmr_udp_channel_link {
+    char address[INET6_ADDRSTRLEN]; /* of the other node */
+    /* No heartbeat has come for so long, while the channel was not idle. */
+    uint64_t silent_ms;
+};
+
+/*
+ * Gets the links on which another member's heartbeats should arrive, and
+ * returns their number. `channel` may be NULL.
+ */
+unsigned kmr_udp_channel_links(
+    struct kmr_udp_channel *channel, uint32_t nodeid,
+    struct kmr_udp_channel_link ret_links[KMR_UDP_CHANNEL_LINKS]);
 
 /* Sends a message to all members, including this node, without blocking. Errors
  * are ignored. `channel` may be NULL. */

@@ -54,6 +54,18 @@ struct in6_addr kmr_udp_socket_host(const struct sockaddr_storage *address)
     return host;
 }
 
+void kmr_udp_socket_text(const struct sockaddr_storage *address,
+                         char ret_text[INET6_ADDRSTRLEN])
+{
+    struct in6_addr host = kmr_udp_socket_host(address);
+
+    if (IN6_IS_ADDR_V4MAPPED(&host)) {
+        inet_ntop(AF_INET, &host.s6_addr32[3], ret_text, INET6_ADDRSTRLEN);
+    } else {
+        inet_ntop(AF_INET6, &host, ret_text, INET6_ADDRSTRLEN);
+    }
+}
+
 /* A PKTINFO control message selects the source address; see ip(7). */
 void kmr_udp_socket_send(int fd, const struct sockaddr_storage *from,
                          struct sockaddr_storage to, struct iovec data)

@@ -21,6 +21,10 @@ bool kmr_udp_socket_address(sa_family_t family, uint16_t port, const char *text,
 /* Returns the host part of an address. IPv4 is returned in its mapped form. */
 struct in6_addr kmr_udp_socket_host(const struct sockaddr_storage *address);
 
+/* Formats that host as kmr_udp_socket_address() has got it. */
+void kmr_udp_socket_text(const struct sockaddr_storage *address,
+                         char ret_text[INET6_ADDRSTRLEN]);
+
 /*
  * Sends a datagram without blocking, and ignores errors. The source address is
  * explicit because a receiver accepts only corosync's addresses, and the kernel

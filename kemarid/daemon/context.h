@@ -118,6 +118,7 @@ struct kmr_daemon {
     struct kmr_history *history;                 /* history.c */
     struct kmr_history_queries *history_queries; /* history_query.c */
     struct kmr_host_health *health;              /* host_health.c */
+    struct kmr_probe_ports *probe_ports;         /* probe_ports.c */
     struct kmr_host_survey *survey;              /* host_survey.c */
     unsigned store_children;                     /* local_replica.c */
     struct kmr_base_digests *base_digests;       /* base_digest.c */

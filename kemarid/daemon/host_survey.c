@@ -7,6 +7,7 @@
 #include <glib.h>
 
 #include "cluster/cpg.h"
+#include "cluster/udp_channel.h"
 #include "common/child.h"
 #include "common/clock.h"
 #include "common/proc.h"
@@ -16,6 +17,7 @@
 #include "daemon/node_load.h"
 #include "daemon/notify.h"
 #include "daemon/nvram_watch.h"
+#include "daemon/probe_ports.h"
 #include "daemon/stream_setup.h"
 #include "daemon/vm.h"
 #include "hypervisor/stream_address.h"
@@ -28,6 +30,8 @@
 #define INTERVAL_MS 20000u
 #define REPAIR_INTERVAL_MS 5000u /* while someone may be at work */
 #define HUNG_MS 45000u
+/* A node's status came this long after its last heartbeat, so it was alive. */
+#define UNHEARD_MS 4000u
 #define TIMEOUT_MS 120000u
 #define VALID_MS (3 * INTERVAL_MS)
 /* A child that hangs on storage may be unkillable, and the VMs need theirs. */
@@ -141,14 +145,50 @@ static json_t *displays_json(const struct kmr_daemon *daemon)
     return displays;
 }
 
-/* The other hosts try this port. No QEMU listens there, to be disturbed. */
-static json_t *listener_json(const struct kmr_config *config)
+/*
+ * The other hosts try the `open_ports`. Kemari 0.3 knows only `port`, where no
+ * QEMU listens, to be disturbed.
+ */
+static json_t *listener_json(const struct kmr_daemon *daemon)
 {
-    return json_pack("{s:s, s:i}", "addresses", config->replication_address,
-                     "port",
-                     (int)kmr_stream_address_last_free(
-                         config->replication_address, config->port_first,
-                         config->port_last));
+    const struct kmr_config *config = &daemon->config;
+
+    return json_pack(
+        "{s:s, s:i, s:o, s:o}", "addresses", config->replication_address,
+        "port",
+        (int)kmr_stream_address_last_free(config->replication_address,
+                                          config->port_first,
+                                          config->port_last),
+        "open_ports", kmr_probe_ports_json(daemon), "range",
+        json_sprintf("%u-%u", config->port_first, config->port_last));
+}
+
+/*
+ * Lists the links on which a live node's heartbeats do not arrive. A node that
+ * is dead or stalls sends no status either.
+ */
+static json_t *unheard_json(const struct kmr_daemon *daemon, uint64_t now_ms)
+{
+    json_t *list = json_array();
+
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        const struct kmr_member *node = &daemon->group.members[i];
+        uint64_t age_ms = now_ms - MIN(now_ms, daemon->status_received_ms[i]);
+        struct kmr_udp_channel_link links[KMR_UDP_CHANNEL_LINKS];
+        unsigned count =
+            node->present && node->nodeid != daemon->group.nodeid
+                ? kmr_udp_channel_links(daemon->udp, node->nodeid, links)
+                : 0;
+
+        for (unsigned j = 0; j < count; j++) {
+            if (links[j].silent_ms > age_ms + UNHEARD_MS) {
+                json_array_append_new(list, json_pack("{s:s, s:s}", "node",
+                                                      node->name, "address",
+                                                      links[j].address));
+            }
+        }
+    }
+    return list;
 }
 
 /* Returns the set of the VMs that have settings of their own here. */
@@ -197,8 +237,13 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                         json_sprintf("port %u every %u ms",
                                      (unsigned)daemon->config.heartbeat_port,
                                      daemon->config.heartbeat_interval_ms));
+    json_object_set_new(survey, "heartbeat_port",
+                        json_integer(daemon->config.heartbeat_port));
+    json_object_set_new(survey, "has_key",
+                        json_boolean(kmr_cpg_keys(daemon->cpg)->present));
+    json_object_set_new(survey, "unheard", unheard_json(daemon, now_ms));
     if (!daemon->config.vote_only) {
-        json_object_set_new(survey, "listener", listener_json(&daemon->config));
+        json_object_set_new(survey, "listener", listener_json(daemon));
     }
     json_object_update(survey, state->inspected);
     return survey;

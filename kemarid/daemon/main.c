@@ -54,6 +54,7 @@
 #include "daemon/peer_fence.h"
 #include "daemon/peer_messages.h"
 #include "daemon/persist.h"
+#include "daemon/probe_ports.h"
 #include "daemon/qemu_process.h"
 #include "daemon/reader_socket.h"
 #include "daemon/replica_mismatch.h"
@@ -228,6 +229,7 @@ static int start(struct kmr_daemon *daemon)
     kmr_peer_fence_start(daemon);
     kmr_self_fence_start(daemon);
     kmr_host_health_start(daemon);
+    kmr_probe_ports_start(daemon);
     kmr_host_survey_start(daemon);
     kmr_network_watch_start(daemon);
     kmr_overdue_fencing_start(daemon);
@@ -284,6 +286,7 @@ static void stop(struct kmr_daemon *daemon)
     kmr_host_health_stop(daemon);
     kmr_host_survey_stop(daemon);
     kmr_memory_watch_stop(daemon);
+    kmr_probe_ports_stop(daemon);
     kmr_cluster_task_stop(daemon);
     kmr_base_digest_stop(daemon);
     kmr_peer_fence_stop(daemon);

@@ -10,6 +10,7 @@
 #include "cluster/cpg.h"
 #include "cluster/hmac.h"
 #include "core/text.h"
+#include "daemon/probe_ports.h"
 #include "hypervisor/stream_address.h"
 #include "hypervisor/streamkey.h"
 
@@ -21,7 +22,7 @@ struct key_file {
     int err;
 };
 
-int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host)
+static int next_free_port(struct kmr_daemon *daemon, const char *host)
 {
     const struct kmr_config *config = &daemon->config;
     unsigned count = config->port_last - config->port_first + 1;
@@ -40,6 +41,15 @@ int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host)
         }
     }
     return -EADDRINUSE;
+}
+
+int kmr_stream_setup_port(struct kmr_daemon *daemon, const char *host)
+{
+    int port = next_free_port(daemon, host);
+
+    return port == -EADDRINUSE && kmr_probe_ports_yield(daemon)
+               ? next_free_port(daemon, host)
+               : port;
 }
 
 static void write_key(void *data)

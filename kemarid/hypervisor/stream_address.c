@@ -15,23 +15,52 @@ static bool is_ipv6(const char *host)
     return strchr(host, ':') != NULL;
 }
 
-int kmr_stream_address_probe(const char *host, uint16_t port)
+/* Returns a socket for all addresses, or -errno. AF_INET6 includes IPv4. */
+static int bind_any(int family, uint16_t port)
 {
     struct sockaddr_in v4 = { .sin_family = AF_INET, .sin_port = htons(port) };
     struct sockaddr_in6 v6 = { .sin6_family = AF_INET6,
                                .sin6_port = htons(port) };
-    int fd = socket(is_ipv6(host) ? AF_INET6 : AF_INET,
-                    SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int one = 1, err;
+    int fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    int one = 1, zero = 0, err;
 
     if (fd < 0) {
         return -errno;
     }
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    err = is_ipv6(host) ? bind(fd, (struct sockaddr *)&v6, sizeof(v6))
-                        : bind(fd, (struct sockaddr *)&v4, sizeof(v4));
+    setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero));
+    err = family == AF_INET6 ? bind(fd, (struct sockaddr *)&v6, sizeof(v6))
+                             : bind(fd, (struct sockaddr *)&v4, sizeof(v4));
+    if (err) {
+        close(fd);
+        return -EADDRINUSE;
+    }
+    return fd;
+}
+
+int kmr_stream_address_probe(const char *host, uint16_t port)
+{
+    int fd = bind_any(is_ipv6(host) ? AF_INET6 : AF_INET, port);
+
+    if (fd < 0) {
+        return fd;
+    }
     close(fd);
-    return err ? -EADDRINUSE : 0;
+    return 0;
+}
+
+int kmr_stream_address_listen(uint16_t port, int backlog)
+{
+    int fd = bind_any(AF_INET6, port);
+
+    if (fd == -EAFNOSUPPORT) {
+        fd = bind_any(AF_INET, port);
+    }
+    if (fd >= 0 && listen(fd, backlog) != 0) {
+        close(fd);
+        return -EADDRINUSE;
+    }
+    return fd;
 }
 
 unsigned kmr_stream_address_last_free(const char *host, unsigned first,

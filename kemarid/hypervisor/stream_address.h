@@ -17,6 +17,9 @@
  */
 int kmr_stream_address_probe(const char *host, uint16_t port);
 
+/* Returns a non-blocking socket that listens on all addresses, or -errno. */
+int kmr_stream_address_listen(uint16_t port, int backlog);
+
 /* Returns the highest port above `first` that is free, or else `first`. */
 unsigned kmr_stream_address_last_free(const char *host, unsigned first,
                                       unsigned last);

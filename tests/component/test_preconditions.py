@@ -356,6 +356,24 @@ def test_third_host_must_be_reachable(cluster, source):
     assert not unmet()
 
 
+def test_two_hosts_must_reach_each_other(cluster):
+    cluster(constraints=BAN + "resource-discovery='never'/>")
+    set_status({"node2": {"unreachable": ["node1"]},
+                "node1": {"listener": {"range": "5000-5063"}}})
+    assert re.search("node1: node2 cannot reach.* 5000-5063",
+                     unmet()["no-next-standby"])
+
+
+@cases("has_key, remedy", firewall=(True, "open 4711/udp"),
+       keyless=(False, "corosync-keygen"))
+def test_heartbeats_must_arrive(cluster, has_key, remedy):
+    cluster()
+    set_status({"node3": {"heartbeat_port": 4711, "has_key": has_key,
+                          "unheard": [{"node": "node1", "address": "::7"}]}})
+    assert re.search(rf"node3 gets no heartbeats from node1 \(::7\).*{remedy}",
+                     unmet()["heartbeats-missing"])
+
+
 @cases("disks", replicated=REPLICATED, reserved={"reserved": True})
 def test_clone_max_must_cover_the_hosts(cluster, disks):
     def limit(count):

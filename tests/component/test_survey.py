@@ -36,11 +36,12 @@ def cib(workdir, monkeypatch):
     monkeypatch.setenv("CIB_file", str(workdir / "cib.xml"))
 
 
-def survey(**addresses):
+def survey(open_ports=(), **addresses):
     Path("/run/stub-status.json").write_text(json.dumps({
         "node": "node1", "pairs": [], "members": [
             {"name": name, "survey": each and {
-                "listener": {"addresses": each, "port": PORT}}}
+                "listener": {"addresses": each, "port": PORT,
+                             "open_ports": open_ports}}}
             for name, each in addresses.items()]}))
     return json.loads(kemarictl("node-task", "node1",
                                 input='{"task": "survey"}'))
@@ -59,6 +60,19 @@ def test_firewall_is_noticed(verdict):
         }}
         }}""")
     assert survey(**hosts)["unreachable"] == ["node2", "node3"]
+
+
+@cases("blocked", first=PORT - 9, last=PORT)
+def test_reset_of_one_open_port_is_noticed(blocked):
+    ports = [PORT - 9, PORT]
+    hosts = dict(node2="127.0.0.2", second_link="127.0.0.2 127.0.0.3")
+    with socket.create_server(("", ports[0])), \
+            socket.create_server(("", ports[1])):
+        assert survey(ports, **hosts)["unreachable"] == []
+        run("nft", "table inet firewall { chain input { type filter hook input "
+            f"priority 0; ip daddr 127.0.0.2 tcp dport {blocked} "
+            "reject with tcp reset; }; }")
+        assert survey(ports, **hosts)["unreachable"] == ["node2"]
 
 
 def test_listener_is_reachable():

@@ -205,6 +205,41 @@ static void test_silent_node_is_lost(void **state)
     kmr_udp_channel_close(channel);
 }
 
+static unsigned two_links(uint32_t nodeid, char (*ret)[64], unsigned max,
+                          void *user)
+{
+    assert_int_equal(max, 2);
+    snprintf(ret[1], sizeof(ret[1]), "127.0.2.%u", nodeid);
+    return loopback(nodeid, ret, max, user) + 1;
+}
+
+static void test_silence_is_counted_for_each_link(void **state)
+{
+    const uint32_t nodes[] = { 1, 2, 3 };
+    struct kmr_udp_channel_link heard[2], unheard[2];
+    uint64_t end_ms = kmr_now_ms() + WAIT_MS;
+    struct observed seen = { 0 };
+    struct kmr_udp_channel *channel;
+    struct kmr_hmac_keys keys;
+    unsigned port;
+
+    (void)state;
+    make_keys(&keys, "a key");
+    port = start(&seen, &channel);
+    do {
+        assert_true(kmr_now_ms() < end_ms);
+        /* kemarid repeats this, which must not restart the count. */
+        kmr_udp_channel_set_members(channel, &keys, 1, nodes, 3, two_links,
+                                    NULL);
+        send_heartbeats(&seen, port, &keys, false, 2 * INTERVAL_MS);
+        assert_int_equal(kmr_udp_channel_links(channel, 3, heard), 2);
+        assert_int_equal(kmr_udp_channel_links(channel, 2, unheard), 2);
+    } while (heard[1].silent_ms < heard[0].silent_ms + TIMEOUT_MS);
+    assert_string_equal(heard[1].address, "127.0.2.3");
+    assert_true(unheard[0].silent_ms >= TIMEOUT_MS);
+    kmr_udp_channel_close(channel);
+}
+
 /* Returns when a node is declared lost. Its last direct heartbeat has time 0,
  * and a third node relays its heartbeats until `death_ms`. */
 static unsigned lost_at_ms(unsigned death_ms)
@@ -240,6 +275,7 @@ int main(void)
         cmocka_unit_test(test_own_messages_come_back),
         cmocka_unit_test(test_relays_do_not_hide_a_death),
         cmocka_unit_test(test_silent_node_is_lost),
+        cmocka_unit_test(test_silence_is_counted_for_each_link),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

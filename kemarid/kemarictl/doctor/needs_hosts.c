@@ -153,6 +153,50 @@ void kmr_ctl_needs_hosts_same_heartbeat(struct kmr_ctl_facts *facts)
     require_equal(facts, ALL_NODES, "heartbeat");
 }
 
+/* Returns the senders and their addresses as a list, to g_free(). */
+static char *list_unheard(const struct kmr_ctl_facts *facts,
+                          const json_t *survey)
+{
+    GString *list = g_string_new(NULL);
+    const json_t *link;
+    size_t i;
+
+    json_array_foreach(json_object_get(survey, "unheard"), i, link) {
+        const char *sender = kmr_ctl_json_str(link, "node");
+        const struct kmr_info_member *member =
+            kmr_ctl_facts_member(facts, sender);
+
+        if (member && member->corosync) {
+            g_string_append_printf(list, "%s%s (%s)", list->len ? ", " : "",
+                                   sender, kmr_ctl_json_str(link, "address"));
+        }
+    }
+    return g_string_free(list, FALSE);
+}
+
+void kmr_ctl_needs_hosts_heartbeats(struct kmr_ctl_facts *facts)
+{
+    const json_t *survey;
+    const char *node;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        long long port = kmr_ctl_json_int(survey, "heartbeat_port");
+        g_autofree char *senders = list_unheard(facts, survey);
+        g_autofree char *action =
+            kmr_ctl_json_bool(survey, "has_key")
+                ? g_strdup_printf("check the link, and open %lld/udp in the "
+                                  "firewalls",
+                                  port)
+                : g_strdup("they need a key: run corosync-keygen, and copy "
+                           "/etc/corosync/authkey to all nodes");
+
+        if (*senders) {
+            KMR_CTL_UNMET(facts, .node = node, .value = senders,
+                          .wanted = action);
+        }
+    }
+}
+
 void kmr_ctl_needs_hosts_link(struct kmr_ctl_facts *facts)
 {
     forbid(facts, HOSTS, "link_down", true);

@@ -46,6 +46,19 @@ static bool is_third_host(const struct kmr_ctl_facts *facts,
            is_host(facts, node, resource_of(pair));
 }
 
+static bool has_third_host(const struct kmr_ctl_facts *facts,
+                           const struct kmr_info_pair *pair)
+{
+    g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
+
+    for (char **node = nodes; *node; node++) {
+        if (is_third_host(facts, pair, *node)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void visit_third_hosts(struct kmr_ctl_facts *facts, visitor *visit)
 {
     g_auto(GStrv) nodes = kmr_ctl_facts_nodes(facts);
@@ -143,6 +156,10 @@ static void check_port(struct kmr_ctl_facts *facts,
 {
     const char *const sources[] = { pair->primary.node, pair->standby.node };
     const char *vm = pair->name;
+    const char *range =
+        kmr_ctl_json_str(json_object_get(json_object_get(facts->surveys, node),
+                                         "listener"),
+                         "range");
     json_auto_t *name = json_string(node);
 
     for (size_t i = 0; i < G_N_ELEMENTS(sources); i++) {
@@ -151,7 +168,8 @@ static void check_port(struct kmr_ctl_facts *facts,
         if (kmr_ctl_json_contains(json_object_get(survey, "unreachable"),
                                   name) &&
             !find_obstacle(facts, node, vm)) {
-            KMR_CTL_UNMET(facts, .node = node, .vm = vm, .name = sources[i]);
+            KMR_CTL_UNMET(facts, .node = node, .vm = vm, .name = sources[i],
+                          .value = *range ? range : "replication_ports");
             return;
         }
     }
@@ -164,6 +182,10 @@ void kmr_ctl_needs_standby_port(struct kmr_ctl_facts *facts)
     KMR_INFO_EACH(pair, facts->status->pairs) {
         if (pair->standby.present && kmr_ctl_needs_guest_seeks_standby(pair)) {
             check_port(facts, pair, pair->standby.node);
+        } else if (kmr_ctl_pair_status_is_fresh(pair, "protected") &&
+                   !has_third_host(facts, pair)) {
+            /* After a move, the next stream runs the other way. */
+            check_port(facts, pair, pair->primary.node);
         }
     }
 }
@@ -289,6 +311,17 @@ void kmr_ctl_needs_standby_first(struct kmr_ctl_facts *facts)
     report_obstacle(facts, NULL, obstacle);
 }
 
+/* Returns the row that keeps a stream from the primary's node, or NULL. */
+static const struct kmr_info_unmet *find_blocked_return(
+    const struct kmr_ctl_facts *facts, const struct kmr_info_pair *pair)
+{
+    const struct kmr_info_unmet *obstacle =
+        find_obstacle(facts, pair->primary.node, pair->name);
+
+    return obstacle && g_str_equal(obstacle->id, "host-port-blocked") ? obstacle
+                                                                      : NULL;
+}
+
 /* A VM with only two hosts gets its next standby when the lost one is back. */
 void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
 {
@@ -296,7 +329,8 @@ void kmr_ctl_needs_standby_next(struct kmr_ctl_facts *facts)
 
     KMR_INFO_EACH(pair, facts->status->pairs) {
         const char *vm = pair->name;
-        const struct kmr_info_unmet *obstacle = NULL;
+        const struct kmr_info_unmet *obstacle =
+            find_blocked_return(facts, pair);
 
         if (!kmr_ctl_pair_status_is(pair, "protected")) {
             continue;

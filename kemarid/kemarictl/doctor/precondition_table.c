@@ -381,6 +381,19 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "make [cluster] equal in kemari.conf, and run: {command}",
         .command = "systemctl restart kemarid",
     },
+    /*
+     * While a VM runs, each node gets the others' heartbeats on Corosync's
+     * first two links. A node with Kemari 0.3 does not tell what it gets.
+     */
+    {
+        .id = "heartbeats-missing",
+        .topic = "nodes",
+        .severity = KMR_CTL_PRECONDITION_WARNING,
+        .check = kmr_ctl_needs_hosts_heartbeats,
+        .cause = "{node} gets no heartbeats from {value}, so a takeover can be "
+                 "seconds late, or needless",
+        .action = "{wanted}",
+    },
     /* `/var/lib/kemari` is writable, and has 256 KiB free. */
     {
         .id = "state-directory-full",
@@ -534,8 +547,8 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .action = "check its cable, and replication_address in kemari.conf",
     },
     /*
-     * The primary's and the standby's nodes reach its highest free replication
-     * port. A firewall that answers with a TCP reset is not noticed.
+     * The primary's and the standby's nodes reach its [replication
+     * ports](install.md#ports) at one of its addresses.
      */
     {
         .id = "host-port-blocked",
@@ -544,7 +557,8 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_port,
         .cause = "{name} cannot reach its replication ports",
-        .action = "check the link, and open replication_ports in the firewall",
+        .action = "check the link, and open the TCP ports {value} in the "
+                  "firewalls",
     },
     /* The storage of the VMs' files answers. */
     {

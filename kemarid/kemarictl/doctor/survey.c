@@ -274,20 +274,22 @@ static bool are_all_down(char **links)
 }
 
 /*
- * Nothing listens on the port, so the host's kernel answers with a reset. A
- * firewall answers with ICMP, or not at all. Any other doubt counts as open.
+ * Unless the port `listens`, the host's kernel answers with a reset, and only
+ * ICMP or silence gives a firewall away. Another row has a name that does not
+ * resolve.
  */
-static bool is_blocked(const char *host, const char *port)
+static bool is_blocked(const char *host, long long port, bool listens)
 {
     const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
     const struct timeval timeout = { .tv_sec = CONNECT_TIMEOUT_S };
     const struct linger reset = { .l_onoff = 1 };
     const int on = 1, off = 0;
+    g_autofree char *service = g_strdup_printf("%lld", port);
     KMR_CTL_FD_AUTO int fd = -1;
     struct addrinfo *at;
     bool blocked;
 
-    if (getaddrinfo(host, port, &hints, &at) != 0) {
+    if (getaddrinfo(host, service, &hints, &at) != 0) {
         return false;
     }
     fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -298,9 +300,25 @@ static bool is_blocked(const char *host, const char *port)
     setsockopt(fd, SOL_TCP, TCP_QUICKACK, &off, sizeof(off));
     setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
     blocked = fd >= 0 && connect(fd, at->ai_addr, at->ai_addrlen) != 0 &&
-              (errno != ECONNREFUSED || recv(fd, NULL, 0, MSG_ERRQUEUE) >= 0);
+              (listens || errno != ECONNREFUSED ||
+               recv(fd, NULL, 0, MSG_ERRQUEUE) >= 0);
     freeaddrinfo(at);
     return blocked;
+}
+
+/* A standby can get any port of the range, so each one has to pass. */
+static bool has_blocked_port(const char *host, const json_t *listener)
+{
+    const json_t *ports = json_object_get(listener, "open_ports"), *port;
+    size_t i;
+
+    json_array_foreach(ports, i, port) {
+        if (is_blocked(host, json_integer_value(port), true)) {
+            return true;
+        }
+    }
+    return json_array_size(ports) == 0 &&
+           is_blocked(host, kmr_ctl_json_int(listener, "port"), false);
 }
 
 /* Returns the member if none of its replication addresses admits a stream. */
@@ -310,12 +328,11 @@ static void *try_member(void *data)
     const json_t *listener = json_object_get(member->survey, "listener");
     g_auto(GStrv) links =
         kmr_links_split(kmr_ctl_json_str(listener, "addresses"));
-    g_autofree char *port =
-        g_strdup_printf("%lld", kmr_ctl_json_int(listener, "port"));
     bool blocked = *links;
 
     for (char **link = links; blocked && *link; link++) {
-        blocked = is_blocked(g_strstrip(g_strdelimit(*link, "[]", ' ')), port);
+        blocked = has_blocked_port(g_strstrip(g_strdelimit(*link, "[]", ' ')),
+                                   listener);
     }
     return blocked ? data : NULL;
 }

@@ -72,13 +72,19 @@ def test_firewall_blocks_new_standby(vm, verdict, hint):
     vm.assert_recovers(on=vm.primary)
 
 
-def test_firewall_of_third_host_is_noticed(vm):
+@pytest.mark.parametrize("rule, text", [
+    pytest.param("tcp dport 49300-49363 drop",
+                 "cannot reach its replication ports", id="drop"),
+    pytest.param("tcp dport 49320-49330 reject with tcp reset",
+                 "open the TCP ports 49300-49363", id="reset"),
+    pytest.param("udp dport 49364 drop", "open 49364/udp", id="heartbeats"),
+])
+def test_firewall_of_third_host_is_noticed(vm, rule, text):
     """The status warns before that host is needed."""
     pair.wait_for_output(vm.primary, "kemarictl status", "OK")
     pair.on(vm.third, "nft", "table inet closed { chain in { type filter hook "
-            "input priority 0; tcp dport 49300-49363 drop; }; }")
-    pair.wait_for_output(vm.primary, "kemarictl status vm0",
-                         "cannot reach its replication ports", 60)
+            f"input priority 0; {rule}; }}; }}")
+    pair.wait_for_output(vm.primary, "kemarictl status vm0", text, 60)
     pair.assert_kemarictl(vm.standby, "status", 1)
     pair.on(vm.third, "nft", "delete table inet closed")
     pair.wait_for_output(vm.primary, "kemarictl status vm0 && echo clear",
