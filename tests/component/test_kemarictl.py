@@ -2,6 +2,7 @@
 """Tests how kemarictl presents fixed replies of kemarid and Pacemaker."""
 
 import json
+import re
 import shlex
 import signal
 import time
@@ -162,11 +163,19 @@ def test_doctor_counts_nested_fence_devices(pacemaker, set_output):
     assert "ok       fencing      2 devices" in doctor_here()
 
 
-def test_doctor_wants_encryption(set_output):
-    set_output("corosync-cmapctl", "totem.crypto_cipher (str) = none")
-    assert "ERROR    encryption   corosync is not encrypted" in doctor_here()
-    set_output("corosync-cmapctl", "totem.crypto_cipher (str) = aes256")
-    assert "ok       encryption   aes256" in doctor_here()
+@cases("totem, verdict, text",
+       default=({"cluster_name": "a"}, "ERROR", "update crypto cipher=aes256"),
+       cipher=({"crypto_cipher": "aes128"}, "ok", "aes128"),
+       secauth=({"secauth": "on"}, "ok", "aes256"),
+       misspelled=({"secauth": "yes"}, "ERROR", "not encrypted"),
+       overruled=({"secauth": "on", "crypto_cipher": "none"}, "ERROR",
+                  "not encrypted"),
+       udpu=({"transport": "udpu"}, "ERROR", "transport to knet"),
+       stopped=({}, "WARNING", "does not answer"))
+def test_doctor_wants_encryption(set_output, totem, verdict, text):
+    set_output("corosync-cmapctl", "\n".join(
+        f"totem.{name} (str) = {value}" for name, value in totem.items()))
+    assert re.search(f"{verdict} +encryption .*{text}", doctor_here())
 
 
 def test_doctor_warns_of_unattended_upgrades(set_output):

@@ -144,25 +144,49 @@ static void check_fencing(json_t *findings)
     }
 }
 
+/* Returns a text of `totem`, or else `preset`, to g_free(). */
+static char *totem_option(const char *totem, const char *name,
+                          const char *preset)
+{
+    g_autofree char *pattern =
+        g_strdup_printf("^totem\\.%s \\(str\\) = (.*)$", name);
+    g_auto(GStrv) parts =
+        g_regex_split_simple(pattern, totem, G_REGEX_MULTILINE | G_REGEX_RAW,
+                             0);
+
+    return g_strdup(g_strv_length(parts) > 1 ? parts[1] : preset);
+}
+
+/* Corosync takes only "on" for secauth, and prefers an explicit cipher. */
 static void check_corosync(json_t *findings)
 {
-    g_autofree char *text =
-        output_of(KMR_ARGV("corosync-cmapctl", "-g", "totem.crypto_cipher"));
+    g_autofree char *totem = output_of(KMR_ARGV("corosync-cmapctl", "totem."));
+    g_autofree char *secauth = totem_option(totem, "secauth", "off");
+    g_autofree char *cipher =
+        totem_option(totem, "crypto_cipher",
+                     g_str_equal(secauth, "on") ? "aes256" : "none");
+    g_autofree char *transport = totem_option(totem, "transport", "knet");
 
     if (geteuid() != 0) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "encryption",
                               "only root can check corosync's encryption; run: "
                               "sudo kemarictl doctor");
-    } else if (!text[0] || strstr(text, "= none")) {
+    } else if (!totem[0]) {
+        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "encryption",
+                              "corosync does not answer, so its encryption is "
+                              "unknown; run: pcs cluster start");
+    } else if (g_str_equal(cipher, "none")) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_ERROR, "encryption",
             "corosync is not encrypted, so anyone on the cluster network can "
-            "become root on all nodes; run: pcs cluster config update totem "
-            "crypto_cipher=aes256 crypto_hash=sha256");
+            "become root on all nodes; %srun: pcs cluster config update crypto "
+            "cipher=aes256 hash=sha256",
+            g_str_equal(transport, "knet")
+                ? ""
+                : "change its transport to knet on all nodes, and ");
     } else {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "encryption", "%s",
-                              strstr(text, "= ") ? strstr(text, "= ") + 2
-                                                 : text);
+                              cipher);
     }
 }
 
