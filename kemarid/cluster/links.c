@@ -116,6 +116,38 @@ unsigned kmr_links_interface_mbit(const char *net_dir, const char *interface)
     return slowest_mbit(net_dir, device, true);
 }
 
+bool kmr_links_find_interface(const char *address, char ret_name[IF_NAMESIZE])
+{
+    struct addrinfo hints = { .ai_socktype = SOCK_STREAM }, *wanted = NULL;
+    struct ifaddrs *all = NULL;
+    bool found = false;
+
+    if (getaddrinfo(address, NULL, &hints, &wanted) == 0 &&
+        getifaddrs(&all) == 0) {
+        for (const struct ifaddrs *ifa = all; ifa && !found;
+             ifa = ifa->ifa_next) {
+            char text[2][NI_MAXHOST];
+
+            /* The addresses are compared as numeric text, for IPv4 and IPv6. */
+            found = ifa->ifa_addr &&
+                    ifa->ifa_addr->sa_family == wanted->ai_family &&
+                    getnameinfo(ifa->ifa_addr, wanted->ai_addrlen, text[0],
+                                NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
+                    getnameinfo(wanted->ai_addr, wanted->ai_addrlen, text[1],
+                                NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
+                    strcmp(text[0], text[1]) == 0;
+            if (found) {
+                g_strlcpy(ret_name, ifa->ifa_name, IF_NAMESIZE);
+            }
+        }
+    }
+    freeifaddrs(all);
+    if (wanted) {
+        freeaddrinfo(wanted);
+    }
+    return found;
+}
+
 static void read_speed(struct kmr_links *links, const struct ifaddrs *nic)
 {
     char address[NI_MAXHOST];

@@ -8,6 +8,8 @@
  * commas. Nothing here blocks, unless it says so.
  */
 
+#include <net/if.h>
+
 #include <glib.h>
 
 #define KMR_LINKS_PER_NODE 8 /* as in Corosync; further ones are ignored */
@@ -30,6 +32,9 @@ struct kmr_links *kmr_links_test(const char *local, const char *peer);
  * one, because a firewall may pass only pings, or only the stream.
  */
 const char *kmr_links_choose(const struct kmr_links *links, unsigned attempt);
+
+/* Finds the interface that has `address`, or returns false. This may block. */
+bool kmr_links_find_interface(const char *address, char ret_name[IF_NAMESIZE]);
 
 /*
  * Returns the speed in Mbit/s of `interface`, or 0 if it is unknown. That of a

@@ -69,7 +69,8 @@ struct kmr_udp_channel {
     struct kmr_udp_channel_ops ops;
     void *user;
     uint64_t boot;
-    uint32_t interval_ms, timeout_ms;
+    uint32_t interval_ms;
+    _Atomic uint32_t timeout_ms;
     uint16_t port;
     sa_family_t family;
     int fd; /* the receiving socket */
@@ -553,6 +554,14 @@ void kmr_udp_channel_set_idle(struct kmr_udp_channel *channel, bool idle)
 {
     if (channel) {
         channel->idle = idle;
+    }
+}
+
+void kmr_udp_channel_set_timeout(struct kmr_udp_channel *channel,
+                                 uint32_t timeout_ms)
+{
+    if (channel) {
+        channel->timeout_ms = timeout_ms;
     }
 }
 

@@ -60,6 +60,10 @@ int kmr_udp_channel_start(struct kmr_udp_channel *channel);
  */
 void kmr_udp_channel_set_idle(struct kmr_udp_channel *channel, bool idle);
 
+/* Changes the timeout of the failure detectors. `channel` may be NULL. */
+void kmr_udp_channel_set_timeout(struct kmr_udp_channel *channel,
+                                 uint32_t timeout_ms);
+
 /* Stops the thread and frees the channel. NULL is allowed. */
 void kmr_udp_channel_close(struct kmr_udp_channel *channel);
 

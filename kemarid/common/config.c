@@ -35,6 +35,7 @@
 #define SYNC_CHANNELS_MAX 4u
 #define PREALLOC_FREE_MIB 16384u /* The plain timeouts cover this much. */
 #define PREALLOC_MS_PER_GIB 1000u
+#define TCP_RTO_MIN_MS 200u
 #define DIRTY_BITMAP_MAX_MIB 16384u
 /* Hot pages stay in the ring, and a full ring forces the vCPU to wait. */
 #define DIRTY_RING_ENTRIES 16384u
@@ -120,6 +121,8 @@ static int apply(struct kmr_config *config, const char *section,
         return -EINVAL;
     }
     if (!words[1]) {
+        config->has_heartbeat_ms |= strcmp(key, "heartbeat_ms") == 0;
+        config->has_stream_ms |= strcmp(key, "stream_ms") == 0;
         return 0;
     }
     config->vm = node_values;
@@ -242,6 +245,30 @@ int kmr_config_parse(struct kmr_config *config, FILE *file, const char *path,
     }
     config->policy.dump = config->dump_dir[0] != '\0';
     return 0;
+}
+
+struct kmr_timeouts kmr_config_timeouts_for_pause(uint32_t pause_ms)
+{
+    struct kmr_timeouts timeouts = kmr_timeouts_default();
+
+    timeouts.heartbeat_ms += pause_ms;
+    /* TCP doubles its delay, so it may stay silent for as long again. */
+    timeouts.stream_ms =
+        MAX(timeouts.stream_ms, (2 * timeouts.heartbeat_ms) + TCP_RTO_MIN_MS);
+    return timeouts;
+}
+
+void kmr_config_allow_pause(struct kmr_config *config, uint32_t pause_ms)
+{
+    struct kmr_timeouts needed = kmr_config_timeouts_for_pause(pause_ms);
+
+    config->pause_ms = pause_ms;
+    if (!config->has_heartbeat_ms) {
+        config->vm.timeouts.heartbeat_ms = needed.heartbeat_ms;
+    }
+    if (!config->has_stream_ms) {
+        config->vm.timeouts.stream_ms = needed.stream_ms;
+    }
 }
 
 const char *kmr_config_emulator(const struct kmr_config *config)

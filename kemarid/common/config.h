@@ -114,6 +114,10 @@ struct kmr_config {
     char log_file[KMR_CONFIG_TEXT_MAX];
     int log_level; /* a syslog priority */
 
+    /* [timeouts]; see kmr_config_allow_pause() */
+    bool has_heartbeat_ms, has_stream_ms; /* The file sets them. */
+    uint32_t pause_ms;
+
     struct kmr_vm_config vm; /* the node's values; see kmr_config_for_vm() */
     struct kmr_config_override overrides[KMR_CONFIG_OVERRIDES_MAX];
     unsigned override_count;
@@ -121,6 +125,15 @@ struct kmr_config {
 
 /* Sets all members to their defaults. */
 void kmr_config_init(struct kmr_config *config);
+
+/*
+ * Derives the defaults of heartbeat_ms and stream_ms from the time for which a
+ * healthy node's links may all be silent. That is 0 without a bond.
+ */
+void kmr_config_allow_pause(struct kmr_config *config, uint32_t pause_ms);
+
+/* Returns the timeouts that outlast such a pause. */
+struct kmr_timeouts kmr_config_timeouts_for_pause(uint32_t pause_ms);
 
 /* Returns the configured emulator, or else the oldest installed release.
  * Returns "" if the domain's <emulator> is to be used. */

@@ -6,6 +6,7 @@
 
 #include <glib.h>
 
+#include "cluster/cmap.h"
 #include "cluster/cpg.h"
 #include "cluster/udp_channel.h"
 #include "common/child.h"
@@ -18,6 +19,7 @@
 #include "daemon/notify.h"
 #include "daemon/nvram_watch.h"
 #include "daemon/probe_ports.h"
+#include "daemon/settings.h"
 #include "daemon/stream_setup.h"
 #include "daemon/vm.h"
 #include "hypervisor/stream_address.h"
@@ -32,6 +34,7 @@
 #define HUNG_MS 45000u
 /* A node's status came this long after its last heartbeat, so it was alive. */
 #define UNHEARD_MS 4000u
+#define PAUSE_MAX_MS 5000 /* Corosync has dropped the node by then. */
 #define TIMEOUT_MS 120000u
 #define VALID_MS (3 * INTERVAL_MS)
 /* A child that hangs on storage may be unkillable, and the VMs need theirs. */
@@ -41,6 +44,7 @@ struct received {
     json_t *survey;
     uint32_t nodeid;
     uint64_t time_ms;
+    uint32_t pause_ms; /* of its bond; this outlasts a restart of its kemarid */
 };
 
 struct kmr_host_survey {
@@ -81,20 +85,36 @@ static void on_inspected(const struct kmr_child_result *result, void *user)
     }
 }
 
+/* Returns the child's input, to g_free(). */
+static char *format_task(void)
+{
+    char links[KMR_CONFIG_TEXT_MAX] = "";
+    json_auto_t *task = NULL;
+
+    kmr_cmap_node_addresses(true, links, sizeof(links));
+    task = json_pack("{s:s, s:{s:s}}", "task", "survey", "request", "links",
+                     links);
+    return json_dumps(task, JSON_COMPACT);
+}
+
 /* A child looks at the files, because their storage may hang. */
 static void inspect(struct kmr_daemon *daemon, uint64_t now_ms)
 {
     struct kmr_host_survey *state = daemon->survey;
     const char *const argv[] = { "kemarictl", "node-task",
                                  daemon->config.node_name, NULL };
-    const struct kmr_child_spec spec = { .argv = argv,
-                                         .input = "{\"task\": \"survey\"}",
-                                         .timeout_ms = TIMEOUT_MS,
-                                         .out_max = SURVEY_MAX };
+    struct kmr_child_spec spec = { .argv = argv,
+                                   .timeout_ms = TIMEOUT_MS,
+                                   .out_max = SURVEY_MAX };
+    g_autofree char *task = NULL;
 
-    if (!state->child && kmr_child_count() < CHILDREN_MAX &&
-        (now_ms >= state->due_ms || state->vm_count != daemon->vm_count) &&
-        kmr_child_start(&spec, on_inspected, state, &state->child) == 0) {
+    if (state->child || kmr_child_count() >= CHILDREN_MAX ||
+        (now_ms < state->due_ms && state->vm_count == daemon->vm_count)) {
+        return;
+    }
+    task = format_task();
+    spec.input = task;
+    if (kmr_child_start(&spec, on_inspected, state, &state->child) == 0) {
         state->due_ms = now_ms + INTERVAL_MS;
         state->awaited_ms = state->awaited_ms ? state->awaited_ms : now_ms;
         state->vm_count = daemon->vm_count;
@@ -239,6 +259,10 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                                      daemon->config.heartbeat_interval_ms));
     json_object_set_new(survey, "heartbeat_port",
                         json_integer(daemon->config.heartbeat_port));
+    json_object_set_new(survey, "heartbeat_ms",
+                        json_integer(daemon->config.vm.timeouts.heartbeat_ms));
+    json_object_set_new(survey, "stream_ms",
+                        json_integer(daemon->config.vm.timeouts.stream_ms));
     json_object_set_new(survey, "has_key",
                         json_boolean(kmr_cpg_keys(daemon->cpg)->present));
     json_object_set_new(survey, "unheard", unheard_json(daemon, now_ms));
@@ -315,6 +339,25 @@ void kmr_host_survey_repeat(struct kmr_daemon *daemon)
     daemon->survey->due_ms = 0;
 }
 
+/*
+ * Each node judges all others, so all need the timeouts for the slowest bond. A
+ * kemarid's first survey has yet to look for its own.
+ */
+static void follow_bonds(struct kmr_daemon *daemon, struct received *last)
+{
+    const json_t *bond = json_object_get(last->survey, "bond");
+    json_int_t pause_ms = json_integer_value(json_object_get(bond, "pause_ms"));
+    uint32_t longest_ms = 0;
+
+    if (bond) {
+        last->pause_ms = (uint32_t)CLAMP(pause_ms, 0, PAUSE_MAX_MS);
+    }
+    for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
+        longest_ms = MAX(longest_ms, daemon->survey->nodes[i].pause_ms);
+    }
+    kmr_settings_allow_pause(daemon, longest_ms);
+}
+
 bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
                                 const struct kmr_member *node,
                                 const struct kmr_msg *msg)
@@ -337,7 +380,9 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
         .survey = json_incref(json_object_get(message, "survey")),
         .nodeid = node->nodeid,
         .time_ms = kmr_now_ms(),
+        .pause_ms = last->nodeid == node->nodeid ? last->pause_ms : 0,
     };
+    follow_bonds(daemon, last);
     return true;
 }
 

@@ -5,8 +5,8 @@
 /*
  * This module gives each kemarid the facts that only another node can find out,
  * such as a missing image. kemarictl judges them by its table of preconditions,
- * so that the status need not wait for any node. kemarid itself never acts on a
- * survey. kemarictl.schema.json describes its members.
+ * so that the status need not wait for any node. kemarid itself takes only
+ * its default timeouts from them, if a host depends on one bond.
  *
  * A survey travels as the reply to a task that nobody has requested. Release
  * 0.2 ignores it, and sends none.

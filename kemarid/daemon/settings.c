@@ -17,6 +17,7 @@
 
 #include "cluster/cmap.h"
 #include "cluster/links.h"
+#include "cluster/udp_channel.h"
 #include "common/child.h"
 #include "common/config.h"
 #include "common/log.h"
@@ -181,6 +182,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
                error);
         return;
     }
+    kmr_config_allow_pause(&config, daemon->config.pause_ms);
     if (strcmp(config.node_name, daemon->config.node_name) != 0 ||
         strcmp(config.libvirt_uri, daemon->config.libvirt_uri) != 0 ||
         strcmp(config.fabric, daemon->config.fabric) != 0 ||
@@ -197,6 +199,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
     }
     /* The UDP heartbeats keep their timeout, so the pairs must, too. */
     config.vm.timeouts.heartbeat_ms = daemon->config.vm.timeouts.heartbeat_ms;
+    config.has_heartbeat_ms = daemon->config.has_heartbeat_ms;
     kmr_text_set(config.node_name, sizeof(config.node_name),
                  daemon->config.node_name);
     daemon->config = config;
@@ -235,6 +238,24 @@ void kmr_settings_reload(struct kmr_daemon *daemon)
                "sh: %s",
                strerror(-err));
     }
+}
+
+void kmr_settings_allow_pause(struct kmr_daemon *daemon, uint32_t pause_ms)
+{
+    const struct kmr_timeouts *timeouts = &daemon->config.vm.timeouts;
+
+    if (pause_ms == daemon->config.pause_ms) {
+        return;
+    }
+    kmr_config_allow_pause(&daemon->config, pause_ms);
+    kmr_udp_channel_set_timeout(daemon->udp, timeouts->heartbeat_ms);
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        kmr_vm_configure(daemon->vms[i]);
+    }
+    qb_log(LOG_NOTICE,
+           "a bond can silence a host for %u ms; heartbeat_ms is %u, and "
+           "stream_ms is %u",
+           pause_ms, timeouts->heartbeat_ms, timeouts->stream_ms);
 }
 
 void kmr_settings_check_node_name(struct kmr_daemon *daemon)

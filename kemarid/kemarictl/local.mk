@@ -116,6 +116,7 @@ kemarictl_SOURCES = \
 	%D%/monitor/status.c \
 	%D%/monitor/streams.c %D%/monitor/streams.h \
 	%D%/monitor/summary.c %D%/monitor/summary.h \
+	%D%/doctor/bond.c %D%/doctor/bond.h \
 	%D%/doctor/condition.c %D%/doctor/condition.h \
 	%D%/doctor/condition_table.c %D%/doctor/condition_table.h \
 	%D%/doctor/critical_nodes.c %D%/doctor/critical_nodes.h \

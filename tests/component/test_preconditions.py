@@ -374,6 +374,17 @@ def test_heartbeats_must_arrive(cluster, has_key, remedy):
                      unmet()["heartbeats-missing"])
 
 
+@cases("heartbeat_ms, text", derived=(910, "waits for a heartbeat_ms of 910"),
+       configured=(60, "node2 would take that for a dead node"))
+def test_doctor_names_the_only_bond(cluster, heartbeat_ms, text):
+    cluster()
+    set_status({"node1": {"bond": {"name": "bond0", "pause_ms": 850},
+                          "heartbeat_ms": 910, "stream_ms": 2020},
+                "node2": {"heartbeat_ms": heartbeat_ms, "stream_ms": 2020}})
+    assert not unmet()
+    assert text in kemarictl("doctor", "--here", "--output-as=json")
+
+
 @cases("disks", replicated=REPLICATED, reserved={"reserved": True})
 def test_clone_max_must_cover_the_hosts(cluster, disks):
     def limit(count):

@@ -80,6 +80,32 @@ def test_listener_is_reachable():
         assert survey(node2="127.0.0.2")["unreachable"] == []
 
 
+@cases("links, options, pause_ms",
+       only_link=("10.9.0.1", dict(miimon=100), 850),
+       two_vlans=("10.9.0.1 10.9.1.1", dict(miimon=100, downdelay=200), 1050),
+       arp=("10.9.0.1", dict(arp_interval=100), 400),
+       separate_nic=("10.9.0.1 10.9.2.1", dict(miimon=100), None),
+       third_link=("10.9.0.1 10.9.1.1 10.9.2.1", dict(miimon=20), 770),
+       unmonitored=("10.9.0.1", dict(miimon=0), None))
+def test_bond_below_all_heartbeats(links, options, pause_ms):
+    """The bond exists only in sysfs, because the kernel may have no driver."""
+    for number in range(3):
+        run("ip", "link", "add", f"link{number}", "up", "type", "bridge")
+        run("ip", "address", "add", f"10.9.{number}.1/24", "dev",
+            f"link{number}")
+    mount_tmpfs("/sys/class/net")
+    for path in ("link0/lower_bond0", "link1/lower_vlan7", "vlan7/lower_bond0",
+                 "link2/lower_eth2", "bond0/lower_eth0", "bond0/lower_eth1",
+                 "bond0/bonding"):
+        Path("/sys/class/net", path).mkdir(parents=True)
+    for name, value in options.items():
+        Path("/sys/class/net/bond0/bonding", name).write_text(f"{value}\n")
+    found = json.loads(kemarictl("node-task", "node1", input=json.dumps(
+        {"task": "survey", "request": {"links": links}})))
+    assert found["bond"].get("pause_ms") == pause_ms
+    assert found["unmonitored_bonds"] == ["bond0"] * (not any(options.values()))
+
+
 @pytest.fixture
 def multipath(fake_command, workdir):
     """Makes the disk a multipath device, and returns a setter of its key."""

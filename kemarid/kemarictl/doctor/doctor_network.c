@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * Checks this node's networks for `kemarictl doctor`: the path MTU to the other
- * nodes, the bonds on those paths, the guests' bridges, and the results of
- * kemarid's probes of the guests' networks (docs/design/failover.md).
+ * nodes, the guests' bridges, and the results of kemarid's probes of the
+ * guests' networks (docs/design/failover.md).
  *
  * The probes are frames between the bridges of the node that runs a guest and
  * of its standby's node. They show whether clients would still reach the guest
@@ -11,8 +11,6 @@
  */
 #include "kemarictl/doctor/doctor_network.h"
 
-#include <ifaddrs.h>
-#include <netdb.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -23,7 +21,6 @@
 #include "cluster/links.h"
 #include "cluster/mtu.h"
 #include "common/clock.h"
-#include "common/file.h"
 #include "hypervisor/bridge.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/util/json.h"
@@ -32,7 +29,6 @@
 #include "kemarictl/vm/pair_status.h"
 
 #define PATHS_MAX 128
-#define ARP_INTERVALS 3 /* until a bond gives a link up, by default */
 #define STATUS_TIMEOUT_MS 3000
 
 /* ---- The paths between the nodes ---- */
@@ -90,100 +86,7 @@ static void start_corosync_tests(struct paths *paths)
     fclose(file);
 }
 
-static unsigned bond_option(const char *bond, const char *name)
-{
-    char text[16];
-
-    kmr_file_line(text, sizeof(text), KMR_SYS_NET "/%s/bonding/%s", bond, name);
-    return (unsigned)g_ascii_strtoull(text, NULL, 10);
-}
-
-static void check_bond(json_t *findings, const char *bond,
-                       const struct kmr_config *config)
-{
-    unsigned miimon_ms = bond_option(bond, "miimon");
-    unsigned delay_ms = miimon_ms
-                            ? miimon_ms + bond_option(bond, "downdelay")
-                            : ARP_INTERVALS * bond_option(bond, "arp_interval");
-    /* An interval may pass before the outage, and another one after it. */
-    unsigned needed_ms = delay_ms + 2 * config->heartbeat_interval_ms;
-
-    if (delay_ms == 0) {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "bond",
-                              "%s does not monitor its links; set its miimon",
-                              bond);
-    } else if (needed_ms >= config->vm.timeouts.heartbeat_ms) {
-        kmr_ctl_diagnosis_add(
-            findings, KMR_DIAG_WARNING, "bond",
-            "%s needs %u ms to notice a dead link, so one pulled cable "
-            "can look like a dead node; lower its %s, or raise "
-            "heartbeat_ms above %u",
-            bond, delay_ms, miimon_ms ? "miimon and downdelay" : "arp_interval",
-            needed_ms);
-    } else {
-        kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "bond",
-                              "%s notices a dead link within heartbeat_ms",
-                              bond);
-    }
-}
-
-/* Adds the bonds at and below `device` to the keys of `bonds`. */
-static void find_bonds(const char *device, json_t *bonds)
-{
-    g_auto(GStrv) files = kmr_file_list(KMR_SYS_NET "/%s", device);
-
-    for (char **file = files; *file; file++) {
-        if (strcmp(*file, "bonding") == 0) {
-            json_object_set_new(bonds, device, json_true());
-        } else if (g_str_has_prefix(*file, "lower_")) {
-            find_bonds(*file + strlen("lower_"), bonds);
-        }
-    }
-}
-
-static bool is_cluster_address(const struct sockaddr *address,
-                               const struct paths *paths)
-{
-    char text[NI_MAXHOST];
-
-    if (!address || getnameinfo(address, sizeof(struct sockaddr_in6), text,
-                                sizeof(text), NULL, 0, NI_NUMERICHOST) != 0) {
-        return false;
-    }
-    for (unsigned i = 0; i < paths->count; i++) {
-        if (paths->list[i].result == KMR_MTU_LOCAL &&
-            kmr_mtu_is_source(text, paths->list[i].host)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Checks the bonds that carry heartbeats. */
-static void check_bonds(json_t *findings, const struct paths *paths,
-                        const struct kmr_config *config)
-{
-    json_auto_t *bonds = json_object();
-    struct ifaddrs *all;
-    const char *bond;
-    json_t *value;
-
-    if (getifaddrs(&all) != 0) {
-        return;
-    }
-    for (const struct ifaddrs *at = all; at; at = at->ifa_next) {
-        if (is_cluster_address(at->ifa_addr, paths)) {
-            find_bonds(at->ifa_name, bonds);
-        }
-    }
-    freeifaddrs(all);
-    json_object_foreach(bonds, bond, value) {
-        check_bond(findings, bond, config);
-    }
-}
-
-static void check_paths(json_t *findings, const json_t *nodes,
-                        const struct kmr_config *config)
+static void check_paths(json_t *findings, const json_t *nodes)
 {
     g_autofree struct paths *paths = g_new0(struct paths, 1);
     size_t before = json_array_size(findings), i;
@@ -222,7 +125,6 @@ static void check_paths(json_t *findings, const json_t *nodes,
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_OK, "MTU",
                               "full-sized packets reach the other nodes");
     }
-    check_bonds(findings, paths, config);
 }
 
 /* ---- The guests' networks ---- */
@@ -287,14 +189,13 @@ static bool has_nics(const struct kmr_info_status *status)
 }
 
 void kmr_ctl_doctor_network_check(json_t *findings, const json_t *health,
-                                  const struct kmr_config *config,
                                   uint64_t start_ms)
 {
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
     uint64_t elapsed_ms;
 
     if (geteuid() == 0) {
-        check_paths(findings, json_object_get(health, "nodes"), config);
+        check_paths(findings, json_object_get(health, "nodes"));
     }
     status = health ? kmr_ctl_client_status(STATUS_TIMEOUT_MS)
                     : kmr_info_status_new(NULL);

@@ -8,16 +8,12 @@
 
 #include <jansson.h>
 
-#include "common/config.h"
-
 /*
- * Appends results (diagnosis.h) about the path MTU, bonds and the guests'
- * networks to `findings`. `health` is kemarid's reply to `health`, or NULL.
- * `start_ms` is the kmr_now_ms() at which doctor started. Blocks for some
- * seconds.
+ * Appends results (diagnosis.h) about the path MTU and the guests' networks to
+ * `findings`. `health` is kemarid's reply to `health`, or NULL. `start_ms` is
+ * the kmr_now_ms() at which doctor started. Blocks for some seconds.
  */
 void kmr_ctl_doctor_network_check(json_t *findings, const json_t *health,
-                                  const struct kmr_config *config,
                                   uint64_t start_ms);
 
 #endif

@@ -7,13 +7,10 @@
 #include "kemarictl/doctor/doctor_node.h"
 
 #include <errno.h>
-#include <ifaddrs.h>
 #include <net/if.h>
-#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <sys/timex.h>
 #include <time.h>
 #include <unistd.h>
@@ -279,39 +276,6 @@ static void check_updates(json_t *findings)
 
 /* ---- The replication link ---- */
 
-/* Finds the interface that has `address`. Returns false if there is none. */
-static bool find_interface(const char *address, char ret_name[IF_NAMESIZE])
-{
-    struct addrinfo hints = { .ai_socktype = SOCK_STREAM }, *wanted = NULL;
-    struct ifaddrs *all = NULL;
-    bool found = false;
-
-    if (getaddrinfo(address, NULL, &hints, &wanted) == 0 &&
-        getifaddrs(&all) == 0) {
-        for (const struct ifaddrs *ifa = all; ifa && !found;
-             ifa = ifa->ifa_next) {
-            char text[2][NI_MAXHOST];
-
-            /* The addresses are compared as numeric text, for IPv4 and IPv6. */
-            found = ifa->ifa_addr &&
-                    ifa->ifa_addr->sa_family == wanted->ai_family &&
-                    getnameinfo(ifa->ifa_addr, wanted->ai_addrlen, text[0],
-                                NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
-                    getnameinfo(wanted->ai_addr, wanted->ai_addrlen, text[1],
-                                NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 &&
-                    strcmp(text[0], text[1]) == 0;
-            if (found) {
-                snprintf(ret_name, IF_NAMESIZE, "%s", ifa->ifa_name);
-            }
-        }
-    }
-    freeifaddrs(all);
-    if (wanted) {
-        freeaddrinfo(wanted);
-    }
-    return found;
-}
-
 static void check_link(json_t *findings, const char *address)
 {
     char name[IF_NAMESIZE];
@@ -322,7 +286,7 @@ static void check_link(json_t *findings, const char *address)
         kmr_ctl_json_find(findings, "id", "name-unresolved")) {
         return;
     }
-    if (!find_interface(address, name)) {
+    if (!kmr_links_find_interface(address, name)) {
         kmr_ctl_diagnosis_add(
             findings, KMR_DIAG_ERROR, "replication",
             "no NIC has the address %s; set replication_address in "
@@ -432,7 +396,7 @@ json_t *kmr_ctl_doctor_node_report(void)
      * This gives kemarid's network probes some time, counted from `start_ms`.
      */
     kmr_ctl_doctor_network_check(json_object_get(report, "findings"), health,
-                                 &config, start_ms);
+                                 start_ms);
     if (health) {
         kmr_ctl_doctor_conditions_add_incidents(json_object_get(report,
                                                                 "findings"),

@@ -2,6 +2,7 @@
 /* Checks each node's daemons, keys, names and files, as its survey has them. */
 #include "kemarictl/doctor/needs_hosts.h"
 
+#include "common/config.h"
 #include "core/wire.h"
 #include "hypervisor/xmltree.h"
 #include "kemarictl/util/json.h"
@@ -193,6 +194,74 @@ void kmr_ctl_needs_hosts_heartbeats(struct kmr_ctl_facts *facts)
         if (*senders) {
             KMR_CTL_UNMET(facts, .node = node, .value = senders,
                           .wanted = action);
+        }
+    }
+}
+
+/* Returns a node whose timeouts are below the `needed` ones, or NULL. */
+static const char *find_impatient(const struct kmr_ctl_facts *facts,
+                                  struct kmr_timeouts needed)
+{
+    const json_t *survey;
+    const char *node;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        if (json_object_get(survey, "heartbeat_ms") &&
+            !kmr_ctl_facts_only_votes(facts, node) &&
+            (kmr_ctl_json_int(survey, "heartbeat_ms") < needed.heartbeat_ms ||
+             kmr_ctl_json_int(survey, "stream_ms") < needed.stream_ms)) {
+            return node;
+        }
+    }
+    return NULL;
+}
+
+static void report_bond(struct kmr_ctl_facts *facts, const char *node,
+                        const json_t *survey, const json_t *bond)
+{
+    uint32_t pause_ms = (uint32_t)kmr_ctl_json_int(bond, "pause_ms");
+    struct kmr_timeouts needed = kmr_config_timeouts_for_pause(pause_ms);
+    const char *impatient = find_impatient(facts, needed);
+    g_autofree char *effect =
+        impatient ? g_strdup_printf("%u ms, and %s would take that for a dead "
+                                    "node",
+                                    pause_ms, impatient)
+                  : g_strdup_printf("%u ms, so a takeover waits for a "
+                                    "heartbeat_ms of %lld",
+                                    pause_ms,
+                                    kmr_ctl_json_int(survey, "heartbeat_ms"));
+    g_autofree char *remedy =
+        g_strdup_printf("set heartbeat_ms to %u and stream_ms to %u, or ",
+                        needed.heartbeat_ms, needed.stream_ms);
+
+    KMR_CTL_UNMET(facts, .node = node, .name = kmr_ctl_json_str(bond, "name"),
+                  .value = effect, .wanted = impatient ? remedy : "");
+}
+
+void kmr_ctl_needs_hosts_separate_links(struct kmr_ctl_facts *facts)
+{
+    const json_t *survey;
+    const char *node;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        const json_t *bond = json_object_get(survey, "bond");
+
+        if (json_object_size(bond) > 0) {
+            report_bond(facts, node, survey, bond);
+        }
+    }
+}
+
+void kmr_ctl_needs_hosts_monitored_bonds(struct kmr_ctl_facts *facts)
+{
+    const json_t *survey, *bond;
+    const char *node;
+    size_t i;
+
+    json_object_foreach(facts->surveys, node, survey) {
+        json_array_foreach(json_object_get(survey, "unmonitored_bonds"), i,
+                           bond) {
+            KMR_CTL_UNMET(facts, .node = node, .name = json_string_value(bond));
         }
     }
 }

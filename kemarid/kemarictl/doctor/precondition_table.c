@@ -394,6 +394,25 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
                  "seconds late, or needless",
         .action = "{wanted}",
     },
+    /* A host's heartbeats do not all use [one bond](install.md#networks). */
+    {
+        .id = "links-on-one-bond",
+        .topic = "bond",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .check = kmr_ctl_needs_hosts_separate_links,
+        .cause = "all heartbeats use {name}, where a pulled cable can stop "
+                 "them for {value}",
+        .action = "{wanted}give Corosync a link on a separate NIC",
+    },
+    /* Each bond for Corosync or replication monitors its links. */
+    {
+        .id = "bond-unmonitored",
+        .topic = "bond",
+        .severity = KMR_CTL_PRECONDITION_ADVICE,
+        .check = kmr_ctl_needs_hosts_monitored_bonds,
+        .cause = "{name} does not monitor its links",
+        .action = "set its miimon to 100",
+    },
     /* `/var/lib/kemari` is writable, and has 256 KiB free. */
     {
         .id = "state-directory-full",

@@ -22,6 +22,7 @@
 #include "hypervisor/xmltree.h"
 #include "kemarictl/disk/replica_images.h"
 #include "kemarictl/disk/reservation.h"
+#include "kemarictl/doctor/bond.h"
 #include "kemarictl/util/command.h"
 #include "kemarictl/util/fd.h"
 #include "kemarictl/util/json.h"
@@ -359,6 +360,20 @@ static json_t *list_unreachable(const struct kmr_info_status *status,
     return names;
 }
 
+/* Without Corosync's `links`, the last result of kemarid's survey stays. */
+static void inspect_bonds(json_t *survey, const char *links)
+{
+    json_auto_t *unmonitored = json_array();
+
+    if (*links) {
+        kmr_ctl_bond_list_unmonitored(links, unmonitored);
+        kmr_ctl_bond_list_unmonitored(kmr_ctl_settings()->replication_address,
+                                      unmonitored);
+        json_object_set(survey, "unmonitored_bonds", unmonitored);
+        json_object_set_new(survey, "bond", kmr_ctl_bond_find_common(links));
+    }
+}
+
 /* kemarid runs as root, so the reserved blocks count as free. */
 static bool is_state_full(void)
 {
@@ -378,7 +393,6 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
     json_t *survey = kmr_ctl_survey_settings();
     KMR_INFO_AUTO struct kmr_info_status *status = NULL;
 
-    (void)request;
     json_object_update_new(survey,
                            json_pack("{s:b, s:[], s:[]}", "state_full",
                                      is_state_full(), "lacks", "names"));
@@ -388,6 +402,7 @@ json_t *kmr_ctl_survey_node(const char *node, const json_t *request)
     for (char **link = links; *link; link++) {
         look_up(survey, *link);
     }
+    inspect_bonds(survey, kmr_ctl_json_str(request, "links"));
     json_object_set_new(survey, "link_down", json_boolean(are_all_down(links)));
     status = kmr_ctl_client_status(KMR_CTL_CLIENT_WAIT_MS);
     json_object_set_new(survey, "unreachable", list_unreachable(status, node));

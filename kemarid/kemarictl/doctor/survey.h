@@ -14,7 +14,8 @@ json_t *kmr_ctl_survey_settings(void);
 
 /*
  * Returns all facts about this `node`. This blocks while a VM's storage hangs.
- * It is a task of node_task.c, and ignores the request.
+ * It is a task of node_task.c. The optional `request` has this node's addresses
+ * in Corosync as "links".
  */
 json_t *kmr_ctl_survey_node(const char *node, const json_t *request);
 

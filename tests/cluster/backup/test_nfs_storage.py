@@ -105,17 +105,17 @@ def test_hung_server():
     guest.write(protected=False)
 
 
-def test_doctor_compares_a_bond_with_the_heartbeat():
+def test_doctor_finds_a_bond_without_monitoring():
     """This is here because a bond needs a VM node, too."""
     pair.shell("node1", """
         modprobe bonding
+        ip link set bond0 type bond mode active-backup miimon 0
         ip address flush dev repl
         ip link set repl down
         ip link set repl master bond0
+        ip link add spare master bond0 type veth
         ip link add br-repl up type bridge
         ip link set bond0 master br-repl up
         ip address add 10.77.2.11/24 dev br-repl""")
-    for miimon, text in (5000, "needs 5000 ms"), (100, "notices a dead link"):
-        pair.shell("node1", f"ip link set bond0 type bond miimon {miimon}")
-        assert f"bond0 {text}" in pair.output("node1",
-                                              "kemarictl doctor --here")
+    pair.wait_for_output("node1", "kemarictl doctor --here",
+                         "bond0 does not monitor its links", 120)
