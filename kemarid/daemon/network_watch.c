@@ -41,6 +41,7 @@
 #include "hypervisor/ovs.h"
 #include "hypervisor/port_data.h"
 #include "hypervisor/qmp_client.h"
+#include "hypervisor/stp.h"
 #include "hypervisor/taps.h"
 
 #define FRAMES_MAX 8192u /* bounds the work per check during a flood */
@@ -68,6 +69,7 @@ struct kmr_network_watch {
     enum kmr_network_state reported; /* the state that was logged last */
     uint64_t announce_ms;            /* time of the next announce-self, or 0 */
     bool announcing;                 /* An announce-self is in flight. */
+    bool forms_loop; /* STP has blocked a port, so the guest is a bridge. */
 };
 
 static void send_probes(struct kmr_vm *vm,
@@ -302,6 +304,21 @@ static void update_macvtaps(struct kmr_vm *vm)
     }
 }
 
+/* Each new QEMU has new ports, which STP would block for 30 s. */
+static void open_ports(struct kmr_vm *vm)
+{
+    const char *taps[KMR_TAPS_MAX];
+    unsigned count =
+        kmr_taps_names(kmr_frame_relay_taps(vm), taps, KMR_TAPS_MAX);
+
+    for (unsigned i = 0; i < count; i++) {
+        vm->network->forms_loop |= kmr_stp_has_blocked(taps[i]);
+    }
+    for (unsigned i = 0; i < count && !vm->network->forms_loop; i++) {
+        kmr_stp_skip_delay(taps[i]);
+    }
+}
+
 /* A precreated TAP device has an address of its own on each node. */
 static void identify(const struct kmr_vm *vm, const struct kmr_live_nic *live,
                      struct kmr_nic *nic)
@@ -519,6 +536,7 @@ static void on_timer(void *data)
 
         if (kmr_phase_has_qemu(vm->pair.phase) &&
             kmr_process_is_active(&vm->lifecycle)) {
+            open_ports(vm);
             check_links(vm, scan);
             update(vm, true); /* Probes are due. */
             announce(vm);
@@ -548,6 +566,7 @@ void kmr_network_watch_start(struct kmr_daemon *daemon)
 void kmr_network_watch_on_transition(struct kmr_vm *vm, enum kmr_phase phase)
 {
     update_macvtaps(vm);
+    open_ports(vm);
     /* A small guest may be in sync before the first periodic check. */
     if (phase == KMR_PHASE_INVITING || phase == KMR_PHASE_STANDBY_READY ||
         phase == KMR_PHASE_SPARE) {

@@ -19,7 +19,6 @@
 
 #define DEPTH_MAX 4 /* of stacked devices, such as a VLAN on a bond */
 #define OVS_MASTER "ovs-system" /* of all ports of Open vSwitch in the kernel */
-#define TICKS_PER_S 100         /* the unit of forward_delay */
 
 struct kmr_bridge_scan {
     const char *net_dir;
@@ -220,18 +219,6 @@ bool kmr_bridge_uplinks_are_down(const char *net_dir, char *const *ports)
         }
     }
     return (physical != KMR_LINK_NO_UPLINK ? physical : any) == KMR_LINK_DOWN;
-}
-
-unsigned kmr_bridge_stp_delay_s(const char *bridge)
-{
-    long ticks = read_number(KMR_SYS_NET, bridge, "bridge/forward_delay");
-
-    if (ticks < 0 ||
-        read_number(KMR_SYS_NET, bridge, "bridge/stp_state") <= 0) {
-        return 0;
-    }
-    /* A port listens for one forward delay, and learns for another. */
-    return (unsigned)((2 * ticks + TICKS_PER_S / 2) / TICKS_PER_S);
 }
 
 /*

@@ -43,9 +43,6 @@ int kmr_bridge_inspect(struct kmr_bridge_scan *scan, const char *tap,
  */
 bool kmr_bridge_uplinks_are_down(const char *net_dir, char *const *ports);
 
-/* Returns for how many seconds STP blocks a new port; 0 without STP. */
-unsigned kmr_bridge_stp_delay_s(const char *bridge);
-
 /* Returns a socket for the probes of all bridges, or -errno (-EPERM without
  * CAP_NET_RAW). */
 int kmr_bridge_probe_open(void);

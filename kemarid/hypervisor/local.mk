@@ -28,6 +28,7 @@ kemarid_hypervisor_libkmrhypervisor_a_SOURCES = \
 	kemarid/hypervisor/stream_address.h \
 	kemarid/hypervisor/saved_state.c kemarid/hypervisor/saved_state.h \
 	kemarid/hypervisor/smc.c kemarid/hypervisor/smc.h \
+	kemarid/hypervisor/stp.c kemarid/hypervisor/stp.h \
 	kemarid/hypervisor/streamkey.c kemarid/hypervisor/streamkey.h \
 	kemarid/hypervisor/taps.c kemarid/hypervisor/taps.h \
 	kemarid/hypervisor/virt.c kemarid/hypervisor/virt.h \

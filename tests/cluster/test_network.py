@@ -133,17 +133,36 @@ def test_drain_waits_while_standby_is_on_wrong_vlan(vm):
     pair.on(VOTER, "crm_standby", "-N", vm.primary, "-D")
 
 
-def test_protect_waits_for_stp(vm):
-    bridge = "ip link set br-guest type bridge"
-    not_forwarding = "state l"  # The port is listening or learning.
-    pair.shell(vm.standby, f"{bridge} forward_delay 800; {bridge} stp_state 1")
-    faults.signal_qemu(vm.standby)
-    pair.wait_for_output(vm.standby, "bridge link", not_forwarding)
+STP = "ip link set br-guest type bridge"
+NOT_FORWARDING = "state l"  # The port is listening or learning.
+
+
+def test_protect_waits_for_stp_on_the_uplink(vm):
+    pair.shell(vm.standby, f"{STP} forward_delay 800; {STP} stp_state 1; "
+               "ip link set guest down; ip link set guest up")
     wait_for_network("blocked")
     assert_kemarictl(VOTER, "protect vm0", 0, "is protected")
-    assert not_forwarding not in pair.shell(vm.standby, "bridge link")
-    assert_kemarictl(vm.standby, "doctor --here", None, "br-guest runs STP")
-    pair.shell(vm.standby, f"{bridge} stp_state 0")
+    assert NOT_FORWARDING not in pair.shell(vm.standby, "bridge link")
+    pair.shell(vm.standby, f"{STP} stp_state 0; {STP} forward_delay 0")
+
+
+def test_new_standby_forwards_at_once_with_stp(vm):
+    """STP would block its port for a minute. It still delays other ports."""
+    old = voter_status()["standby"]["instance"]
+    pair.shell(vm.standby, f"{STP} forward_delay 3000; {STP} stp_state 1; "
+               "ip link add other up master br-guest type veth peer far; "
+               "ip link set far up")
+    faults.signal_qemu(vm.standby)
+    wait_for("a new standby", lambda: (
+        (status := voter_status()).get("state") == "protected"
+        and status["standby"]["instance"] != old), TIMEOUT_S, 0.5)
+    wait_for_network("ok")
+    assert NOT_FORWARDING in pair.shell(vm.standby, "bridge link show dev other")
+    assert "stp_state 1" in pair.shell(vm.standby, "ip -d link show br-guest")
+    faults.signal_qemu(vm.primary)
+    vm.assert_serves_on(vm.standby)
+    pair.shell(vm.standby, f"{STP} stp_state 0; {STP} forward_delay 0; "
+               "ip link del other")
 
 
 def test_doctor_finds_wrong_mtu(vm):

@@ -21,7 +21,8 @@
 #include "cluster/links.h"
 #include "cluster/mtu.h"
 #include "common/clock.h"
-#include "hypervisor/bridge.h"
+#include "core/network.h"
+#include "hypervisor/stp.h"
 #include "kemarictl/doctor/diagnosis.h"
 #include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
@@ -149,13 +150,14 @@ static void check_guest(json_t *findings, const struct kmr_info_pair *pair)
 
 static void check_bridge(json_t *findings, const char *bridge)
 {
-    unsigned delay_s = kmr_bridge_stp_delay_s(bridge);
+    unsigned delay_s = kmr_stp_delay_s(bridge);
 
     if (delay_s > 0) {
         kmr_ctl_diagnosis_add(findings, KMR_DIAG_WARNING, "network",
-                              "%s runs STP, so a new standby has no network "
-                              "for %u s; if the bridge has only one uplink, "
-                              "run: ip link set %s type bridge stp_state 0",
+                              "%s runs STP through /sbin/bridge-stp, so a new "
+                              "standby has no network for up to %u s; if the "
+                              "bridge has only one uplink, run: ip link set %s "
+                              "type bridge stp_state 0",
                               bridge, delay_s, bridge);
     }
 }
