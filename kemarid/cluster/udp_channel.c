@@ -356,7 +356,7 @@ static void reset_detectors(struct kmr_udp_channel *channel,
 
 /*
  * Adds an interval to the silence of each link, and publishes the sums. Unlike
- * a detector, this also counts for a node that has never been heard.
+ * a detector, this also counts for a node that was never reachable.
  */
 static void count_silence(struct kmr_udp_channel *channel, struct group *group,
                           bool idle)

@@ -33,7 +33,7 @@
 #define REPAIR_INTERVAL_MS 5000u /* while someone may be at work */
 #define HUNG_MS 45000u
 /* A node's status came this long after its last heartbeat, so it was alive. */
-#define UNHEARD_MS 4000u
+#define SILENCE_MS 4000u
 #define PAUSE_MAX_MS 5000 /* Corosync has dropped the node by then. */
 #define TIMEOUT_MS 120000u
 #define VALID_MS (3 * INTERVAL_MS)
@@ -187,7 +187,8 @@ static json_t *listener_json(const struct kmr_daemon *daemon)
  * Lists the links on which a live node's heartbeats do not arrive. A node that
  * is dead or stalls sends no status either.
  */
-static json_t *unheard_json(const struct kmr_daemon *daemon, uint64_t now_ms)
+static json_t *silent_links_json(const struct kmr_daemon *daemon,
+                                 uint64_t now_ms)
 {
     json_t *list = json_array();
 
@@ -201,7 +202,7 @@ static json_t *unheard_json(const struct kmr_daemon *daemon, uint64_t now_ms)
                 : 0;
 
         for (unsigned j = 0; j < count; j++) {
-            if (links[j].silent_ms > age_ms + UNHEARD_MS) {
+            if (links[j].silent_ms > age_ms + SILENCE_MS) {
                 json_array_append_new(list, json_pack("{s:s, s:s}", "node",
                                                       node->name, "address",
                                                       links[j].address));
@@ -265,7 +266,8 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
                         json_integer(daemon->config.vm.timeouts.stream_ms));
     json_object_set_new(survey, "has_key",
                         json_boolean(kmr_cpg_keys(daemon->cpg)->present));
-    json_object_set_new(survey, "unheard", unheard_json(daemon, now_ms));
+    json_object_set_new(survey, "silent_links",
+                        silent_links_json(daemon, now_ms));
     if (!daemon->config.vote_only) {
         json_object_set_new(survey, "listener", listener_json(daemon));
     }

@@ -157,7 +157,7 @@ def test_new_standby_forwards_at_once_with_stp(vm):
         (status := voter_status()).get("state") == "protected"
         and status["standby"]["instance"] != old), TIMEOUT_S, 0.5)
     wait_for_network("ok")
-    assert NOT_FORWARDING in pair.shell(vm.standby, "bridge link show dev other")
+    assert NOT_FORWARDING in pair.shell(vm.standby, "bridge link | grep other")
     assert "stp_state 1" in pair.shell(vm.standby, "ip -d link show br-guest")
     faults.signal_qemu(vm.primary)
     vm.assert_serves_on(vm.standby)

@@ -364,13 +364,13 @@ def test_two_hosts_must_reach_each_other(cluster):
                      unmet()["no-next-standby"])
 
 
-@cases("has_key, remedy", firewall=(True, "open 4711/udp"),
+@cases("has_key, action", firewall=(True, "open 4711/udp"),
        keyless=(False, "corosync-keygen"))
-def test_heartbeats_must_arrive(cluster, has_key, remedy):
+def test_heartbeats_must_arrive(cluster, has_key, action):
     cluster()
     set_status({"node3": {"heartbeat_port": 4711, "has_key": has_key,
-                          "unheard": [{"node": "node1", "address": "::7"}]}})
-    assert re.search(rf"node3 gets no heartbeats from node1 \(::7\).*{remedy}",
+                          "silent_links": [{"node": "node1", "address": "::7"}]}})
+    assert re.search(rf"node3 gets no heartbeats from node1 \(::7\).*{action}",
                      unmet()["heartbeats-missing"])
 
 

@@ -216,7 +216,7 @@ static unsigned two_links(uint32_t nodeid, char (*ret)[64], unsigned max,
 static void test_silence_is_counted_for_each_link(void **state)
 {
     const uint32_t nodes[] = { 1, 2, 3 };
-    struct kmr_udp_channel_link heard[2], unheard[2];
+    struct kmr_udp_channel_link received[2], silent[2];
     uint64_t end_ms = kmr_now_ms() + WAIT_MS;
     struct observed seen = { 0 };
     struct kmr_udp_channel *channel;
@@ -232,11 +232,11 @@ static void test_silence_is_counted_for_each_link(void **state)
         kmr_udp_channel_set_members(channel, &keys, 1, nodes, 3, two_links,
                                     NULL);
         send_heartbeats(&seen, port, &keys, false, 2 * INTERVAL_MS);
-        assert_int_equal(kmr_udp_channel_links(channel, 3, heard), 2);
-        assert_int_equal(kmr_udp_channel_links(channel, 2, unheard), 2);
-    } while (heard[1].silent_ms < heard[0].silent_ms + TIMEOUT_MS);
-    assert_string_equal(heard[1].address, "127.0.2.3");
-    assert_true(unheard[0].silent_ms >= TIMEOUT_MS);
+        assert_int_equal(kmr_udp_channel_links(channel, 3, received), 2);
+        assert_int_equal(kmr_udp_channel_links(channel, 2, silent), 2);
+    } while (received[1].silent_ms < received[0].silent_ms + TIMEOUT_MS);
+    assert_string_equal(received[1].address, "127.0.2.3");
+    assert_true(silent[0].silent_ms >= TIMEOUT_MS);
     kmr_udp_channel_close(channel);
 }
 

@@ -604,7 +604,7 @@ static const struct kmr_ctl_precondition incidents[] = {
         .cause = "{value}",
         .action = "use a bridge to the LAN",
     },
-    /* The guest's network [cannot be probed](monitoring.md#the-guests-network). */
+    /* That network [has no probes](monitoring.md#the-guests-network). */
     {
         .id = "network-unchecked",
         .topic = "network",

@@ -155,14 +155,14 @@ void kmr_ctl_needs_hosts_same_heartbeat(struct kmr_ctl_facts *facts)
 }
 
 /* Returns the senders and their addresses as a list, to g_free(). */
-static char *list_unheard(const struct kmr_ctl_facts *facts,
-                          const json_t *survey)
+static char *list_silent_links(const struct kmr_ctl_facts *facts,
+                               const json_t *survey)
 {
     GString *list = g_string_new(NULL);
     const json_t *link;
     size_t i;
 
-    json_array_foreach(json_object_get(survey, "unheard"), i, link) {
+    json_array_foreach(json_object_get(survey, "silent_links"), i, link) {
         const char *sender = kmr_ctl_json_str(link, "node");
         const struct kmr_info_member *member =
             kmr_ctl_facts_member(facts, sender);
@@ -182,7 +182,7 @@ void kmr_ctl_needs_hosts_heartbeats(struct kmr_ctl_facts *facts)
 
     json_object_foreach(facts->surveys, node, survey) {
         long long port = kmr_ctl_json_int(survey, "heartbeat_port");
-        g_autofree char *senders = list_unheard(facts, survey);
+        g_autofree char *senders = list_silent_links(facts, survey);
         g_autofree char *action =
             kmr_ctl_json_bool(survey, "has_key")
                 ? g_strdup_printf("check the link, and open %lld/udp in the "
@@ -230,12 +230,12 @@ static void report_bond(struct kmr_ctl_facts *facts, const char *node,
                                     "heartbeat_ms of %lld",
                                     pause_ms,
                                     kmr_ctl_json_int(survey, "heartbeat_ms"));
-    g_autofree char *remedy =
+    g_autofree char *action =
         g_strdup_printf("set heartbeat_ms to %u and stream_ms to %u, or ",
                         needed.heartbeat_ms, needed.stream_ms);
 
     KMR_CTL_UNMET(facts, .node = node, .name = kmr_ctl_json_str(bond, "name"),
-                  .value = effect, .wanted = impatient ? remedy : "");
+                  .value = effect, .wanted = impatient ? action : "");
 }
 
 void kmr_ctl_needs_hosts_separate_links(struct kmr_ctl_facts *facts)
