@@ -14,10 +14,10 @@ import pytest
 
 from kmrtest.engine import bare_metal, qtest, series
 from kmrtest.engine.chain import Chain
-from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm, keep_for
+from kmrtest.engine.kept import FREE, keep_for
 from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import INCOMING, poll
-from kmrtest.engine.recording import Recorder, replay
+from kmrtest.engine.recording import CHECK_BYTES, Recorder, replay
 from kmrtest.engine.replicated import BLOCK, IN, MIB, OUT, Vm, two_nodes
 from kmrtest.engine.spare import SpareVm
 from kmrtest.plugin.nested import on_hosts
@@ -215,30 +215,6 @@ def test_hot_pages_stay_writable(qemu, log, record_property):
 
 
 @pytest.mark.ci
-def test_wrong_checksum_ends_the_standby(qemu):
-    """Its memory is then not trusted as the base of the next standby."""
-    a, b = (KeepingNode(qemu, name, 32) for name in "ab")
-    vm = KeepingVm(a)
-    vm.protect(b)
-    a.bus("memset", FREE, PAGE, 1)
-    vm.wait_committed()
-    a.machine.wait_checkpoints(2)
-    assert b.machine.kemari()["shadows"]["checked"] > 0
-    b.poke(FREE + 8, b"\2")
-
-    reason = a.machine.wait_state("holding")["reason"]
-    assert f"page {FREE // PAGE} of RAM block 0 has a wrong checksum" in reason
-    assert "wrong checksum" in b.machine.wait_state("failed")["reason"]
-    with pytest.raises(QemuError):
-        vm.command(b, "takeover")
-    vm.release()
-    b.kill()
-    vm.protect(b)
-    assert a.machine.compared["scope"] != "logged"
-    vm.assert_equal()
-
-
-@pytest.mark.ci
 def test_damaged_change_never_reaches_ram(qemu):
     a, b = two_nodes(qemu)
     vm, recorder, data = Vm(a), Recorder(), b"a changed word, and another"
@@ -272,5 +248,7 @@ def test_only_changed_words_are_sent(qemu):
     after = a.machine.kemari()
     checkpoints = after["checkpoints"] - before["checkpoints"]
     assert after["pages"] - before["pages"] == pages
-    assert after["bytes"] - before["bytes"] < 22 * pages + 1000 * checkpoints
+    checks = CHECK_BYTES * b.machine.kemari()["shadows"]["checked"]
+    assert (after["bytes"] - before["bytes"]
+            < 22 * pages + 1000 * checkpoints + checks)
     assert_same_memory(a.machine, b.machine, a.memory_mib)

@@ -129,7 +129,7 @@ static size_t repair_ram(struct repair *r, uint8_t *head, size_t room)
         return 0;
     }
     /* A wrong checksum ends the stream, so most checkpoints have none. */
-    limit(r, body + at, next_random(r, 4) ? 0 : KEMARI_MAX_CHECKS + 1);
+    limit(r, body + at, next_random(r, 4) ? 0 : KEMARI_OLD_MAX_CHECKS);
     checks = (uint32_t)ldl_be_p(body + at);
     at += 4;
     if (checks > (room - at) / sizeof(KemariWireCheck)) {

@@ -10,6 +10,7 @@
 
 #include "stream.h"
 
+#include "migration/kemari/base/holes.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
@@ -44,6 +45,11 @@ void fuzz_set_block(size_t index, uint8_t *host, size_t pages)
     block->host = host;
     block->used_length = pages * FUZZ_PAGE;
     block->max_length = block->used_length * 2; /* The block is resizable. */
+}
+
+const uint8_t *kemari_holes_peek(uint8_t *page)
+{
+    return page;
 }
 
 /* ---- errors ---- */

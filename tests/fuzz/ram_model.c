@@ -82,6 +82,7 @@ bool fuzz_ram_apply(KemariCheckpoint *c)
 {
     const KemariBatch *batch;
     Error *err = NULL;
+    uint32_t n_checks = c->n_checks;
     bool equal = true;
     unsigned n = 0;
 
@@ -98,14 +99,15 @@ bool fuzz_ram_apply(KemariCheckpoint *c)
     }
     check(n == c->table->len && n == c->changes.n_pages,
           "the pages are not counted right");
-    for (uint32_t i = 0; i < c->n_checks; i++) {
+    for (uint32_t i = 0; i < n_checks; i++) {
         const uint8_t *page = find_page(be64_to_cpu(c->checks[i].page_id));
 
         equal &= crc32(0, page, FUZZ_PAGE) == be32_to_cpu(c->checks[i].crc);
     }
-    check(kemari_stream_apply_checkpoint(c, NULL, &err) == equal &&
-              !err == equal,
+    kemari_stream_apply_checkpoint(c, NULL);
+    check(kemari_stream_verify_checkpoint(c, &err) == equal && !err == equal,
           "the verdict on the checksums is wrong");
+    c->n_checks = n_checks; /* The caller may encode `c` again. */
     fuzz_ram_check("guest RAM differs from the model");
     error_free(err);
     return equal;

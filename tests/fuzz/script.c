@@ -16,6 +16,7 @@
 
 #include "migration/kemari/base/lazy-alloc.h"
 #include "migration/kemari/base/settings.h"
+#include "migration/kemari/ram/ram-check.h"
 #include "migration/kemari/ram/scan.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/delta.h"
@@ -80,6 +81,15 @@ void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t limit)
             bits = 0;
         }
     }
+}
+
+/* The script compares all pages itself, and so sends no checksums. */
+void kemari_ram_check_taken(uint32_t block, unsigned long word,
+                            unsigned long pages)
+{
+    (void)block;
+    (void)word;
+    (void)pages;
 }
 
 static void use_ram(uint8_t **ram)
@@ -183,11 +193,6 @@ static void send_new(uint64_t limit)
           "a page was sent without a shadow, and nothing tells");
     fuzz_script_counts.evicting += (before & ~shadowed) != 0;
     fuzz_script_counts.exceeding += !kemari_shadows_are_complete();
-    sender.n_checks = 0;
-    if (sender.flags != KEMARI_CKPT_PART) {
-        fuzz_now_us += 1000;
-        kemari_shadows_add_checks(&sender);
-    }
     check(kemari_stream_send_checkpoint(&channel, &sender, NULL, &err),
           "sending failed");
     kemari_changes_init(&sender.changes);
@@ -245,10 +250,7 @@ static void transfer(uint32_t flags, const uint8_t *step)
 
 static void commit(void)
 {
-    Error *err = NULL;
-
-    check(kemari_stream_apply_checkpoint(&receiver, NULL, &err),
-          "a checksum is wrong");
+    kemari_stream_apply_checkpoint(&receiver, NULL);
     kemari_changes_clear(&receiver.changes);
     g_array_set_size(receiver.table, 0);
     sender.seq++;

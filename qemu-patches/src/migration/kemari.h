@@ -145,7 +145,7 @@ uint32_t kemari_overload_throttle(void);
  * kemari_page_is_zero:
  *
  * Like buffer_is_zero() for a page of guest RAM, but does not allocate a hole
- * of kept memory by reading it.  Called in any thread.
+ * of a memfd or a tmpfs by reading it.  Called in any thread.
  */
 bool kemari_page_is_zero(const void *host, size_t size);
 

@@ -15,7 +15,7 @@ from kmrtest.engine.machine import PAGE
 from kmrtest.engine.migration import (migrate, save, status, switchover,
                                       wait_migrated)
 from kmrtest.engine.qtest import (INCOMING, PORT, PORT_QUEUE, QTEST, TIMEOUT_S,
-                                  AhciCdrom, SerialPort, submit)
+                                  AhciCdrom, SerialPort, enable_vbe, submit)
 from kmrtest.engine.replicated import GIB, MIB, differing
 from kmrtest.engine.vnc import Screen
 from kmrtest.qmp import QemuError
@@ -188,6 +188,19 @@ def test_vmware_commands(qemu, bug):
     with bug():
         assert target_bus("readl", BAR) == 7
         assert target_bus("readl", fifo + 12) == 40
+
+
+def test_cleared_screen(qemu, bug):
+    """VGA does not log that a new video mode clears the screen."""
+    source, bus = start_device(qemu, "VGA")
+    target, target_bus = start_device(qemu, "VGA", *INCOMING)
+    bus.write_config(5, 0, {0x10: BAR, 0x04: 3})
+    bus("writel", BAR, 7)
+    source.command("migrate-set-parameters", downtime_limit=0)
+    migrate_around(qemu, source, bus, target, lambda: enable_vbe(bus))
+    assert bus("readl", BAR) == 0
+    with bug():
+        assert target_bus("readl", BAR) == 0
 
 
 def test_busy_blitter(qemu, bug):

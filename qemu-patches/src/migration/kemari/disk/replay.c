@@ -184,7 +184,7 @@ static void coroutine_fn run_task(void *opaque)
 
     if (bad_crc) {
         error_setg(&err, "CRC mismatch in a write to '%s': the standby's "
-                   "memory differs from the primary's",
+                   KEMARI_MEMORY_DIFFERS,
                    kemari_disks.disk[t->record.disk]->name);
     } else if (t->record.kind == RECORD_FLASH) {
         kemari_flash_store(&err);

@@ -316,11 +316,6 @@ bool kemari_kept_memory_is_hole(const void *host, size_t size)
            offset + size;
 }
 
-bool kemari_page_is_zero(const void *host, size_t size)
-{
-    return kemari_kept_memory_is_hole(host, size) || buffer_is_zero(host, size);
-}
-
 /* With async-teardown, the previous QEMU's mapping outlasts its exit. */
 static bool coroutine_fn wait_for_lock(int fd, uint32_t timeout_ms)
 {

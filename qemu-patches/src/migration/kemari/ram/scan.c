@@ -20,6 +20,7 @@
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/changes.h"
 #include "migration/kemari/stream/shadows.h"
+#include "ram-check.h"
 #include "scan.h"
 
 /* A chunk ends with the word that gives it so many pages. */
@@ -89,6 +90,7 @@ static void add_word(void *opaque, uint32_t block, unsigned long word,
 {
     KemariWord entry = { KEMARI_PAGE(block, word * BITS_PER_LONG), pages };
 
+    kemari_ram_check_taken(block, word, pages);
     if (scan.n_pages >= scan.chunk_end) {
         scan.chunk_end = scan.n_pages + CHUNK_PAGES;
         g_array_append_val(scan.chunks, scan.words->len);

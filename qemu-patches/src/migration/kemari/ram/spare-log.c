@@ -159,6 +159,17 @@ void kemari_spare_log_stop(const char *why)
     kemari_ram_log_unpin();
 }
 
+static void add_all_pages(const KemariArea *area, const unsigned long *due,
+                          unsigned long *recent, const void *opaque)
+{
+    bitmap_set(recent, 0, area->size / area->unit);
+}
+
+void kemari_spare_log_add_all_ram(void)
+{
+    kemari_change_log_visit_ram(&kemari_spare_log, add_all_pages, NULL);
+}
+
 void kemari_spare_log_request_round(void)
 {
     qatomic_set(&round_requested, true);

@@ -51,6 +51,13 @@ bool kemari_spare_log_start(const QemuUUID *spare, Error **errp);
 void kemari_spare_log_stop(const char *why);
 
 /**
+ * kemari_spare_log_add_all_ram:
+ *
+ * Note that the spare may differ in any page.
+ */
+void kemari_spare_log_add_all_ram(void);
+
+/**
  * kemari_spare_log_request_round:
  *
  * Ask for a checkpoint that announces a round.  Called in any thread.

@@ -49,6 +49,7 @@
 #include "migration/kemari/disk/write-intent.h"
 #include "migration/kemari/ram/hot-pages.h"
 #include "migration/kemari/ram/overload.h"
+#include "migration/kemari/ram/ram-check.h"
 #include "migration/kemari/ram/ram-log.h"
 #include "migration/kemari/ram/scan.h"
 #include "migration/kemari/ram/spare-log.h"
@@ -499,6 +500,7 @@ static bool capture(KemariMessage *m, Error **errp)
         KemariDirty dirty;
 
         quiesced_us = g_get_monotonic_time();
+        kemari_ram_check_frozen();
         dirty = kemari_hot_pages_sync(c->split || !kemari_primary.buffering);
         kemari_ram_log_synced();
         kemari_spare_log_synced();

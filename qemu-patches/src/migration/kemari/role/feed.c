@@ -15,6 +15,7 @@
 #include "qapi/error.h"
 #include "qapi/qapi-commands-kemari-spare.h"
 #include "qemu/main-loop.h"
+#include "qemu/rcu.h"
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/machine.h"
 #include "migration/kemari/base/settings.h"
@@ -95,8 +96,10 @@ static void finish(void *opaque)
 
 static void *feed_thread(void *feed)
 {
+    rcu_register_thread();
     kemari_feed_rounds_run(feed);
     aio_bh_schedule_oneshot(qemu_get_aio_context(), finish, feed);
+    rcu_unregister_thread();
     return NULL;
 }
 

@@ -14,7 +14,6 @@
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/channel.h"
-#include "migration/kemari/stream/shadows.h"
 #include "migration/kemari/disk/disk-discard.h"
 #include "migration/kemari/disk/disk-verify.h"
 #include "migration/kemari/disk/journal-pack.h"
@@ -22,6 +21,7 @@
 #include "migration/kemari/disk/mismatch.h"
 #include "migration/kemari/disk/replica.h"
 #include "migration/kemari/ram/overload.h"
+#include "migration/kemari/ram/ram-check.h"
 #include "migration/kemari/ram/ram-log.h"
 #include "migration/kemari/ram/spare-log.h"
 #include "message.h"
@@ -69,7 +69,7 @@ void kemari_message_pack(KemariMessage *m)
         }
         return;
     }
-    kemari_shadows_add_checks(c);
+    kemari_ram_check_pack(c);
     kemari_spare_log_pack(c);
     if (kemari_settings->replicated_disks) {
         m->cut = kemari_journal_pack(&m->records);

@@ -22,6 +22,7 @@
 #include "qapi/error.h"
 #include "qapi/qapi-types-migration.h"
 #include "qemu/main-loop.h"
+#include "system/kvm.h"
 #include "migration/kemari/base/group-commit.h"
 #include "migration/kemari/base/machine.h"
 #include "migration/kemari/base/settings.h"
@@ -44,6 +45,8 @@
 #include "migration/kemari/disk/resync.h"
 #include "migration/kemari/disk/shared-images.h"
 #include "migration/kemari/ram/overload.h"
+#include "migration/kemari/ram/ram-check.h"
+#include "migration/kemari/ram/ram-log.h"
 #include "migration/kemari/ram/spare-log.h"
 #include "capture.h"
 #include "output.h"
@@ -58,6 +61,11 @@
 /* Changes the state after the stream has ended with @err. */
 static void handle_stream_end(MigrationState *s, Error *err)
 {
+    /* The dirty log may have missed a write, and so may all that rest on it. */
+    if (strstr(error_get_pretty(err), KEMARI_MEMORY_DIFFERS)) {
+        kemari_ram_log_forget();
+        kemari_spare_log_add_all_ram();
+    }
     switch (kemari_state->state) {
     case KEMARI_STATE_SYNCING:
         if (kemari_primary.buffering && !kemari_settings->confirm) {
@@ -211,6 +219,10 @@ static bool take_checkpoint(QIOChannel *ioc, uint64_t *seq, KemariReason reason,
         kemari_capture_unthrottle();
     }
     kemari_batch_trim(false);
+    /* A poisoned page ends the QEMU that reads it, so this needs a standby. */
+    if (steady && !kvm_hwpoisoned_mem()) {
+        kemari_ram_check_read();
+    }
     return !exclusive || kemari_pipeline_drain();
 }
 
@@ -347,6 +359,7 @@ static void run_checkpoints(QIOChannel *ioc, Error **errp)
     uint64_t seq = 0;
     bool ok = true;
 
+    kemari_ram_check_begin();
     if (kemari_settings->replicated_disks) {
         kemari_primary.resync = kemari_resync_new(ioc, &seq);
     }

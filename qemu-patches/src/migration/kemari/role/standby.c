@@ -57,6 +57,9 @@
 #include "standby-state.h"
 #include "takeover.h"
 
+/* The primary gets this long to read that the standby's memory differs. */
+#define LINGER_US G_USEC_PER_SEC
+
 bool kemari_standby_start(Error **errp)
 {
     if (kemari_state->role != KEMARI_ROLE_STANDBY || kemari_spare_is_active() ||
@@ -296,27 +299,33 @@ static void send_deferred_ack(QIOChannel *ioc, const KemariCheckpoint *c,
     kemari_channel_uncork(ioc, ok, errp);
 }
 
-/*
- * Writes the changes of the committed @c to guest RAM.  If that then differs
- * from the primary's, the stream must end, and no takeover is possible.
- */
-static bool apply_changes(QIOChannel *ioc, KemariCheckpoint *c, bool large,
-                          Error **errp)
+/* Writes the changes of the committed @c to guest RAM. */
+static void apply_changes(QIOChannel *ioc, KemariCheckpoint *c, bool large)
 {
     int64_t us = -g_get_monotonic_time();
-    Error *err = NULL;
 
-    if (!kemari_stream_apply_checkpoint(c, large ? ioc : NULL, &err)) {
-        kemari_standby.damage = g_strdup(error_get_pretty(err));
-        kemari_stream_send_refusal(ioc, kemari_standby.damage);
-        error_propagate(errp, err);
-        return false;
-    }
+    kemari_stream_apply_checkpoint(c, large ? ioc : NULL);
     us += g_get_monotonic_time();
     kemari_stats_add_sample(KEMARI_DURATION_APPLY, us);
     trace_kemari_applied(c->seq, c->table->len, us);
     kemari_changes_clear(&c->changes);
     kemari_batch_trim(false);
+}
+
+/*
+ * Uses up the checksums of the applied @c.  If guest RAM differs from the
+ * primary's, the stream must end, and no takeover is possible.
+ */
+static bool verify_memory(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
+{
+    Error *err = NULL;
+
+    if (!kemari_stream_verify_checkpoint(c, &err)) {
+        kemari_standby.damage = g_strdup(error_get_pretty(err));
+        kemari_stream_send_refusal(ioc, kemari_standby.damage);
+        error_propagate(errp, err);
+        return false;
+    }
     return true;
 }
 
@@ -348,8 +357,11 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
                  c->flags & KEMARI_CKPT_FINAL;
 
     trace_kemari_received(c->seq, c->table->len, c->device_len, c->packets_len);
-    if (!commit_checkpoint(ioc, c, defer, errp) ||
-        !apply_changes(ioc, c, large, errp)) {
+    if (!commit_checkpoint(ioc, c, defer, errp)) {
+        return false;
+    }
+    apply_changes(ioc, c, large);
+    if (c->flags & KEMARI_CKPT_FINAL && !verify_memory(ioc, c, errp)) {
         return false;
     }
     keep_device_state(c);
@@ -459,9 +471,11 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
     if (c->flags & KEMARI_CKPT_RESYNC) {
         return process_resync(ioc, c->seq, errp);
     }
+    /* No output waits for the checksums. */
     return process_checkpoint(ioc, c, limit, errp) &&
            (!(c->flags & KEMARI_CKPT_SCAN) ||
-            kemari_disk_scan_reply(ioc, errp));
+            kemari_disk_scan_reply(ioc, errp)) &&
+           verify_memory(ioc, c, errp);
 }
 
 static void receive_loop(QIOChannel *ioc, Error **errp)
@@ -475,7 +489,7 @@ static void receive_loop(QIOChannel *ioc, Error **errp)
             return;
         }
     }
-    if (kemari_handshake_primary_is_old()) {
+    if (kemari_handshake_version() < KEMARI_WORDS_VERSION) {
         g_autoptr(GArray) ram = kemari_records_list_ram();
 
         kemari_old_pages_begin(ram);
@@ -543,6 +557,10 @@ static void *kemari_standby_thread(void *opaque)
     } else if (kemari_handshake_send_ready(ioc, &err) &&
                check_primary(ioc, &err)) {
         receive_loop(ioc, &err);
+    }
+    if (kemari_standby.damage &&
+        strstr(kemari_standby.damage, KEMARI_MEMORY_DIFFERS)) {
+        kemari_channel_linger(ioc, g_get_monotonic_time() + LINGER_US);
     }
 
     bql_lock();

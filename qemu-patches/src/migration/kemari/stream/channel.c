@@ -223,6 +223,18 @@ bool kemari_channel_await_input(QIOChannel *ioc, EventNotifier *other,
     return poll_both(ioc, true, other, end_us) & 1;
 }
 
+void kemari_channel_linger(QIOChannel *ioc, int64_t end_us)
+{
+    char buffer[16 * KiB];
+    ssize_t n;
+
+    do {
+        n = qio_channel_read(ioc, buffer, sizeof(buffer), NULL);
+    } while ((n > 0 || n == QIO_CHANNEL_ERR_BLOCK) &&
+             g_get_monotonic_time() < end_us &&
+             kemari_channel_await_input(ioc, NULL, end_us));
+}
+
 /* Reads what has arrived, but at most one batch.  Never blocks. */
 static void read_some_ahead(QIOChannel *ioc)
 {

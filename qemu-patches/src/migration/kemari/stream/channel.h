@@ -132,6 +132,14 @@ bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
                                int64_t end_us);
 
 /**
+ * kemari_channel_linger:
+ *
+ * Discard all input until the peer closes the stream, or until @end_us.  A peer
+ * whose send fails would never read the last message.
+ */
+void kemari_channel_linger(QIOChannel *ioc, int64_t end_us);
+
+/**
  * kemari_channel_drop_input:
  *
  * Drop what was read ahead or buffered, at the end of the stream.

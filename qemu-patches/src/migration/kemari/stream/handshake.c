@@ -25,7 +25,8 @@
 
 /* A standby keeps the release from the HELLO here, for its READY. */
 static uint32_t primary_qemu;
-static uint32_t primary_version;
+
+static uint32_t common_version = KEMARI_VERSION;
 
 static void wire_block(KemariWireBlock *block, const RAMBlock *rb)
 {
@@ -174,6 +175,7 @@ static bool check_hello(KemariWireHello *hello, uint32_t oldest_qemu,
 
 static void negotiate(const KemariWireHello *theirs, bool compressed)
 {
+    common_version = MIN(be32_to_cpu(theirs->header.version), KEMARI_VERSION);
     kemari_settings_set_compressed(compressed);
     kemari_settings_limit_staging(be64_to_cpu(theirs->staging));
 }
@@ -236,14 +238,13 @@ bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp)
         return false;
     }
     primary_qemu = be32_to_cpu(hello.qemu);
-    primary_version = be32_to_cpu(hello.header.version);
     negotiate(&hello, be32_to_cpu(hello.flags) & KEMARI_HELLO_ZSTD);
     return true;
 }
 
-bool kemari_handshake_primary_is_old(void)
+uint32_t kemari_handshake_version(void)
 {
-    return primary_version < KEMARI_WORDS_VERSION;
+    return common_version;
 }
 
 bool kemari_handshake_send_ready(QIOChannel *ioc, Error **errp)

@@ -34,11 +34,11 @@ bool kemari_handshake_send_hello(QIOChannel *ioc, Error **errp);
 bool kemari_handshake_recv_hello(QEMUFile *f, Error **errp);
 
 /**
- * kemari_handshake_primary_is_old:
+ * kemari_handshake_version:
  *
- * Returns true if that HELLO has announced the pages of old-pages.h.
+ * Returns the stream version that the last HELLO or READY has negotiated.
  */
-bool kemari_handshake_primary_is_old(void);
+uint32_t kemari_handshake_version(void);
 
 /**
  * kemari_handshake_send_ready:

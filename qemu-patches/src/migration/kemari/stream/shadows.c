@@ -5,19 +5,14 @@
  * chance only by being used again, so a stream of new pages mostly replaces
  * itself.
  *
- * If a shadow ever differed from the standby's page, the standby would be wrong
- * for good.  So each checkpoint has the checksums of a few shadows, in turn.
- *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
 
 #include "qemu/osdep.h"
-#include <zlib.h>
 #include "exec/target_page.h"
 #include "migration/misc.h"
 #include "migration/ram.h"
 #include "qemu/bitmap.h"
-#include "qemu/bswap.h"
 #include "qemu/madvise.h"
 #include "qemu/rcu.h"
 #include "migration/kemari/base/compat.h"
@@ -31,9 +26,6 @@
 #define RAM_SHARE 8
 #define MIN_BYTES (32 * MiB)
 #define MAX_STAGINGS 4
-
-/* A checksum is due after this time.  It takes less than 1% of that. */
-#define CHECK_US 250
 
 typedef struct KemariShadow {
     uint64_t page_id;
@@ -58,8 +50,6 @@ static struct {
     size_t hand;
     size_t steps;               /* of the hand, in this generation */
     bool incomplete;            /* atomic */
-    size_t next_check;
-    int64_t checked_us;
 } pool;
 
 void kemari_shadows_init(void)
@@ -201,24 +191,4 @@ bool kemari_shadows_are_complete(void)
 bool kemari_shadows_are_full(void)
 {
     return pool.n_used == pool.n_slots;
-}
-
-void kemari_shadows_add_checks(KemariCheckpoint *c)
-{
-    int64_t now_us = g_get_monotonic_time();
-    int64_t due = (now_us - pool.checked_us) / CHECK_US;
-
-    c->n_checks = MIN(MIN(due, KEMARI_MAX_CHECKS), pool.n_used);
-    if (c->n_checks) {
-        pool.checked_us = now_us;
-    }
-    for (uint32_t i = 0; i < c->n_checks; i++) {
-        size_t slot = pool.next_check < pool.n_used ? pool.next_check : 0;
-
-        c->checks[i] = (KemariWireCheck) {
-            cpu_to_be64(pool.shadows[slot].page_id),
-            cpu_to_be32(crc32(0, content(slot), KEMARI_PAGE_BYTES)),
-        };
-        pool.next_check = slot + 1;
-    }
 }

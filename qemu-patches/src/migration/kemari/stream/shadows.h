@@ -86,11 +86,4 @@ bool kemari_shadows_are_complete(void);
  */
 bool kemari_shadows_are_full(void);
 
-/**
- * kemari_shadows_add_checks:
- *
- * Add the checksums of the next few shadows to the captured @c.
- */
-void kemari_shadows_add_checks(KemariCheckpoint *c);
-
 #endif

@@ -16,6 +16,7 @@
 #include "qemu/ctype.h"
 #include "qemu/cutils.h"
 #include "qemu/units.h"
+#include "migration/kemari/base/holes.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
@@ -415,8 +416,7 @@ bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
     return acked;
 }
 
-bool kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc,
-                                    Error **errp)
+void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc)
 {
     g_autoptr(GArray) ram = kemari_records_list_ram();
     KemariBatch *batch;
@@ -430,18 +430,29 @@ bool kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc,
             ioc = NULL; /* A committed checkpoint must be completed. */
         }
     }
+}
+
+bool kemari_stream_verify_checkpoint(KemariCheckpoint *c, Error **errp)
+{
+    g_autoptr(GArray) ram = kemari_records_list_ram();
+    uint32_t checked = 0;
+
     for (uint32_t i = 0; i < c->n_checks; i++) {
         uint64_t id = be64_to_cpu(c->checks[i].page_id);
+        const uint8_t *page =
+            kemari_holes_peek(kemari_changes_find_page(ram, id));
 
-        if (crc32(0, kemari_changes_find_page(ram, id), KEMARI_PAGE_BYTES) !=
-            be32_to_cpu(c->checks[i].crc)) {
-            error_setg(errp, "its memory differs from the primary's: page %"
-                       PRIu64 " of RAM block %" PRIu64 " has a wrong checksum",
+        if (page && crc32(0, page, KEMARI_PAGE_BYTES) !=
+                        be32_to_cpu(c->checks[i].crc)) {
+            error_setg(errp, "its " KEMARI_MEMORY_DIFFERS ": page %" PRIu64
+                       " of RAM block %" PRIu64 " has a wrong checksum",
                        KEMARI_PAGE_NUMBER(id), KEMARI_PAGE_BLOCK(id));
             return false;
         }
+        checked += page != NULL;
     }
-    kemari_stats_add_count(KEMARI_COUNT_CHECKED, c->n_checks);
+    c->n_checks = 0;
+    kemari_stats_add_count(KEMARI_COUNT_CHECKED, checked);
     return true;
 }
 

@@ -106,11 +106,17 @@ bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
  * kemari_stream_apply_checkpoint:
  *
  * Write the changes of @c to guest RAM.  Heartbeats go to @ioc, unless it is
- * NULL.  Fails if a page then has a wrong checksum; guest RAM is useless after
- * that.
+ * NULL.
  */
-bool kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc,
-                                    Error **errp);
+void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc);
+
+/**
+ * kemari_stream_verify_checkpoint:
+ *
+ * Use up the checksums of the applied @c.  Fails if a page has a wrong one;
+ * guest RAM is useless after that.
+ */
+bool kemari_stream_verify_checkpoint(KemariCheckpoint *c, Error **errp);
 
 /**
  * kemari_stream_end:

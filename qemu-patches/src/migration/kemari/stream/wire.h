@@ -34,13 +34,16 @@
  * unless the code still supports the old format for an older peer.
  *
  * A standby also accepts version 26, so that a guest can leave Kemari 0.2; see
- * old-pages.h.  A primary sends only the newest version.
+ * old-pages.h.  A primary sends nothing older than KEMARI_WORDS_VERSION.
  */
-#define KEMARI_VERSION 28
+#define KEMARI_VERSION 29
 #define KEMARI_OLDEST_VERSION 26
 
 /* The first version that sends changed words */
 #define KEMARI_WORDS_VERSION 28
+
+/* The first whose standby takes discards, and checks a page that is a hole */
+#define KEMARI_HOLES_VERSION 29
 
 /* This ends the refusal of an older peer, which that release still accepts. */
 #define KEMARI_UPGRADE_STEP "upgrade it to Kemari 0.2 first"
@@ -148,7 +151,11 @@ typedef struct QEMU_PACKED {
     uint32_t crc;
 } KemariWireCheck;
 
-#define KEMARI_MAX_CHECKS 16
+#define KEMARI_MAX_CHECKS 1024
+#define KEMARI_OLD_MAX_CHECKS 16        /* before KEMARI_HOLES_VERSION */
+
+/* In every version, a refusal has these words if the standby's RAM is wrong. */
+#define KEMARI_MEMORY_DIFFERS "memory differs from the primary's"
 
 /* COMMIT, which ends a checkpoint, and ACK */
 typedef struct QEMU_PACKED {
