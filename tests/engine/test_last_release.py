@@ -4,7 +4,9 @@
 import pytest
 
 from kmrtest import build
-from kmrtest.engine.machine import assert_same_memory
+from kmrtest.engine import balloon
+from kmrtest.engine.kept import FREE, keep_for
+from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BLOCK, MIB, OUT, REGION, Vm, fill,
                                        two_nodes)
@@ -52,6 +54,28 @@ def test_guest_moves_from_a_release(qemu, release):
     vm.protect(a)
     vm.complete((OUT, 0, BLOCK))
     vm.assert_in_sync()
+
+
+def test_guest_moves_to_release_0_3_0_and_back(qemu):
+    """A standby or a spare of that release takes no discard as such."""
+    new, old = qemu.emulator, build.release_emulator("0.3.0")
+    vm = SpareVm(qemu, size=MIB, arguments=[*keep_for(), *balloon.DEVICE])
+    qemu.emulator = old
+    vm.add_spare()
+    for step in range(3):
+        first = FREE + step * MIB
+        balloon.inflate(vm.primary.bus, range(first, first + MIB, PAGE))
+        poll("a checksum", lambda: vm.standby.machine.kemari()["shadows"][
+            "checked"])
+        vm.assert_equal()
+        if step == 0:
+            vm.wait_rounds()
+            vm.lose_standby()
+            vm.switch()
+            qemu.emulator = new
+        else:
+            vm.hand_over()
+            vm.protect(vm.free_node())
 
 
 def test_spare_in_the_old_emulator_is_refused(qemu):

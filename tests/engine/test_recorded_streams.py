@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import recording, series
-from kmrtest.engine.qtest import (INCOMING, PORT_QUEUE, TIMEOUT_S, SerialPort,
-                                  submit, synchronize)
+from kmrtest.engine import balloon, recording, series
+from kmrtest.engine.qtest import (INCOMING, PORT_QUEUE, QTEST, TIMEOUT_S,
+                                  SerialPort, submit, synchronize)
 from kmrtest.engine.replicated import (BLOCK, BUFFERS, MIB, OUT, ZEROES, Node,
                                        Vm)
 
@@ -108,7 +108,41 @@ class ReplicatedDisk:
         assert self.node.content() == expected.ljust(MIB, b"\0")
 
 
-SCENARIOS = {"devices": Devices, "replicated-disk": ReplicatedDisk}
+class Balloon:
+    """A discarded range, one of whose pages is used again."""
+
+    settings = {}
+
+    def __init__(self, qemu):
+        self.qemu = qemu
+        self.standby = None
+
+    def _start(self, *more):
+        return self.qemu.start("-m", "16", *board(self.qemu), *balloon.DEVICE,
+                               *more)
+
+    def record(self, recorder):
+        bus = self.qemu.bus()
+        primary = self._start(*bus.arguments)
+        bus.write(BUFFERS, 3 * DATA)
+        synchronize(self.qemu, primary, self._start(*QTEST, *INCOMING),
+                    connect=recorder.connect)
+        balloon.inflate(bus, [BUFFERS, BUFFERS + BLOCK])
+        primary.wait_checkpoints(2)
+        bus.write(BUFFERS, b"again")
+        primary.wait_checkpoints(2)
+
+    def start_standby(self):
+        self.standby = self._start(*QTEST, *INCOMING)
+        return self.standby
+
+    def check(self):
+        expected = b"again".ljust(2 * BLOCK, b"\0") + DATA
+        assert self.standby.memory(3 * BLOCK, BUFFERS) == expected
+
+
+SCENARIOS = {"devices": Devices, "replicated-disk": ReplicatedDisk,
+             "balloon": Balloon}
 
 
 def record(scenario):

@@ -6,13 +6,12 @@ The guest is tally.S, whose memory shows at any checkpoint if a word is missing.
 
 import array
 import random
-import struct
 import time
 from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import bare_metal, qtest, series
+from kmrtest.engine import balloon, bare_metal, qtest, series
 from kmrtest.engine.chain import Chain
 from kmrtest.engine.kept import FREE, keep_for
 from kmrtest.engine.machine import PAGE, assert_same_memory
@@ -27,7 +26,6 @@ pytestmark = pytest.mark.parallel
 
 AREAS, AREA_BYTES, COUNTS, HOT_PAGES = 8 * MIB, 2 * MIB, 15 * MIB, 32
 VCPUS, MEMORY_MIB = 3, 64
-BALLOON_SLOT, BALLOON_PORT, BALLOON_RING = 6, 0xd000, 14 * MIB
 LOGS = {"bitmap": "kvm", "ring": "kvm,dirty-ring-size=4096"}
 
 
@@ -64,8 +62,7 @@ class BusyVm(SpareVm):
 
     def __init__(self, qemu, seed):
         super().__init__(qemu, 4 * MIB, MEMORY_MIB, seed=seed, arguments=[
-            *guest_arguments(qemu, VCPUS), *keep_for(), "-device",
-            f"virtio-balloon-pci,addr={BALLOON_SLOT},disable-modern=on"])
+            *guest_arguments(qemu, VCPUS), *keep_for(), *balloon.DEVICE])
 
     def prepare(self, node, **settings):
         super().prepare(node, trial_ms=100, staging=64 * MIB, **settings)
@@ -89,13 +86,9 @@ class BusyVm(SpareVm):
     def inflate(self):
         """The balloon takes pages that have shadows, and zeroes them."""
         bus, (at, _) = self.primary.bus, self.free_range(1)
-        frames = BALLOON_RING + MIB // 2
         bus("memset", at, PAGE, 7)
         self.wait_committed()
-        bus.write(frames, struct.pack("<I", at // PAGE))
-        qtest.submit(bus, 0, (frames, 4, 0, 0), slot=BALLOON_SLOT,
-                     port=BALLOON_PORT, ring=BALLOON_RING)
-        poll("the page to be discarded", lambda: not bus("readl", at))
+        balloon.inflate(bus, [at])
 
     def work(self):
         for _ in range(3):

@@ -57,8 +57,7 @@ static void receive(const uint8_t *data, size_t size, enum input kind)
         if (!good || !fuzz_ram_apply(&c)) {
             break;
         }
-        kemari_changes_clear(&c.changes);
-        g_array_set_size(c.table, 0);
+        kemari_checkpoint_clear(&c);
         received[kind]++;
     }
     fuzz_ram_check("a refused checkpoint has changed guest RAM");
@@ -145,6 +144,7 @@ static void write_stream(const char *directory, enum input kind)
         kemari_changes_add(&c.changes,
                            page.id | (c.seq == 1 ? KEMARI_PAGE_CLEARED : 0),
                            pair, pair);
+        kemari_changes_discard(&c.changes, (KemariRange){ 0, c.seq }, false);
         c.checks[0].page_id = cpu_to_be64(page.id);
         c.checks[0].crc = cpu_to_be32(crc32(0, c.device, FUZZ_PAGE));
         c.n_checks = c.seq == 3;

@@ -62,11 +62,18 @@ static void repair_page(struct repair *r, uint8_t *entry)
 /* Trims the masks of a change until it fits into `room`. Returns its size. */
 static size_t repair_change(struct repair *r, uint8_t *change, size_t room)
 {
-    uint8_t cleared = change[0] & 0x80;
+    uint8_t cleared = change[0] & 0x80, discarded = change[0] & 0x40;
     uint64_t lines = ldq_le_p(change + 8);
     size_t size;
 
     repair_page(r, change);
+    if (discarded) {
+        change[0] |= discarded;
+        if (mostly(r)) {
+            stq_be_p(change + 8, lines % 3);
+        }
+        return CHANGE_HEAD;
+    }
     change[0] |= cleared;
     while (CHANGE_HEAD + 2 * (size_t)ctpop64(lines) > room) {
         lines &= lines - 1;

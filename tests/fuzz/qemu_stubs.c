@@ -52,6 +52,16 @@ const uint8_t *kemari_holes_peek(uint8_t *page)
     return page;
 }
 
+void kemari_holes_punch(uint8_t *host, size_t size)
+{
+    memset(host, 0, size);
+}
+
+void ram_handle_zero(void *host, uint64_t size)
+{
+    memset(host, 0, size);
+}
+
 /* ---- errors ---- */
 
 void error_setg(Error **errp, const char *format, ...)

@@ -138,7 +138,8 @@ extern RAMBlock fuzz_blocks[FUZZ_BLOCKS];
 #define qemu_madvise(at, size, advice) ((void)(at))
 typedef void RAMCheckpointFunc(void *opaque, uint32_t block, unsigned long word,
                                unsigned long pages);
-void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t limit);
+void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t *room);
+void ram_handle_zero(void *host, uint64_t size);
 
 static inline size_t qemu_target_page_size(void)
 {

@@ -10,6 +10,8 @@
 #include "migration/kemari/stream/stream.h"
 #include "qemu/bswap.h"
 
+#define DISCARDED (1ULL << 62)
+
 static const size_t n_pages[] = { FUZZ_BLOCK0, FUZZ_BLOCK1 };
 static uint8_t *ram[2], *model[2];
 
@@ -51,8 +53,24 @@ static const uint8_t *take(const KemariBatch *batch, size_t *at, size_t size)
     return batch->data + *at - size;
 }
 
-/* Applies the change at `at`, and returns its page ID. */
-static uint64_t apply_change(const KemariBatch *batch, size_t *at)
+/* Applies the discard at `at`, which must be number `n` in the list of `c`. */
+static void apply_discard(const KemariBatch *batch, size_t *at,
+                          const KemariCheckpoint *c, unsigned n)
+{
+    uint64_t id = ldq_be_p(take(batch, at, 8)) ^ DISCARDED;
+    uint64_t count = ldq_be_p(take(batch, at, 8));
+
+    check(n < c->discards->len &&
+              g_array_index(c->discards, KemariRange, n).id == id &&
+              g_array_index(c->discards, KemariRange, n).n_pages == count,
+          "the list lacks a discarded range");
+    for (uint64_t i = 0; i < count; i++) {
+        memset(find_page(id + i), 0, FUZZ_PAGE);
+    }
+}
+
+/* Applies the diff at `at`, and returns its page ID. */
+static uint64_t apply_diff(const KemariBatch *batch, size_t *at)
 {
     uint64_t flagged = ldq_be_p(take(batch, at, 8)), id = flagged & INT64_MAX;
     uint64_t lines = ldq_le_p(take(batch, at, 8));
@@ -84,20 +102,23 @@ bool fuzz_ram_apply(KemariCheckpoint *c)
     Error *err = NULL;
     uint32_t n_checks = c->n_checks;
     bool equal = true;
-    unsigned n = 0;
+    unsigned n = 0, n_discards = 0;
 
     fuzz_ram_check("guest RAM has changed before the commit");
     QSIMPLEQ_FOREACH(batch, &c->changes.batches, next)
     {
-        for (size_t at = 0; at < batch->len; n++) {
-            uint64_t id = apply_change(batch, &at);
-
-            check(n < c->table->len &&
-                      g_array_index(c->table, uint64_t, n) == id,
+        for (size_t at = 0; at < batch->len;) {
+            if (batch->data[at] & DISCARDED >> 56) {
+                apply_discard(batch, &at, c, n_discards++);
+                continue;
+            }
+            check(n < c->table->len && g_array_index(c->table, uint64_t, n++) ==
+                                           apply_diff(batch, &at),
                   "the table lacks a changed page");
         }
     }
-    check(n == c->table->len && n == c->changes.n_pages,
+    check(n == c->table->len && n_discards == c->discards->len &&
+              n + n_discards == c->changes.n_pages,
           "the pages are not counted right");
     for (uint32_t i = 0; i < n_checks; i++) {
         const uint8_t *page = find_page(be64_to_cpu(c->checks[i].page_id));

@@ -16,8 +16,10 @@
 
 #include "migration/kemari/base/lazy-alloc.h"
 #include "migration/kemari/base/settings.h"
+#include "migration/kemari/ram/discards.h"
 #include "migration/kemari/ram/ram-check.h"
 #include "migration/kemari/ram/scan.h"
+#include "migration/kemari/stream/changes.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/stream/delta.h"
 #include "migration/kemari/stream/old-pages.h"
@@ -61,15 +63,15 @@ static const uint8_t *shadow_of(unsigned i)
 }
 
 /* The engine's scan gets its dirty pages from here. */
-void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t limit)
+void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t *room)
 {
     unsigned long bits = 0;
 
     for (unsigned i = 0; i < PAGES; i++) {
         uint64_t id = id_of(i);
 
-        if (dirty >> i & 1 && limit > 0) {
-            limit--;
+        if (dirty >> i & 1 && *room > 0) {
+            --*room;
             dirty &= ~(1ULL << i);
             taken |= 1ULL << i;
             bits |= 1UL << id % BITS_PER_LONG;
@@ -81,6 +83,25 @@ void ram_checkpoint_take(RAMCheckpointFunc *func, void *opaque, uint64_t limit)
             bits = 0;
         }
     }
+}
+
+/* Each page of zeroes counts as a hole. */
+unsigned long kemari_discards_take(KemariChanges *changes, uint32_t block,
+                                   unsigned long word, unsigned long pages)
+{
+    static const uint8_t zeroes[FUZZ_PAGE];
+    unsigned long holes = 0;
+
+    for (; pages; pages &= pages - 1) {
+        uint64_t page = word * BITS_PER_LONG + ctzl(pages);
+
+        if (memcmp(guest[block] + page * FUZZ_PAGE, zeroes, FUZZ_PAGE) == 0) {
+            kemari_changes_discard(
+                changes, (KemariRange){ KEMARI_PAGE(block, page), 1 }, true);
+            holes |= BIT_MASK(page);
+        }
+    }
+    return holes;
 }
 
 /* The script compares all pages itself, and so sends no checksums. */
@@ -160,8 +181,8 @@ static void write_page(unsigned i, const uint8_t *step)
 
 static void scan(uint64_t limit)
 {
-    kemari_scan_take(limit);
-    kemari_scan_run(&sender);
+    kemari_scan_take(&sender, limit);
+    kemari_scan_run();
 }
 
 static void send_old(void)
@@ -251,8 +272,7 @@ static void transfer(uint32_t flags, const uint8_t *step)
 static void commit(void)
 {
     kemari_stream_apply_checkpoint(&receiver, NULL);
-    kemari_changes_clear(&receiver.changes);
-    g_array_set_size(receiver.table, 0);
+    kemari_checkpoint_clear(&receiver);
     sender.seq++;
     for (unsigned i = 0; i < PAGES; i++) {
         const uint8_t *shadow = shadow_of(i);

@@ -186,8 +186,7 @@ static bool check_checkpoint(size_t from, uint64_t seq)
     check(kemari_stream_send_checkpoint(&channel, &c, NULL, &err) && !err,
           "sending failed");
     check_same(from, "the checkpoint encodes differently");
-    kemari_changes_clear(&c.changes);
-    g_array_set_size(c.table, 0);
+    kemari_checkpoint_clear(&c);
     return equal;
 }
 

@@ -59,6 +59,7 @@ system_ss.add(files(
   'disk/resync-read.c',
   'disk/shared-images.c',
   'disk/write-intent.c',
+  'ram/discards.c',
   'ram/dma-writes.c',
   'ram/hot-pages.c',
   'ram/kept-memory.c',

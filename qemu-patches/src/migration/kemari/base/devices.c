@@ -137,7 +137,7 @@ static const AllowedDevice allowlist[] = {
     { "virtio-serial-pci-non-transitional", BUFFERED,
       "see virtio-serial-device" },
     { "virtserialport", BUFFERED, "held in the queue" },
-    { "virtio-balloon-device", REPLICATED, "discarded pages are marked dirty" },
+    { "virtio-balloon-device", REPLICATED, "the standby frees the same pages" },
     { "virtio-balloon-pci", REPLICATED, "see virtio-balloon-device" },
     { "virtio-balloon-pci-transitional", REPLICATED,
       "see virtio-balloon-device" },

@@ -9,8 +9,10 @@
 
 #include "qemu/osdep.h"
 #include "migration/kemari.h"
+#include "migration/ram.h"
 #include "qemu/bitops.h"
 #include "qemu/cutils.h"
+#include "system/system.h"
 #include "compat.h"
 #include "holes.h"
 #include "word-diff.h"
@@ -184,4 +186,27 @@ const uint8_t *kemari_holes_peek(uint8_t *page)
 bool kemari_page_is_zero(const void *host, size_t size)
 {
     return is_in_hole(host, size) || buffer_is_zero(host, size);
+}
+
+static void clear_pages(uint8_t *host, const uint8_t *end)
+{
+    for (; host < end; host += KEMARI_PAGE_BYTES) {
+        ram_handle_zero(host, KEMARI_PAGE_BYTES);
+    }
+}
+
+void kemari_holes_punch(uint8_t *host, size_t size)
+{
+    RAMBlock *rb = block_of(host);
+    uint64_t begin = ROUND_UP(host - rb->host, rb->page_size);
+    uint64_t end = ROUND_DOWN(host - rb->host + size, rb->page_size);
+
+    if (begin >= end || should_mlock(mlock_state) ||
+        ram_block_discard_is_disabled() ||
+        ram_block_discard_range(rb, begin, end - begin)) {
+        clear_pages(host, host + size);
+        return;
+    }
+    clear_pages(host, rb->host + begin);
+    clear_pages(rb->host + end, host + size);
 }

@@ -30,4 +30,12 @@ unsigned long kemari_holes_find(uint8_t *host, unsigned long pages);
  */
 const uint8_t *kemari_holes_peek(uint8_t *page);
 
+/**
+ * kemari_holes_punch:
+ *
+ * Make the @size bytes of whole pages at @host read as zeroes, and free them as
+ * far as their RAM block allows.
+ */
+void kemari_holes_punch(uint8_t *host, size_t size);
+
 #endif

@@ -15,6 +15,7 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/shadows.h"
+#include "discards.h"
 #include "hot-pages.h"
 
 /* These costs are multiples of the comparison of a page with its shadow. */
@@ -59,8 +60,12 @@ static void count_word(void *opaque, uint32_t block, unsigned long word,
                        unsigned long pages)
 {
     KemariDirty *dirty = opaque;
-    unsigned long cold = pages & ~kemari_shadows_present(block, word);
+    unsigned long discarded = pages & kemari_discards_noted(block, word);
+    unsigned long cold;
 
+    pages &= ~discarded;
+    cold = pages & ~kemari_shadows_present(block, word);
+    dirty->discarded += discarded ? ctpopl(discarded) : 0;
     dirty->pages += ctpopl(pages);
     dirty->cold += cold ? ctpopl(cold) : 0;
 }
@@ -114,12 +119,15 @@ KemariDirty kemari_hot_pages_sync(bool protect)
     protect |= exceeds_average(dirty.pages) || hot.age == MAX_AGE ||
                hot.useless || mostly_cold || left ||
                is_heavy(charge(dirty) * KEMARI_PAGE_BYTES);
+    /* A hole that stayed in the log would be read by the next scan. */
+    protect |= dirty.discarded > 0;
     dirty.cold += left;
     dirty.slow = dirty.pages + dirty.cold * COLD_COST >
                  FREEZE_COST * MIN(kemari_scan_workers(), FREEZE_WORKERS);
     protect |= dirty.slow;
 
     dirty.pages = ram_checkpoint_sync(protect);
+    dirty.pages -= MIN(dirty.pages, dirty.discarded);
     dirty.cold = MIN(dirty.cold, dirty.pages);
     hot.kept = protect ? 0 : dirty.pages;
     if (protect) {

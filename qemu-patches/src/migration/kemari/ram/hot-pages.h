@@ -21,6 +21,7 @@
 typedef struct KemariDirty {
     uint64_t pages;
     uint64_t cold;              /* those that may have no shadow */
+    uint64_t discarded;         /* further ones, which are likely holes */
     bool slow;                  /* A freeze should not take that long. */
 } KemariDirty;
 

@@ -38,7 +38,6 @@
 #include "qapi/qapi-commands-kemari.h"
 #include "qemu/bitmap.h"
 #include "qemu/coroutine.h"
-#include "qemu/cutils.h"
 #include "qemu/error-report.h"
 #include "qemu/madvise.h"
 #include "qobject/qdict.h"
@@ -299,21 +298,6 @@ void kemari_kept_memory_find_data(RAMBlock *rb, unsigned long *pages)
         bitmap_set(pages, data / page_size, (hole - data) / page_size);
     }
     bitmap_set(pages, 0, size / page_size);
-}
-
-bool kemari_kept_memory_is_hole(const void *host, size_t size)
-{
-    uintptr_t offset;
-
-    if (!kept_ram) {
-        return false;
-    }
-    offset = (uintptr_t)host - (uintptr_t)kept_ram->host;
-    if (offset >= kept_ram->used_length) {
-        return false;
-    }
-    return kemari_ram_file_seek_data(kept_ram->fd, offset, offset + size) ==
-           offset + size;
 }
 
 /* With async-teardown, the previous QEMU's mapping outlasts its exit. */

@@ -65,12 +65,4 @@ void kemari_kept_memory_failed_over(void);
  */
 void kemari_kept_memory_find_data(RAMBlock *rb, unsigned long *pages);
 
-/**
- * kemari_kept_memory_is_hole:
- *
- * Returns true if the @size bytes at @host are in a hole of the memfd.  Called
- * in any thread, without the BQL.
- */
-bool kemari_kept_memory_is_hole(const void *host, size_t size);
-
 #endif

@@ -20,6 +20,7 @@
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/changes.h"
 #include "migration/kemari/stream/shadows.h"
+#include "discards.h"
 #include "ram-check.h"
 #include "scan.h"
 
@@ -81,16 +82,34 @@ uint64_t kemari_scan_room(void)
 {
     size_t batches = kemari_batch_room();
 
-    /* The last batch of each worker may be nearly empty. */
-    return (batches - MIN(batches, MAX_WORKERS)) * KEMARI_BATCH_PAGES;
+    /* The last batch of each worker, and of the holes, may be nearly empty. */
+    return (batches - MIN(batches, MAX_WORKERS + 1)) * KEMARI_BATCH_PAGES;
+}
+
+/* Sends the holes among the @pages, and returns the other pages. */
+static unsigned long take_holes(uint64_t *room, uint32_t block,
+                                unsigned long word, unsigned long pages)
+{
+    unsigned long holes = kemari_discards_take(scan.changes, block, word,
+                                               pages);
+
+    if (holes) {
+        kemari_shadows_drop(block, word, holes);
+        *room += ctpopl(holes) - 1;
+    }
+    return pages & ~holes;
 }
 
 static void add_word(void *opaque, uint32_t block, unsigned long word,
                      unsigned long pages)
 {
-    KemariWord entry = { KEMARI_PAGE(block, word * BITS_PER_LONG), pages };
+    KemariWord entry = { KEMARI_PAGE(block, word * BITS_PER_LONG) };
 
     kemari_ram_check_taken(block, word, pages);
+    entry.pages = pages = take_holes(opaque, block, word, pages);
+    if (!pages) {
+        return;
+    }
     if (scan.n_pages >= scan.chunk_end) {
         scan.chunk_end = scan.n_pages + CHUNK_PAGES;
         g_array_append_val(scan.chunks, scan.words->len);
@@ -100,14 +119,17 @@ static void add_word(void *opaque, uint32_t block, unsigned long word,
     kemari_shadows_assign(block, word, pages);
 }
 
-uint64_t kemari_scan_take(uint64_t limit)
+uint64_t kemari_scan_take(KemariCheckpoint *c, uint64_t limit)
 {
+    uint64_t room = MIN(limit, kemari_scan_room()), left = room;
+
+    scan.changes = &c->changes;
     g_array_set_size(scan.words, 0);
     g_array_set_size(scan.chunks, 0);
     scan.n_pages = scan.chunk_end = scan.next_chunk = 0;
-    ram_checkpoint_take(add_word, NULL, MIN(limit, kemari_scan_room()));
+    ram_checkpoint_take(add_word, &left, &left);
     g_array_append_val(scan.chunks, scan.words->len);
-    return scan.n_pages;
+    return room - left;
 }
 
 /* All pages are looked up first, so that their cache misses overlap. */
@@ -163,13 +185,12 @@ static void work(CPUState *cpu, void *opaque)
     scan.counts.bytes += w.counts.bytes;
 }
 
-void kemari_scan_run(KemariCheckpoint *c)
+void kemari_scan_run(void)
 {
     unsigned workers = MIN(kemari_scan_workers(), scan.n_pages / WORKER_PAGES);
     int64_t began_ns = get_clock();
     bool helped;
 
-    scan.changes = &c->changes;
     helped = workers > 1 && bql_locked() &&
              cpu_job_start(work, NULL, workers - 1);
     work(NULL, NULL);

@@ -38,17 +38,19 @@ uint64_t kemari_scan_room(void);
  * kemari_scan_take:
  *
  * Take up to @limit of the pages from ram_checkpoint_sync() for the next scan,
- * as far as they surely fit.  Returns their number.  Called with the BQL held.
+ * as far as they surely fit.  Holes become changes of @c at once, and those of a
+ * word count as one page.  Returns that count.  Called with the BQL held.
  */
-uint64_t kemari_scan_take(uint64_t limit);
+uint64_t kemari_scan_take(KemariCheckpoint *c, uint64_t limit);
 
 /**
  * kemari_scan_run:
  *
- * Compare those pages, and append their changes to @c.  If the caller holds the
- * BQL, sleeping vCPU threads help.  Otherwise the guest may be running.
+ * Compare those pages, and append their changes to that checkpoint.  If the
+ * caller holds the BQL, sleeping vCPU threads help.  Otherwise the guest may be
+ * running.
  */
-void kemari_scan_run(KemariCheckpoint *c);
+void kemari_scan_run(void);
 
 /**
  * kemari_scan_finish:

@@ -302,6 +302,13 @@ static void add_checkpoint_pages(const KemariArea *area,
             set_bit(KEMARI_PAGE_NUMBER(page), recent);
         }
     }
+    for (uint32_t i = 0; i < c->discards->len; i++) {
+        KemariRange range = g_array_index(c->discards, KemariRange, i);
+
+        if (KEMARI_PAGE_BLOCK(range.id) == area->index) {
+            bitmap_set(recent, KEMARI_PAGE_NUMBER(range.id), range.n_pages);
+        }
+    }
 }
 
 void kemari_spare_log_apply(const KemariCheckpoint *c)

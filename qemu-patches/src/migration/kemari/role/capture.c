@@ -47,6 +47,7 @@
 #include "migration/kemari/disk/mismatch.h"
 #include "migration/kemari/disk/resync.h"
 #include "migration/kemari/disk/write-intent.h"
+#include "migration/kemari/ram/discards.h"
 #include "migration/kemari/ram/hot-pages.h"
 #include "migration/kemari/ram/overload.h"
 #include "migration/kemari/ram/ram-check.h"
@@ -445,8 +446,8 @@ static void scan_frozen(KemariCheckpoint *c, uint64_t limit)
 {
     uint64_t taken;
 
-    while (ram_checkpoint_pending() && (taken = kemari_scan_take(limit))) {
-        kemari_scan_run(c);
+    while (ram_checkpoint_pending() && (taken = kemari_scan_take(c, limit))) {
+        kemari_scan_run();
         limit -= taken;
     }
 }
@@ -459,12 +460,12 @@ static void scan_frozen(KemariCheckpoint *c, uint64_t limit)
  */
 static void scan_live(KemariCheckpoint *c, KemariFreeze *fz)
 {
-    kemari_scan_take(UINT64_MAX);
+    kemari_scan_take(c, UINT64_MAX);
     kemari_overload_renew_budget();
     kemari_iothreads_unpark();
     thaw_for_retry(fz);
     bql_unlock();
-    kemari_scan_run(c);
+    kemari_scan_run();
     bql_lock();
     c->large = true;
 }
@@ -566,6 +567,7 @@ bool kemari_capture_checkpoint(KemariMessage *m, Error **errp)
     qatomic_set(&m->c.n_sent, 0);
     m->c.large = false;
     kemari_shadows_begin();
+    kemari_discards_catch_up();
     ok = capture(m, errp);
     kemari_hot_pages_learn(kemari_scan_finish(began_ns), m->c.changes.bytes);
     qatomic_add(&kemari_primary.n_in_flight, ok);

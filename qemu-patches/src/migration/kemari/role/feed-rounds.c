@@ -8,17 +8,18 @@
  */
 
 #include "qemu/osdep.h"
-#include "migration/kemari.h"
 #include "qapi/error.h"
+#include "qemu/bitops.h"
 #include "qemu/ctype.h"
 #include "qemu/cutils.h"
 #include "system/kvm.h"
 #include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/holes.h"
+#include "migration/kemari/base/word-diff.h"
 #include "migration/kemari/stream/handshake.h"
 #include "migration/kemari/stream/wire.h"
 #include "migration/kemari/disk/resync-read.h"
 #include "migration/kemari/disk/shared-images.h"
-#include "migration/kemari/ram/kept-memory.h"
 #include "migration/kemari/ram/spare-log.h"
 #include "feed-rounds.h"
 #include "primary-state.h"
@@ -113,8 +114,9 @@ static bool exchange(KemariFeed *feed)
         feed->refused = true;
         return false;
     }
+    feed->version = be32_to_cpu(reply.version);
     /* Such a spare takes the feed, but would refuse the stream in the end. */
-    if (be32_to_cpu(reply.version) < KEMARI_WORDS_VERSION) {
+    if (feed->version < KEMARI_WORDS_VERSION) {
         error_setg(&feed->err, "the spare has an old emulator: install that of "
                    "Kemari 0.3 on its host");
         feed->refused = true;
@@ -169,20 +171,37 @@ static bool next_span(KemariFeed *feed, uint64_t boundary, KemariSpan *span)
                                   span);
 }
 
+static void queue_holes(KemariFeed *feed, unsigned area, uint64_t offset,
+                        uint32_t bytes)
+{
+    queue_request(feed,
+                  feed->version < KEMARI_HOLES_VERSION ? KEMARI_FEED_ZEROES :
+                                                         KEMARI_FEED_DISCARD,
+                  area, offset, bytes);
+    feed->unflushed += bytes;
+}
+
+QEMU_BUILD_BUG_ON(CHUNK_BYTES > BITS_PER_LONG * KEMARI_PAGE_BYTES);
+
 static void queue_pages(KemariFeed *feed, unsigned area, KemariSpan span)
 {
-    size_t page_size = g_array_index(feed->areas, KemariArea, area).unit;
-    const uint8_t *host = ((const RAMBlock *)span.owner)->host;
+    uint8_t *host = ((const RAMBlock *)span.owner)->host;
+    unsigned n = span.bytes / KEMARI_PAGE_BYTES;
+    unsigned long holes = kemari_holes_find(host + span.offset,
+                                            MAKE_64BIT_MASK(0, n));
 
-    if (kemari_kept_memory_is_hole(host + span.offset, span.bytes)) {
-        queue_write(feed, area, span.offset, span.bytes, NULL);
-        return;
-    }
-    for (uint64_t at = span.offset; at < span.offset + span.bytes;
-         at += page_size) {
-        queue_write(feed, area, at, page_size,
-                    kemari_page_is_zero(host + at, page_size) ? NULL :
-                                                                host + at);
+    for (unsigned i = 0; i < n;) {
+        uint64_t at = span.offset + i * KEMARI_PAGE_BYTES;
+        unsigned run = ctol(holes >> i);
+
+        if (run) {
+            queue_holes(feed, area, at, run * KEMARI_PAGE_BYTES);
+        } else {
+            queue_write(feed, area, at, KEMARI_PAGE_BYTES,
+                        buffer_is_zero(host + at, KEMARI_PAGE_BYTES) ?
+                            NULL : host + at);
+        }
+        i += MAX(run, 1);
     }
 }
 

@@ -37,6 +37,7 @@ typedef struct KemariFeed {
     GByteArray *output;         /* the requests for the next reply */
     GArray *spans;              /* KemariSpan: what they bring up to date */
     uint64_t ticket;
+    uint32_t version;           /* the spare's KEMARI_VERSION */
     uint64_t unflushed;         /* bytes */
     int64_t next_us;            /* earliest next send, for @bandwidth */
     int64_t yielded_us;         /* when it has last waited for a checkpoint */

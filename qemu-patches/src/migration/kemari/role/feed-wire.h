@@ -4,7 +4,8 @@
  *   primary                       spare
  *   hello, machine            ->
  *                             <-  reply
- *   DATA or ZEROES ..., then
+ *   DATA, ZEROES or DISCARD,
+ *   ..., and then
  *   WAIT, FLUSH or COMPARE    ->
  *                             <-  reply, when all writes are complete
  *
@@ -21,7 +22,7 @@
 #include "qemu/uuid.h"
 #include "migration/kemari/stream/records.h"
 
-/* Change this number with the format. */
+/* Change this number with the format, unless the reply's version suffices. */
 #define KEMARI_FEED_MAGIC 0x4b4d4601
 
 /* The packed machine description of handshake.h follows. */
@@ -42,6 +43,7 @@ enum {
     KEMARI_FEED_WAIT,
     KEMARI_FEED_FLUSH,          /* of all disks */
     KEMARI_FEED_COMPARE,        /* KemariFeedDigests follows the reply. */
+    KEMARI_FEED_DISCARD,        /* ZEROES that free RAM; KEMARI_HOLES_VERSION */
 };
 
 typedef struct QEMU_PACKED KemariFeedRequest {

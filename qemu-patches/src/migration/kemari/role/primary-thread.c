@@ -44,6 +44,7 @@
 #include "migration/kemari/disk/replica.h"
 #include "migration/kemari/disk/resync.h"
 #include "migration/kemari/disk/shared-images.h"
+#include "migration/kemari/ram/discards.h"
 #include "migration/kemari/ram/overload.h"
 #include "migration/kemari/ram/ram-check.h"
 #include "migration/kemari/ram/ram-log.h"
@@ -393,6 +394,7 @@ void kemari_primary_run(MigrationState *s)
     if (opened) {
         bql_lock();
         kemari_shadows_init();
+        kemari_discards_begin();
         bql_unlock();
         if (kemari_heartbeat_start(ioc, &err)) {
             run_checkpoints(ioc, &err);
@@ -413,6 +415,7 @@ void kemari_primary_run(MigrationState *s)
     qatomic_set(&kemari_primary.n_in_flight, 0);
     if (opened) {
         kemari_pipeline_close();
+        kemari_discards_end();
         kemari_shadows_destroy();
     }
     kemari_stream_end();

@@ -23,6 +23,7 @@
 #include "qemu/main-loop.h"
 #include "qemu/memalign.h"
 #include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/holes.h"
 #include "migration/kemari/base/machine.h"
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
@@ -152,11 +153,20 @@ static bool coroutine_fn write_ram(KemariClient *client, const KemariArea *area,
     if (!zeroes) {
         return receive(client, host, range->bytes);
     }
-    if (!kemari_kept_memory_is_hole(host, range->bytes)) {
-        for (uint64_t at = 0; at < range->bytes; at += area->unit) {
-            ram_handle_zero(host + at, MIN(area->unit, range->bytes - at));
-        }
+    for (uint64_t at = 0; at < range->bytes; at += area->unit) {
+        ram_handle_zero(host + at, MIN(area->unit, range->bytes - at));
     }
+    return true;
+}
+
+static bool discard_ram(const KemariArea *area, const KemariRecord *range)
+{
+    if (area->is_disk ||
+        !QEMU_IS_ALIGNED(range->offset | range->bytes, area->unit)) {
+        return false;
+    }
+    kemari_holes_punch(((RAMBlock *)area->owner)->host + range->offset,
+                       range->bytes);
     return true;
 }
 
@@ -203,7 +213,7 @@ static bool coroutine_fn execute(KemariClient *client,
     if (kind == KEMARI_FEED_WAIT || kind == KEMARI_FEED_FLUSH) {
         return complete_writes(client, kind == KEMARI_FEED_FLUSH);
     }
-    if (kind > KEMARI_FEED_COMPARE || index >= client->areas->len) {
+    if (kind > KEMARI_FEED_DISCARD || index >= client->areas->len) {
         return false;
     }
     area = &g_array_index(client->areas, KemariArea, index);
@@ -215,6 +225,9 @@ static bool coroutine_fn execute(KemariClient *client,
     }
     if (kind == KEMARI_FEED_COMPARE) {
         return area->is_disk && send_digests(client, area->owner, &range);
+    }
+    if (kind == KEMARI_FEED_DISCARD) {
+        return discard_ram(area, &range);
     }
     return area->is_disk ? write_disk(client, area->owner, &range, zeroes) :
                            write_ram(client, area, &range, zeroes);

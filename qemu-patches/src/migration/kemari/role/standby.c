@@ -308,8 +308,6 @@ static void apply_changes(QIOChannel *ioc, KemariCheckpoint *c, bool large)
     us += g_get_monotonic_time();
     kemari_stats_add_sample(KEMARI_DURATION_APPLY, us);
     trace_kemari_applied(c->seq, c->table->len, us);
-    kemari_changes_clear(&c->changes);
-    kemari_batch_trim(false);
 }
 
 /*
@@ -347,7 +345,7 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
 {
     ERRP_GUARD();
     bool records = c->flags & (KEMARI_CKPT_RECORDS | KEMARI_CKPT_BACKLOG);
-    bool large = c->table->len > KEMARI_LARGE_PAGES;
+    bool large = c->table->len + c->n_discarded > KEMARI_LARGE_PAGES;
     bool unsynced = c->flags & KEMARI_CKPT_UNSYNCED;
     /* Note changed UEFI variables, but only once the disks are in sync. */
     bool flash = kemari_standby.replay && !unsynced &&
@@ -370,7 +368,8 @@ static bool process_checkpoint(QIOChannel *ioc, KemariCheckpoint *c,
         kemari_mismatch_commit();
     }
     kemari_spare_log_apply(c);
-    g_array_set_size(c->table, 0);
+    kemari_checkpoint_clear(c);
+    kemari_batch_trim(false);
     if (c->flags & KEMARI_CKPT_EQUAL) {
         kemari_disks_log_handover();
     }

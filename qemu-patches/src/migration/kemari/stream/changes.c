@@ -5,11 +5,14 @@
  */
 
 #include "qemu/osdep.h"
+#include "migration/ram.h"
 #include "qapi/error.h"
 #include "qemu/bswap.h"
+#include "migration/kemari/base/holes.h"
 #include "changes.h"
 
 #define ID_BYTES sizeof(uint64_t)
+#define DISCARD_BYTES (ID_BYTES + sizeof(uint64_t))
 
 static void append_batch(KemariChanges *changes, KemariBatch *batch)
 {
@@ -17,17 +20,33 @@ static void append_batch(KemariChanges *changes, KemariBatch *batch)
     changes->n_batches++;
 }
 
-size_t kemari_changes_add(KemariChanges *changes, uint64_t id,
-                          KemariPagePair pair, KemariPagePair next)
+/* Returns the last batch, with room for any change. */
+static KemariBatch *open_batch(KemariChanges *changes)
 {
     KemariBatch *batch = QSIMPLEQ_LAST(&changes->batches, KemariBatch, next);
-    uint8_t *change;
-    size_t size;
 
     if (!batch || batch->len + KEMARI_CHANGE_MAX > KEMARI_BATCH_DATA) {
         batch = kemari_batch_new();
         append_batch(changes, batch);
     }
+    return batch;
+}
+
+static void count_change(KemariChanges *changes, KemariBatch *batch,
+                         size_t size)
+{
+    batch->len += size;
+    changes->bytes += size;
+    changes->n_pages++;
+}
+
+size_t kemari_changes_add(KemariChanges *changes, uint64_t id,
+                          KemariPagePair pair, KemariPagePair next)
+{
+    KemariBatch *batch = open_batch(changes);
+    uint8_t *change;
+    size_t size;
+
     if (id & KEMARI_PAGE_CLEARED) {
         memset(pair.base, 0, KEMARI_PAGE_BYTES);
     }
@@ -37,11 +56,41 @@ size_t kemari_changes_add(KemariChanges *changes, uint64_t id,
         return 0;
     }
     stq_be_p(change, id);
-    size += ID_BYTES;
-    batch->len += size;
-    changes->bytes += size;
-    changes->n_pages++;
-    return size;
+    count_change(changes, batch, ID_BYTES + size);
+    return ID_BYTES + size;
+}
+
+static bool is_discard(const uint8_t *change)
+{
+    return ldq_be_p(change) & KEMARI_PAGE_DISCARDED;
+}
+
+static KemariRange discarded_range(const uint8_t *change)
+{
+    return (KemariRange) {
+        ldq_be_p(change) & ~KEMARI_PAGE_DISCARDED, ldq_be_p(change + ID_BYTES)
+    };
+}
+
+void kemari_changes_discard(KemariChanges *changes, KemariRange range,
+                            bool merge)
+{
+    KemariBatch *batch = QSIMPLEQ_LAST(&changes->batches, KemariBatch, next);
+    uint8_t *change = changes->last_discard;
+
+    if (merge && change && change + DISCARD_BYTES == batch->data + batch->len) {
+        KemariRange last = discarded_range(change);
+
+        if (last.id + last.n_pages == range.id) {
+            stq_be_p(change + ID_BYTES, last.n_pages + range.n_pages);
+            return;
+        }
+    }
+    batch = open_batch(changes);
+    change = changes->last_discard = batch->data + batch->len;
+    stq_be_p(change, range.id | KEMARI_PAGE_DISCARDED);
+    stq_be_p(change + ID_BYTES, range.n_pages);
+    count_change(changes, batch, DISCARD_BYTES);
 }
 
 bool kemari_changes_check_page(const GArray *ram, uint64_t id, Error **errp)
@@ -64,6 +113,38 @@ uint8_t *kemari_changes_find_page(const GArray *ram, uint64_t id)
            KEMARI_PAGE_NUMBER(id) * KEMARI_PAGE_BYTES;
 }
 
+/* Returns the size of the untrusted @change, or 0 if that exceeds @room. */
+static size_t change_size(const uint8_t *change, size_t room)
+{
+    size_t size;
+
+    if (room < ID_BYTES) {
+        return 0;
+    }
+    if (is_discard(change)) {
+        return room < DISCARD_BYTES ? 0 : DISCARD_BYTES;
+    }
+    size = kemari_diff_size(change + ID_BYTES, room - ID_BYTES);
+    return size ? ID_BYTES + size : 0;
+}
+
+static bool list_discard(KemariCheckpoint *c, KemariRange range,
+                         const GArray *ram, Error **errp)
+{
+    /* The last page must not wrap into another RAM block. */
+    if (!range.n_pages || range.n_pages > UINT32_MAX) {
+        error_setg(errp, "a checkpoint discards a range of invalid length");
+        return false;
+    }
+    if (!kemari_changes_check_page(ram, range.id, errp) ||
+        !kemari_changes_check_page(ram, range.id + range.n_pages - 1, errp)) {
+        return false;
+    }
+    g_array_append_val(c->discards, range);
+    c->n_discarded += range.n_pages;
+    return true;
+}
+
 bool kemari_changes_recv(QIOChannel *ioc, KemariCheckpoint *c,
                          const GArray *ram, Error **errp)
 {
@@ -75,39 +156,52 @@ bool kemari_changes_recv(QIOChannel *ioc, KemariCheckpoint *c,
     if (!kemari_batch_recv(ioc, batch, errp)) {
         return false;
     }
-    for (size_t at = 0, size; at < batch->len; at += ID_BYTES + size) {
-        size_t room = batch->len - at;
+    for (size_t at = 0, size; at < batch->len; at += size) {
+        const uint8_t *change = batch->data + at;
+        bool valid;
 
-        size = room < ID_BYTES ? 0 :
-               kemari_diff_size(batch->data + at + ID_BYTES, room - ID_BYTES);
+        size = change_size(change, batch->len - at);
         if (!size) {
             error_setg(errp, "a checkpoint has a truncated change of a page");
             return false;
         }
-        ids[n] = ldq_be_p(batch->data + at) & ~KEMARI_PAGE_CLEARED;
-        if (!kemari_changes_check_page(ram, ids[n++], errp)) {
+        if (is_discard(change)) {
+            valid = list_discard(c, discarded_range(change), ram, errp);
+        } else {
+            ids[n] = ldq_be_p(change) & ~KEMARI_PAGE_CLEARED;
+            valid = kemari_changes_check_page(ram, ids[n++], errp);
+        }
+        if (!valid) {
             return false;
         }
+        c->changes.n_pages++;
     }
     g_array_append_vals(c->table, ids, n);
-    c->changes.n_pages += n;
     c->changes.bytes += batch->len;
     return true;
 }
 
-unsigned kemari_changes_apply(const KemariBatch *batch, const GArray *ram)
+uint64_t kemari_changes_apply(const KemariBatch *batch, size_t *at,
+                              const GArray *ram)
 {
-    unsigned n = 0;
+    const uint8_t *change = batch->data + *at, *diff = change + ID_BYTES;
+    uint64_t id = ldq_be_p(change);
+    uint8_t *page;
 
-    for (size_t at = 0; at < batch->len; n++) {
-        uint64_t id = ldq_be_p(batch->data + at);
-        uint8_t *page = kemari_changes_find_page(ram,
-                                                 id & ~KEMARI_PAGE_CLEARED);
+    if (is_discard(change)) {
+        KemariRange range = discarded_range(change);
 
-        if (id & KEMARI_PAGE_CLEARED) {
-            memset(page, 0, KEMARI_PAGE_BYTES);
-        }
-        at += ID_BYTES + kemari_diff_apply(batch->data + at + ID_BYTES, page);
+        kemari_holes_punch(kemari_changes_find_page(ram, range.id),
+                           range.n_pages * KEMARI_PAGE_BYTES);
+        *at += DISCARD_BYTES;
+        return range.n_pages;
     }
-    return n;
+    page = kemari_changes_find_page(ram, id & ~KEMARI_PAGE_CLEARED);
+    if (id & KEMARI_PAGE_CLEARED && kemari_diff_size(diff, KEMARI_DIFF_MIN)) {
+        ram_handle_zero(page, KEMARI_PAGE_BYTES); /* A hole stays one. */
+    } else if (id & KEMARI_PAGE_CLEARED) {
+        memset(page, 0, KEMARI_PAGE_BYTES);
+    }
+    *at += ID_BYTES + kemari_diff_apply(diff, page);
+    return 1;
 }

@@ -3,7 +3,8 @@
  *
  * A change is a big-endian page ID, followed by a diff (word-diff.h).  Its base
  * is the standby's page, or a page of zeroes if the ID has KEMARI_PAGE_CLEARED.
- * A page can have several changes, which apply in their order.
+ * With KEMARI_PAGE_DISCARDED, a 64-bit count replaces the diff: so many pages
+ * become holes.  A page can have several changes, which apply in their order.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -15,6 +16,7 @@
 #include "checkpoint.h"
 
 #define KEMARI_PAGE_CLEARED (1ULL << 63)
+#define KEMARI_PAGE_DISCARDED (1ULL << 62)  /* from KEMARI_HOLES_VERSION on */
 
 #define KEMARI_CHANGE_MAX (sizeof(uint64_t) + KEMARI_DIFF_MAX)
 
@@ -32,10 +34,19 @@ size_t kemari_changes_add(KemariChanges *changes, uint64_t id,
                           KemariPagePair pair, KemariPagePair next);
 
 /**
+ * kemari_changes_discard:
+ *
+ * Append the discard of @range to @changes.  With @merge, that extends the last
+ * change if it has discarded the preceding pages.
+ */
+void kemari_changes_discard(KemariChanges *changes, KemariRange range,
+                            bool merge);
+
+/**
  * kemari_changes_recv:
  *
- * Receive a batch, validate it, and append it to @c and its pages to @c->table.
- * @ram is from kemari_records_list_ram().
+ * Receive a batch, validate it, and append it to @c and to the lists of its
+ * pages.  @ram is from kemari_records_list_ram().
  */
 bool kemari_changes_recv(QIOChannel *ioc, KemariCheckpoint *c,
                          const GArray *ram, Error **errp);
@@ -57,8 +68,10 @@ uint8_t *kemari_changes_find_page(const GArray *ram, uint64_t id);
 /**
  * kemari_changes_apply:
  *
- * Write the changes in the validated @batch to @ram, and return their number.
+ * Write the change at *@at of the validated @batch to @ram, and advance *@at.
+ * Returns the number of its pages.
  */
-unsigned kemari_changes_apply(const KemariBatch *batch, const GArray *ram);
+uint64_t kemari_changes_apply(const KemariBatch *batch, size_t *at,
+                              const GArray *ram);
 
 #endif

@@ -46,13 +46,23 @@ void kemari_checkpoint_init(KemariCheckpoint *c)
 {
     *c = (KemariCheckpoint) {
         .table = g_array_new(false, false, sizeof(uint64_t)),
+        .discards = g_array_new(false, false, sizeof(KemariRange)),
     };
     kemari_changes_init(&c->changes);
+}
+
+void kemari_checkpoint_clear(KemariCheckpoint *c)
+{
+    kemari_changes_clear(&c->changes);
+    g_array_set_size(c->table, 0);
+    g_array_set_size(c->discards, 0);
+    c->n_discarded = 0;
 }
 
 void kemari_checkpoint_destroy(KemariCheckpoint *c)
 {
     kemari_changes_clear(&c->changes);
     g_array_unref(c->table);
+    g_array_unref(c->discards);
     g_free(c->device);
 }

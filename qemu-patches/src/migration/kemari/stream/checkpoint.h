@@ -39,9 +39,16 @@ enum {
 typedef struct KemariChanges {
     KemariBatchList batches;
     size_t n_batches;
-    uint64_t n_pages;
+    uint64_t n_pages;           /* A discarded range counts as one. */
     uint64_t bytes;
+    uint8_t *last_discard;      /* sender: the change that may still grow */
 } KemariChanges;
+
+/* Adjacent pages of one RAM block, from the page @id on */
+typedef struct KemariRange {
+    uint64_t id;
+    uint64_t n_pages;
+} KemariRange;
 
 typedef struct KemariCheckpoint {
     uint64_t seq;               /* 1 for the first checkpoint of a stream */
@@ -55,7 +62,9 @@ typedef struct KemariCheckpoint {
     uint32_t packets_len;
 
     /* Only the receiver uses these fields. */
-    GArray *table;              /* uint64_t: the page ID of each change */
+    GArray *table;              /* uint64_t: the page ID of each diff */
+    GArray *discards;           /* KemariRange */
+    uint64_t n_discarded;       /* their pages */
     uint32_t device_alloc;      /* allocated size of @device */
 
     /* Only the sender uses these fields. */
@@ -91,6 +100,13 @@ void kemari_changes_move(KemariChanges *to, KemariChanges *from);
  * Prepare @c for receiving.
  */
 void kemari_checkpoint_init(KemariCheckpoint *c);
+
+/**
+ * kemari_checkpoint_clear:
+ *
+ * Forget the changes that @c has received, and the lists of their pages.
+ */
+void kemari_checkpoint_clear(KemariCheckpoint *c);
 
 /**
  * kemari_checkpoint_destroy:

@@ -28,7 +28,7 @@
 #define MAX_STAGINGS 4
 
 typedef struct KemariShadow {
-    uint64_t page_id;
+    uint64_t page_id;           /* in a dropped slot: the next such slot */
     uint32_t generation;        /* of its last use */
     bool filled;
     bool reused;
@@ -46,6 +46,7 @@ static struct {
     KemariShadow *shadows;
     uint8_t *pages;
     size_t n_slots, n_used;
+    size_t n_dropped, first_dropped; /* the free slots below @n_used */
     uint32_t generation;
     size_t hand;
     size_t steps;               /* of the hand, in this generation */
@@ -110,6 +111,13 @@ unsigned long kemari_shadows_present(uint32_t block, unsigned long word)
 /* Returns a free slot, or -1 if this checkpoint needs all of them. */
 static ssize_t find_slot(void)
 {
+    if (pool.n_dropped) {
+        size_t slot = pool.first_dropped;
+
+        pool.first_dropped = pool.shadows[slot].page_id;
+        pool.n_dropped--;
+        return slot;
+    }
     if (!kemari_shadows_are_full()) {
         return pool.n_used++;
     }
@@ -147,6 +155,22 @@ void kemari_shadows_assign(uint32_t block, unsigned long word,
         };
         b->slots[page] = slot;
         set_bit(page, b->present);
+    }
+}
+
+void kemari_shadows_drop(uint32_t block, unsigned long word,
+                         unsigned long pages)
+{
+    KemariShadowedBlock *b = block_at(block);
+
+    qatomic_set(&pool.incomplete, true);
+    for (pages &= b->present[word]; pages; pages &= pages - 1) {
+        uint64_t page = word * BITS_PER_LONG + ctzl(pages);
+
+        pool.shadows[b->slots[page]].page_id = pool.first_dropped;
+        pool.first_dropped = b->slots[page];
+        pool.n_dropped++;
+        clear_bit(page, b->present);
     }
 }
 
@@ -190,5 +214,5 @@ bool kemari_shadows_are_complete(void)
 
 bool kemari_shadows_are_full(void)
 {
-    return pool.n_used == pool.n_slots;
+    return pool.n_used - pool.n_dropped == pool.n_slots;
 }

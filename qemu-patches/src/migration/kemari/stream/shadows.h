@@ -57,6 +57,15 @@ void kemari_shadows_assign(uint32_t block, unsigned long word,
                            unsigned long pages);
 
 /**
+ * kemari_shadows_drop:
+ *
+ * Note that the @pages are sent without a shadow, and free those that they
+ * have.  Called with the BQL held.
+ */
+void kemari_shadows_drop(uint32_t block, unsigned long word,
+                         unsigned long pages);
+
+/**
  * kemari_shadows_use:
  *
  * Returns the guest's page *@id with its shadow, which the caller must update.
@@ -75,7 +84,7 @@ const uint8_t *kemari_shadows_find(uint32_t block, uint64_t page);
 /**
  * kemari_shadows_are_complete:
  *
- * Returns true if each page used since kemari_shadows_begin() has a shadow.
+ * Returns true if each page sent since kemari_shadows_begin() has a shadow.
  */
 bool kemari_shadows_are_complete(void);
 

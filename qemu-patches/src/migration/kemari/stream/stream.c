@@ -423,11 +423,13 @@ void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc)
     uint64_t done = 0;
 
     QSIMPLEQ_FOREACH(batch, &c->changes.batches, next) {
-        uint64_t before = done;
+        for (size_t at = 0; at < batch->len;) {
+            uint64_t before = done;
 
-        done += kemari_changes_apply(batch, ram);
-        if (ioc && !report_progress(ioc, before, done, NULL)) {
-            ioc = NULL; /* A committed checkpoint must be completed. */
+            done += kemari_changes_apply(batch, &at, ram);
+            if (ioc && !report_progress(ioc, before, done, NULL)) {
+                ioc = NULL; /* A committed checkpoint must be completed. */
+            }
         }
     }
 }
