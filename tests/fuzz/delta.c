@@ -47,7 +47,7 @@ static void receive(const uint8_t *data, size_t size, enum input kind)
     if (kind == OLD) {
         g_autoptr(GArray) ram = kemari_records_list_ram();
 
-        kemari_old_pages_begin(ram);
+        kemari_old_pages_begin(ram, NULL);
     }
     fuzz_in = (struct fuzz_stream){ .data = data, .size = size };
     for (;;) {

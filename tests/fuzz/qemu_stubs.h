@@ -55,6 +55,7 @@ typedef struct CPUState CPUState;
 #define QEMU_LOCK_GUARD(lock) ((void)(lock))
 #define WITH_QEMU_LOCK_GUARD(lock)
 #define bql_locked() false
+#define BQL_LOCK_GUARD() ((void)0)
 #define cpu_job_start(func, opaque, max) 0
 #define cpu_job_finish(cancel) abort()
 typedef struct MachineState {
@@ -70,6 +71,7 @@ typedef struct MachineState {
 
 typedef struct Error Error;
 void error_setg(Error **errp, const char *format, ...) G_GNUC_PRINTF(2, 3);
+#define error_setg_errno(errp, number, ...) error_setg(errp, __VA_ARGS__)
 void error_prepend(Error **errp, const char *format, ...) G_GNUC_PRINTF(2, 3);
 void error_propagate(Error **errp, Error *err);
 Error *error_copy(const Error *err);
@@ -113,11 +115,7 @@ int fuzz_poll(struct pollfd *fds, unsigned long n, int timeout_ms);
 gint64 fuzz_time(void);
 void *fuzz_mmap(void *at, size_t size, int prot, int flags, int fd, off_t from);
 int fuzz_munmap(void *at, size_t size);
-/* The large buffer for journal data must not count against the malloc limit. */
-#define qemu_memalign(align, size)                                             \
-    fuzz_mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, \
-              -1, 0)
-#define qemu_vfree(at) ((void)(at))
+#define should_mlock(state) false
 
 /* ---- guest RAM ---- */
 

@@ -117,7 +117,7 @@ static void use_ram(uint8_t **ram)
 {
     for (size_t i = 0; i < 2; i++) {
         if (!ram[i]) {
-            ram[i] = kemari_alloc_lazy(block_pages[i] * FUZZ_PAGE);
+            ram[i] = kemari_alloc_lazy(block_pages[i] * FUZZ_PAGE, NULL);
         }
         fuzz_set_block(i, ram[i], block_pages[i]);
     }
@@ -127,7 +127,7 @@ static void begin(bool old)
 {
     use_ram(guest);
     fuzz_settings.staging = 0; /* The pool gets its minimum. */
-    kemari_shadows_init();
+    kemari_shadows_init(NULL);
     fuzz_settings.staging = KEMARI_STAGING_MIN;
     kemari_shadows_begin();
     use_ram(standby);
@@ -146,7 +146,7 @@ static void begin(bool old)
     if (old) {
         g_autoptr(GArray) ram = kemari_records_list_ram();
 
-        kemari_old_pages_begin(ram);
+        kemari_old_pages_begin(ram, NULL);
     }
 }
 

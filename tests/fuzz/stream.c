@@ -516,7 +516,7 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     fuzz_settings.peer = other;
     fuzz_settings.staging = KEMARI_STAGING_MAX;
     kemari_checkpoint_init(&c);
-    kemari_records_init(&records);
+    kemari_records_init(&records, NULL);
     record_handshake();
     if (*argc == 3 && strcmp((*argv)[1], "--seeds") == 0) {
         write_seeds((*argv)[2]);

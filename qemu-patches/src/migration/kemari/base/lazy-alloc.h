@@ -10,9 +10,16 @@
 /**
  * kemari_alloc_lazy:
  *
- * Map @size bytes of zeroes, which use memory only when touched.  Aborts on
- * failure.  The caller frees them with munmap().
+ * Map @size bytes of zeroes, which use memory only when touched, even if QEMU
+ * locks its memory.  Returns NULL on failure.
  */
-void *kemari_alloc_lazy(size_t size);
+void *kemari_alloc_lazy(size_t size, Error **errp);
+
+/**
+ * kemari_free_lazy:
+ *
+ * Unmap the @size bytes at @p, unless that is NULL.
+ */
+void kemari_free_lazy(void *p, size_t size);
 
 #endif

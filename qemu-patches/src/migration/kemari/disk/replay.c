@@ -289,7 +289,12 @@ KemariReplay *kemari_replay_new(Error **errp)
         g_free(r);
         return NULL;
     }
-    kemari_records_init(&r->received);
+    if (!kemari_records_init(&r->received, errp)) {
+        kemari_records_destroy(&r->received);
+        event_notifier_cleanup(&r->reached);
+        g_free(r);
+        return NULL;
+    }
     r->ram = kemari_records_list_ram();
     r->sizes = g_new(int64_t, kemari_disks.n);
     for (unsigned i = 0; i < kemari_disks.n; i++) {

@@ -54,10 +54,15 @@
 /* With more unreadable sectors the whole disk counts as failed. */
 #define MAX_BAD_SECTORS 1024
 
-KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq)
+KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq, Error **errp)
 {
     KemariResync *resync = g_new0(KemariResync, 1);
 
+    if (!kemari_records_init(&resync->records, errp)) {
+        kemari_records_destroy(&resync->records);
+        g_free(resync);
+        return NULL;
+    }
     resync->ioc = ioc;
     resync->seq = seq;
     resync->logged = g_array_new(false, false, sizeof(KemariSpan));
@@ -65,7 +70,6 @@ KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq)
     for (unsigned i = 0; i < kemari_disks.n; i++) {
         resync->todo[i] = bitmap_new(kemari_disks.disk[i]->n_regions + 1);
     }
-    kemari_records_init(&resync->records);
     resync->compared = g_array_new(false, false, sizeof(KemariCompared));
     return resync;
 }

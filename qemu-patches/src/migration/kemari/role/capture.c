@@ -531,9 +531,11 @@ static bool capture(KemariMessage *m, Error **errp)
         bql_block_unlock(true);
         scan_frozen(c, part ? KEMARI_FREEZE_PAGES : UINT64_MAX);
         part |= ram_checkpoint_pending() && !may_omit_pages(c);
+        ok = kemari_changes_check(&c->changes, errp);
+        part &= ok;
         if (part) {
             make_part(c);
-        } else {
+        } else if (ok) {
             ok = capture_frozen(m, &fz, errp);
         }
         bql_block_unlock(false);

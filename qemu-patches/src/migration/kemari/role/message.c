@@ -28,7 +28,7 @@
 #include "output.h"
 #include "primary-state.h"
 
-KemariMessage *kemari_message_new(void)
+KemariMessage *kemari_message_new(Error **errp)
 {
     KemariMessage *m = g_new0(KemariMessage, 1);
 
@@ -36,8 +36,10 @@ KemariMessage *kemari_message_new(void)
     m->devices = qio_channel_buffer_new(256 * KiB);
     m->devices_file = qemu_file_new_output(QIO_CHANNEL(m->devices));
     m->packets = g_byte_array_new();
-    if (kemari_settings->replicated_disks) {
-        kemari_records_init(&m->records);
+    if (kemari_settings->replicated_disks &&
+        !kemari_records_init(&m->records, errp)) {
+        kemari_message_free(m);
+        return NULL;
     }
     return m;
 }

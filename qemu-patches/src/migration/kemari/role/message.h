@@ -35,9 +35,10 @@ typedef struct KemariMessage {
 /**
  * kemari_message_new:
  *
- * Returns a message that can be used again after each commit.
+ * Returns a message that can be used again after each commit, or NULL on
+ * failure.
  */
-KemariMessage *kemari_message_new(void);
+KemariMessage *kemari_message_new(Error **errp);
 
 /**
  * kemari_message_free:

@@ -283,7 +283,7 @@ void kemari_pipeline_close(void)
     memset(&pipeline, 0, sizeof(pipeline));
 }
 
-KemariMessage *kemari_pipeline_next(void)
+KemariMessage *kemari_pipeline_next(Error **errp)
 {
     WITH_QEMU_LOCK_GUARD(&kemari_trigger.lock) {
         if (pipeline.unused) {
@@ -291,7 +291,7 @@ KemariMessage *kemari_pipeline_next(void)
             pipeline.unused = g_slist_remove(pipeline.unused, pipeline.next);
         }
     }
-    pipeline.next = pipeline.next ?: kemari_message_new();
+    pipeline.next = pipeline.next ?: kemari_message_new(errp);
     return pipeline.next;
 }
 

@@ -48,9 +48,9 @@ void kemari_pipeline_close(void);
 /**
  * kemari_pipeline_next:
  *
- * Returns the message for the next capture.
+ * Returns the message for the next capture, or NULL on failure.
  */
-KemariMessage *kemari_pipeline_next(void);
+KemariMessage *kemari_pipeline_next(Error **errp);
 
 /**
  * kemari_pipeline_submit:

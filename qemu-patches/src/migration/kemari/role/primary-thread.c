@@ -178,7 +178,11 @@ static bool take_checkpoint(QIOChannel *ioc, uint64_t *seq, KemariReason reason,
     scan = kemari_primary.may_verify && kemari_disk_verify_step();
     kemari_spare_log_before_capture();
     for (;; split = true) {
-        m = kemari_pipeline_next();
+        m = kemari_pipeline_next(errp);
+        if (!m) {
+            bql_unlock();
+            return false;
+        }
         m->c.seq = *seq + 1; /* A part has the number of its checkpoint. */
         m->c.split = split;
         m->reason = reason;
@@ -362,7 +366,8 @@ static void run_checkpoints(QIOChannel *ioc, Error **errp)
 
     kemari_ram_check_begin();
     if (kemari_settings->replicated_disks) {
-        kemari_primary.resync = kemari_resync_new(ioc, &seq);
+        kemari_primary.resync = kemari_resync_new(ioc, &seq, errp);
+        ok = kemari_primary.resync;
     }
     while (ok) {
         int64_t began_us = g_get_monotonic_time();
@@ -391,9 +396,8 @@ void kemari_primary_run(MigrationState *s)
     kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
     bql_unlock();
     opened = handshake(s, ioc, &err) && kemari_pipeline_open(ioc, &err);
-    if (opened) {
+    if (opened && kemari_shadows_init(&err)) {
         bql_lock();
-        kemari_shadows_init();
         kemari_discards_begin();
         bql_unlock();
         if (kemari_heartbeat_start(ioc, &err)) {
@@ -413,10 +417,9 @@ void kemari_primary_run(MigrationState *s)
     kemari_close_stream();
     kemari_overload_set_phase(KEMARI_PHASE_IDLE, NULL);
     qatomic_set(&kemari_primary.n_in_flight, 0);
+    kemari_discards_end();
     if (opened) {
         kemari_pipeline_close();
-        kemari_discards_end();
-        kemari_shadows_destroy();
     }
     kemari_stream_end();
     migrate_set_state(&s->state, MIGRATION_STATUS_KEMARI,
@@ -424,4 +427,6 @@ void kemari_primary_run(MigrationState *s)
                       MIGRATION_STATUS_COMPLETED : MIGRATION_STATUS_FAILED);
     bql_unlock();
     error_free(err);
+    /* Freeing gigabytes is slow.  The next migration waits for this thread. */
+    kemari_shadows_destroy();
 }

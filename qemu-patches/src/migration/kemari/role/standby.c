@@ -477,24 +477,32 @@ static bool receive_one(QIOChannel *ioc, KemariCheckpoint *c, Error **errp)
            verify_memory(ioc, c, errp);
 }
 
-static void receive_loop(QIOChannel *ioc, Error **errp)
+/* Maps the buffers that the stream needs from its start. */
+static bool prepare_stream(Error **errp)
 {
-    Error *err = NULL;
-    KemariCheckpoint c;
+    g_autoptr(GArray) ram = kemari_records_list_ram();
 
     if (kemari_settings->replicated_disks) {
         kemari_standby.replay = kemari_replay_new(errp);
         if (!kemari_standby.replay) {
-            return;
+            return false;
         }
     }
-    if (kemari_handshake_version() < KEMARI_WORDS_VERSION) {
-        g_autoptr(GArray) ram = kemari_records_list_ram();
+    return kemari_handshake_version() >= KEMARI_WORDS_VERSION ||
+           kemari_old_pages_begin(ram, errp);
+}
 
-        kemari_old_pages_begin(ram);
-    }
+static void receive_loop(QIOChannel *ioc, Error **errp)
+{
+    ERRP_GUARD();
+    Error *err = NULL;
+    KemariCheckpoint c;
+
     kemari_checkpoint_init(&c);
-    while (receive_one(ioc, &c, errp)) {
+    if (!prepare_stream(errp)) {
+        kemari_stream_send_refusal(ioc, error_get_pretty(*errp));
+    }
+    while (!*errp && receive_one(ioc, &c, errp)) {
         /* Continue until the stream ends. */
     }
     kemari_disk_scan_end();

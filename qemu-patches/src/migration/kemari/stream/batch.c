@@ -52,7 +52,7 @@ static KemariBatch *take_unused(void)
     return batch;
 }
 
-KemariBatch *kemari_batch_new(void)
+KemariBatch *kemari_batch_new(Error **errp)
 {
     KemariBatch *batch;
 
@@ -60,7 +60,12 @@ KemariBatch *kemari_batch_new(void)
         batch = take_unused();
         pool.burst |= ++pool.n_used > RESIDENT;
     }
-    batch = batch ?: kemari_alloc_lazy(KEMARI_BATCH_SIZE);
+    batch = batch ?: kemari_alloc_lazy(KEMARI_BATCH_SIZE, errp);
+    if (!batch) {
+        QEMU_LOCK_GUARD(&pool.lock);
+        pool.n_used--;
+        return NULL;
+    }
     batch->len = 0;
     return batch;
 }
@@ -70,7 +75,7 @@ void kemari_batch_free(KemariBatch *batch)
     QEMU_LOCK_GUARD(&pool.lock);
     /* Only the parts of a checkpoint exceed the staging buffer. */
     if (--pool.n_used + pool.n_unused >= capacity()) {
-        munmap(batch, KEMARI_BATCH_SIZE);
+        kemari_free_lazy(batch, KEMARI_BATCH_SIZE);
         return;
     }
     QSIMPLEQ_INSERT_HEAD(&pool.unused, batch, next);
@@ -94,7 +99,7 @@ void kemari_batch_trim(bool all)
     }
     while (all ? pool.n_unused :
                  pool.n_unused > RESIDENT && now_us >= pool.trim_us) {
-        munmap(take_unused(), KEMARI_BATCH_SIZE);
+        kemari_free_lazy(take_unused(), KEMARI_BATCH_SIZE);
     }
 }
 

@@ -30,9 +30,10 @@ typedef QSIMPLEQ_HEAD(, KemariBatch) KemariBatchList;
 /**
  * kemari_batch_new:
  *
- * Returns an empty batch.  This function and the next three are thread-safe.
+ * Returns an empty batch, or NULL on failure.  This function and the next three
+ * are thread-safe.
  */
-KemariBatch *kemari_batch_new(void);
+KemariBatch *kemari_batch_new(Error **errp);
 
 /**
  * kemari_batch_free:

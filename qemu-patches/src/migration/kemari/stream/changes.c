@@ -20,15 +20,20 @@ static void append_batch(KemariChanges *changes, KemariBatch *batch)
     changes->n_batches++;
 }
 
-/* Returns the last batch, with room for any change. */
+/* Returns the last batch, with room for any change, or NULL on failure. */
 static KemariBatch *open_batch(KemariChanges *changes)
 {
     KemariBatch *batch = QSIMPLEQ_LAST(&changes->batches, KemariBatch, next);
 
-    if (!batch || batch->len + KEMARI_CHANGE_MAX > KEMARI_BATCH_DATA) {
-        batch = kemari_batch_new();
-        append_batch(changes, batch);
+    if (batch && batch->len + KEMARI_CHANGE_MAX <= KEMARI_BATCH_DATA) {
+        return batch;
     }
+    batch = changes->failed ? NULL : kemari_batch_new(NULL);
+    if (!batch) {
+        changes->failed = true;
+        return NULL;
+    }
+    append_batch(changes, batch);
     return batch;
 }
 
@@ -47,6 +52,9 @@ size_t kemari_changes_add(KemariChanges *changes, uint64_t id,
     uint8_t *change;
     size_t size;
 
+    if (!batch) {
+        return 0;
+    }
     if (id & KEMARI_PAGE_CLEARED) {
         memset(pair.base, 0, KEMARI_PAGE_BYTES);
     }
@@ -87,6 +95,9 @@ void kemari_changes_discard(KemariChanges *changes, KemariRange range,
         }
     }
     batch = open_batch(changes);
+    if (!batch) {
+        return;
+    }
     change = changes->last_discard = batch->data + batch->len;
     stq_be_p(change, range.id | KEMARI_PAGE_DISCARDED);
     stq_be_p(change + ID_BYTES, range.n_pages);
@@ -148,10 +159,13 @@ static bool list_discard(KemariCheckpoint *c, KemariRange range,
 bool kemari_changes_recv(QIOChannel *ioc, KemariCheckpoint *c,
                          const GArray *ram, Error **errp)
 {
-    KemariBatch *batch = kemari_batch_new();
+    KemariBatch *batch = kemari_batch_new(errp);
     uint64_t ids[KEMARI_BATCH_DATA / (ID_BYTES + KEMARI_DIFF_MIN)];
     unsigned n = 0;
 
+    if (!batch) {
+        return false;
+    }
     append_batch(&c->changes, batch);
     if (!kemari_batch_recv(ioc, batch, errp)) {
         return false;

@@ -28,7 +28,8 @@
  *
  * Compare @pair, update its base, and append any change to @changes.  With
  * KEMARI_PAGE_CLEARED in @id, the base's content does not matter.  Returns the
- * size of the change, or 0.  @next is only prefetched.
+ * size of the change, or 0.  @next is only prefetched.  A failure of this
+ * function or the next shows in kemari_changes_check().
  */
 size_t kemari_changes_add(KemariChanges *changes, uint64_t id,
                           KemariPagePair pair, KemariPagePair next);

@@ -8,6 +8,7 @@
  */
 
 #include "qemu/osdep.h"
+#include "qapi/error.h"
 #include "checkpoint.h"
 
 void kemari_changes_init(KemariChanges *changes)
@@ -39,7 +40,16 @@ void kemari_changes_move(KemariChanges *to, KemariChanges *from)
     to->n_batches += from->n_batches;
     to->n_pages += from->n_pages;
     to->bytes += from->bytes;
+    to->failed |= from->failed;
     kemari_changes_init(from);
+}
+
+bool kemari_changes_check(const KemariChanges *changes, Error **errp)
+{
+    if (changes->failed) {
+        error_setg(errp, "cannot map the memory for a checkpoint");
+    }
+    return !changes->failed;
 }
 
 void kemari_checkpoint_init(KemariCheckpoint *c)

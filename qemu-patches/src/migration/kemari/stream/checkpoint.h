@@ -42,6 +42,7 @@ typedef struct KemariChanges {
     uint64_t n_pages;           /* A discarded range counts as one. */
     uint64_t bytes;
     uint8_t *last_discard;      /* sender: the change that may still grow */
+    bool failed;                /* A change is missing, for lack of memory. */
 } KemariChanges;
 
 /* Adjacent pages of one RAM block, from the page @id on */
@@ -93,6 +94,13 @@ void kemari_changes_clear(KemariChanges *changes);
  * Append @from to @to, except for an empty batch.  @from becomes empty.
  */
 void kemari_changes_move(KemariChanges *to, KemariChanges *from);
+
+/**
+ * kemari_changes_check:
+ *
+ * Fails if a change could not be added to @changes.
+ */
+bool kemari_changes_check(const KemariChanges *changes, Error **errp);
 
 /**
  * kemari_checkpoint_init:

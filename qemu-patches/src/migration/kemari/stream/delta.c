@@ -18,14 +18,18 @@ static uint8_t *bases;
 
 void kemari_delta_reset(void)
 {
-    if (bases) {
-        munmap(g_steal_pointer(&bases), BASES_BYTES);
-    }
+    kemari_free_lazy(g_steal_pointer(&bases), BASES_BYTES);
+}
+
+/* Maps the bases at their first use.  Returns a new batch, or NULL. */
+static KemariBatch *prepare(Error **errp)
+{
+    bases = bases ?: kemari_alloc_lazy(BASES_BYTES, errp);
+    return bases ? kemari_batch_new(errp) : NULL;
 }
 
 static uint8_t *base_at(KemariDeltaKind kind, size_t offset)
 {
-    bases = bases ?: kemari_alloc_lazy(BASES_BYTES);
     if (kind == KEMARI_DELTA_WRITES) {
         return bases + KEMARI_DELTA_DEVICES_MAX;
     }
@@ -36,9 +40,12 @@ static uint8_t *base_at(KemariDeltaKind kind, size_t offset)
 bool kemari_delta_send(QIOChannel *ioc, KemariDeltaKind kind,
                        const uint8_t *data, size_t len, Error **errp)
 {
-    g_autoptr(KemariBatch) batch = kemari_batch_new();
+    g_autoptr(KemariBatch) batch = prepare(errp);
     uint64_t padded[KEMARI_PAGE_BYTES / sizeof(uint64_t)];
 
+    if (!batch) {
+        return false;
+    }
     for (size_t at = 0; at < len; at += KEMARI_PAGE_BYTES) {
         KemariPagePair pair = { data + at, base_at(kind, at) };
         bool last = len - at <= KEMARI_PAGE_BYTES;
@@ -74,7 +81,10 @@ bool kemari_delta_recv(QIOChannel *ioc, KemariDeltaKind kind, uint8_t *data,
         return kemari_old_pages_recv_data(ioc, kind == KEMARI_DELTA_DEVICES,
                                           data, len, errp);
     }
-    batch = kemari_batch_new();
+    batch = prepare(errp);
+    if (!batch) {
+        return false;
+    }
     for (size_t at = 0; at < len; at += KEMARI_PAGE_BYTES) {
         if (done == batch->len) {
             done = 0;

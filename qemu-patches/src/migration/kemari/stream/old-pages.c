@@ -45,7 +45,7 @@ static struct {
     size_t at, len;             /* of the next delta, and of @run */
 } cache;
 
-void kemari_old_pages_begin(const GArray *ram)
+bool kemari_old_pages_begin(const GArray *ram, Error **errp)
 {
     uint64_t bytes = 0;
 
@@ -57,14 +57,15 @@ void kemari_old_pages_begin(const GArray *ram)
                             MAX_STAGINGS);
     cache.n_slots = ROUND_DOWN(MAX(cache.n_slots, MIN_SLOTS), WAYS);
     cache.slots = g_new0(KemariSlot, cache.n_slots);
-    cache.pages = kemari_alloc_lazy(cache.n_slots * KEMARI_PAGE_BYTES);
+    cache.pages = kemari_alloc_lazy(cache.n_slots * KEMARI_PAGE_BYTES, errp);
     cache.run = g_malloc(RUN_MAX);
+    return cache.pages;
 }
 
 void kemari_old_pages_end(void)
 {
     if (kemari_old_pages_are_used()) {
-        munmap(cache.pages, cache.n_slots * KEMARI_PAGE_BYTES);
+        kemari_free_lazy(cache.pages, cache.n_slots * KEMARI_PAGE_BYTES);
         g_free(cache.slots);
         g_free(cache.run);
         memset(&cache, 0, sizeof(cache));
@@ -168,7 +169,7 @@ bool kemari_old_pages_recv(QIOChannel *ioc, KemariCheckpoint *c, uint32_t n,
             return false;
         }
     }
-    return true;
+    return kemari_changes_check(&c->changes, errp);
 }
 
 bool kemari_old_pages_recv_data(QIOChannel *ioc, bool devices, uint8_t *data,

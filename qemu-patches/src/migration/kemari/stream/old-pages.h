@@ -27,7 +27,7 @@ typedef bool KemariProgressFunc(QIOChannel *ioc, uint64_t before, uint64_t now,
  *
  * Expect the old format.  @ram is from kemari_records_list_ram().
  */
-void kemari_old_pages_begin(const GArray *ram);
+bool kemari_old_pages_begin(const GArray *ram, Error **errp);
 
 /**
  * kemari_old_pages_end:

@@ -18,9 +18,9 @@
 #include "migration/ram.h"
 #include "qapi/error.h"
 #include "qemu/bswap.h"
-#include "qemu/memalign.h"
 #include "qemu/rcu.h"
 #include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/lazy-alloc.h"
 #include "channel.h"
 #include "delta.h"
 #include "records.h"
@@ -45,12 +45,13 @@ GArray *kemari_records_list_ram(void)
     return ram;
 }
 
-void kemari_records_init(KemariRecords *l)
+bool kemari_records_init(KemariRecords *l, Error **errp)
 {
     l->headers = g_array_new(false, false, sizeof(KemariRecord));
     l->segments = g_array_new(false, false, sizeof(KemariSegment));
-    l->data = qemu_memalign(KEMARI_BLOCK_SIZE, KEMARI_MAX_DATA);
+    l->data = kemari_alloc_lazy(KEMARI_MAX_DATA, errp);
     l->data_len = 0;
+    return l->data;
 }
 
 void kemari_records_reset(KemariRecords *l)
@@ -64,7 +65,7 @@ void kemari_records_destroy(KemariRecords *l)
 {
     g_array_unref(l->headers);
     g_array_unref(l->segments);
-    qemu_vfree(l->data);
+    kemari_free_lazy(l->data, KEMARI_MAX_DATA);
 }
 
 void kemari_records_add_segment(KemariRecords *l, KemariSegment segment)

@@ -97,9 +97,10 @@ GArray *kemari_records_list_ram(void);
 /**
  * kemari_records_init:
  *
- * Initialize @l as an empty list with space for KEMARI_MAX_DATA bytes.
+ * Initialize @l as an empty list with space for KEMARI_MAX_DATA bytes.  Call
+ * kemari_records_destroy() even if this fails.
  */
-void kemari_records_init(KemariRecords *l);
+bool kemari_records_init(KemariRecords *l, Error **errp);
 
 /**
  * kemari_records_reset:

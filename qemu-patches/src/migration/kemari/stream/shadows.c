@@ -14,6 +14,7 @@
 #include "migration/ram.h"
 #include "qemu/bitmap.h"
 #include "qemu/madvise.h"
+#include "qemu/main-loop.h"
 #include "qemu/rcu.h"
 #include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/lazy-alloc.h"
@@ -53,30 +54,59 @@ static struct {
     bool incomplete;            /* atomic */
 } pool;
 
-void kemari_shadows_init(void)
+/* Other threads may look at the pool.  Protected by the BQL. */
+static bool visible;
+
+static void set_visible(bool on)
+{
+    BQL_LOCK_GUARD();
+    visible = on;
+}
+
+/* Returns the size of their RAM, or 0 on failure. */
+static uint64_t add_blocks(Error **errp)
 {
     uint64_t bytes = 0;
     RAMBlock *rb;
 
-    g_assert(qemu_target_page_size() == KEMARI_PAGE_BYTES);
-    pool.blocks = g_array_new(false, false, sizeof(KemariShadowedBlock));
     RCU_READ_LOCK_GUARD();
     RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
         size_t n = rb->max_length / KEMARI_PAGE_BYTES;
-        KemariShadowedBlock block = {
-            rb->host, n, bitmap_new(n), kemari_alloc_lazy(n * sizeof(uint32_t))
-        };
+        uint32_t *slots = kemari_alloc_lazy(n * sizeof(*slots), errp);
+        KemariShadowedBlock block = { rb->host, n, .slots = slots };
 
+        if (!slots) {
+            return 0;
+        }
+        block.present = bitmap_new(n);
         g_array_append_val(pool.blocks, block);
         bytes += rb->used_length;
     }
+    return bytes;
+}
+
+bool kemari_shadows_init(Error **errp)
+{
+    uint64_t bytes;
+
+    g_assert(qemu_target_page_size() == KEMARI_PAGE_BYTES);
+    pool.blocks = g_array_new(false, false, sizeof(KemariShadowedBlock));
+    bytes = add_blocks(errp);
+    if (!bytes) {
+        return false;
+    }
     bytes = MIN(bytes / RAM_SHARE, kemari_settings->staging * MAX_STAGINGS);
     pool.n_slots = MAX(bytes, MIN_BYTES) / KEMARI_PAGE_BYTES;
-    pool.shadows = kemari_alloc_lazy(pool.n_slots * sizeof(KemariShadow));
     bytes = pool.n_slots * KEMARI_PAGE_BYTES;
-    pool.pages = kemari_alloc_lazy(bytes);
+    pool.shadows = kemari_alloc_lazy(pool.n_slots * sizeof(KemariShadow), errp);
+    pool.pages = pool.shadows ? kemari_alloc_lazy(bytes, errp) : NULL;
+    if (!pool.pages) {
+        return false;
+    }
     qemu_madvise(pool.pages, bytes, QEMU_MADV_HUGEPAGE);
     kemari_stats_add_count(KEMARI_COUNT_SHADOW_BYTES, bytes);
+    set_visible(true);
+    return true;
 }
 
 static KemariShadowedBlock *block_at(uint32_t index)
@@ -86,13 +116,19 @@ static KemariShadowedBlock *block_at(uint32_t index)
 
 void kemari_shadows_destroy(void)
 {
+    if (!pool.blocks) {
+        return;
+    }
+    set_visible(false);
     for (unsigned i = 0; i < pool.blocks->len; i++) {
-        g_free(block_at(i)->present);
-        munmap(block_at(i)->slots, block_at(i)->n_pages * sizeof(uint32_t));
+        KemariShadowedBlock *b = block_at(i);
+
+        g_free(b->present);
+        kemari_free_lazy(b->slots, b->n_pages * sizeof(*b->slots));
     }
     g_array_unref(pool.blocks);
-    munmap(pool.shadows, pool.n_slots * sizeof(KemariShadow));
-    munmap(pool.pages, pool.n_slots * KEMARI_PAGE_BYTES);
+    kemari_free_lazy(pool.shadows, pool.n_slots * sizeof(KemariShadow));
+    kemari_free_lazy(pool.pages, pool.n_slots * KEMARI_PAGE_BYTES);
     memset(&pool, 0, sizeof(pool));
 }
 
@@ -105,7 +141,7 @@ void kemari_shadows_begin(void)
 
 unsigned long kemari_shadows_present(uint32_t block, unsigned long word)
 {
-    return pool.blocks ? block_at(block)->present[word] : 0;
+    return visible ? block_at(block)->present[word] : 0;
 }
 
 /* Returns a free slot, or -1 if this checkpoint needs all of them. */

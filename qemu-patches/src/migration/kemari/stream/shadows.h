@@ -20,15 +20,15 @@
 /**
  * kemari_shadows_init:
  *
- * Begin a stream without any shadow.  This function and the next are called
- * with the BQL held.
+ * Begin a stream without any shadow.  Call the next function even if this
+ * fails.  Both take the BQL only briefly.
  */
-void kemari_shadows_init(void);
+bool kemari_shadows_init(Error **errp);
 
 /**
  * kemari_shadows_destroy:
  *
- * Free the shadows.
+ * Free the shadows, if there are any.
  */
 void kemari_shadows_destroy(void);
 
