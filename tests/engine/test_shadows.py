@@ -29,10 +29,11 @@ VCPUS, MEMORY_MIB = 3, 64
 LOGS = {"bitmap": "kvm", "ring": "kvm,dirty-ring-size=4096"}
 
 
-def guest_arguments(qemu, vcpus, stores=256, tick_ms=1, cold_percent=6):
+def guest_arguments(qemu, vcpus, stores=256, tick_ms=1, cold_percent=6,
+                    areas=AREAS):
     bios = bare_metal.assemble(
         Path(__file__).with_name("tally.S"), qemu.path("bios"), bare_metal.ROM,
-        AREAS=AREAS, AREA_BYTES=AREA_BYTES, COUNTS=COUNTS, STORES=stores,
+        AREAS=areas, AREA_BYTES=AREA_BYTES, COUNTS=COUNTS, STORES=stores,
         HOT_BYTES=HOT_PAGES * PAGE, TICK_NS=tick_ms * 10**6,
         COLD_SHARE=(cold_percent << 32) // 100)
     return ["-bios", bios, "-smp", str(vcpus),
@@ -205,6 +206,47 @@ def test_hot_pages_stay_writable(qemu, log, record_property):
     n_faults, pages, stores = map(int.__sub__, now, before)
     record_property("faults_per_1000_stores", 1000 * n_faults // stores)
     assert n_faults < 0.3 * pages
+
+
+@pytest.mark.nested_kvm("amd")
+def test_display_leaves_the_rings_alone(qemu, monkeypatch, record_property):
+    """It still shows each write. This guest's area is its video memory."""
+    monkeypatch.setattr(qtest, "QTEST", ())
+    vram, refreshes, bus = 0xe0000000, 100, qemu.bus()
+    arguments = ["-accel", LOGS["ring"], "-m", "16", "-device",
+                 "VGA,addr=5,romfile=,vgamem_mb=2",
+                 *guest_arguments(qemu, 1, tick_ms=5, areas=vram)]
+    primary = qemu.start(*arguments, *bus.arguments, "-S")
+    bus.write_config(5, 0, {0x10: vram, 0x04: 3})
+    # The screen has a copy of the pixels only if it converts them.
+    qtest.enable_vbe(bus, bits=8)
+    bus("outb", 0x3c0, 0x20)
+    for value in range(3 * 256):
+        bus("outb", 0x3c9, value // 3 % 2 * 63)
+    primary.command("cont")
+    qtest.synchronize(qemu, primary, qemu.start(*arguments, *INCOMING))
+    picture = Path(qemu.path("screen.ppm"))
+
+    def protections():
+        return primary.kemari()["shadows"]["protections"]
+
+    primary.command("trace-event-set-state", name="kvm_dirty_ring_reap",
+                    enable=True)
+    began, before = time.monotonic(), protections()
+    for _ in range(refreshes):
+        wait_for_stores(primary, 1)
+        primary.command("screendump", filename=picture)
+    primary.command("stop")
+    primary.command("screendump", filename=picture)
+
+    resets = primary.stderr_text().count("kvm_dirty_ring_reap ")
+    record_property("resets", resets)
+    # QEMU's reaper resets the rings once per second.
+    assert resets <= protections() - before + time.monotonic() - began + 3
+    pixels = primary.memory(640 * 400, vram)
+    shown = picture.read_bytes()[-3 * len(pixels)::3]
+    assert any(shown)
+    assert bytes(map(bool, shown)) == bytes(each % 2 for each in pixels)
 
 
 @pytest.mark.ci

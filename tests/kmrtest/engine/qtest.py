@@ -169,9 +169,9 @@ def submit(bus, queue, *descriptors, features=0, slot=5, vector=None,
     bus("outw", port + 16, queue)
 
 
-def enable_vbe(bus):
-    """Switches a VGA to 640x400 with 32 bits, which clears the screen."""
-    for index, value in (1, 640), (2, 400), (3, 32), (4, 1):
+def enable_vbe(bus, bits=32):
+    """Switches a VGA to 640x400, which clears the screen."""
+    for index, value in (1, 640), (2, 400), (3, bits), (4, 1):
         bus("outw", 0x1ce, index)
         bus("outw", 0x1cf, value)
 

@@ -9,10 +9,16 @@
  */
 
 #include "qemu/osdep.h"
+#include "migration/hot-pages.h"
+#include "migration/misc.h"
 #include "migration/ram.h"
-#include "qemu/host-utils.h"
+#include "qemu/bitops.h"
+#include "qemu/rcu.h"
+#include "system/kvm.h"
 #include "system/tcg.h"
+#include "migration/kemari/base/compat.h"
 #include "migration/kemari/base/settings.h"
+#include "migration/kemari/base/state.h"
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/shadows.h"
 #include "discards.h"
@@ -160,4 +166,46 @@ bool kemari_hot_pages_exceed_pool(void)
 {
     return hot.exceeded_us &&
            g_get_monotonic_time() < hot.exceeded_us + EXCEEDED_US;
+}
+
+typedef struct KemariDisplay {
+    RAMBlock *rb;
+    uint32_t block;
+} KemariDisplay;
+
+static void redraw_word(void *opaque, uint32_t block, unsigned long word,
+                        unsigned long pages)
+{
+    const KemariDisplay *display = opaque;
+
+    for (; block == display->block && pages; pages &= pages - 1) {
+        qemu_ram_set_dirty(display->rb, (word * BITS_PER_LONG + ctzl(pages)) *
+                                            KEMARI_PAGE_BYTES,
+                           KEMARI_PAGE_BYTES);
+    }
+}
+
+/*
+ * The rings can only be reset as a whole.  Without a reset, they report no
+ * further write to a hot page, so the display redraws each of those.
+ */
+bool hot_pages_sync_display(MemoryRegion *mr)
+{
+    KemariDisplay display = { mr->ram_block };
+    RAMBlock *rb;
+
+    if (!kvm_enabled() || !kvm_dirty_ring_enabled() || !kemari_state->ioc ||
+        kemari_state->role != KEMARI_ROLE_PRIMARY) {
+        return false;
+    }
+    RCU_READ_LOCK_GUARD();
+    RAMBLOCK_FOREACH_NOT_IGNORED(rb) {
+        if (rb == display.rb) {
+            ram_checkpoint_update_log();
+            ram_checkpoint_visit_log(redraw_word, &display);
+            return true;
+        }
+        display.block++;
+    }
+    return false;
 }
