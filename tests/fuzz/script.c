@@ -96,8 +96,9 @@ unsigned long kemari_discards_take(KemariChanges *changes, uint32_t block,
         uint64_t page = word * BITS_PER_LONG + ctzl(pages);
 
         if (memcmp(guest[block] + page * FUZZ_PAGE, zeroes, FUZZ_PAGE) == 0) {
-            kemari_changes_discard(
-                changes, (KemariRange){ KEMARI_PAGE(block, page), 1 }, true);
+            kemari_changes_discard(changes,
+                                   (KemariRange){ KEMARI_PAGE(block, page), 1 },
+                                   true);
             holes |= BIT_MASK(page);
         }
     }

@@ -22,8 +22,8 @@ typedef struct KemariResync KemariResync;
 /**
  * kemari_resync_new:
  *
- * Returns a new resync, or NULL on failure.  Each of its messages increments the
- * checkpoint number *@seq.  @ioc and @seq must outlive it.
+ * Returns a new resync, or NULL on failure.  Each of its messages increments
+ * the checkpoint number *@seq.  @ioc and @seq must outlive it.
  */
 KemariResync *kemari_resync_new(QIOChannel *ioc, uint64_t *seq, Error **errp);
 

@@ -116,12 +116,13 @@ void kemari_discards_catch_up(void)
     while (discards.blocks && discards.next_block < discards.blocks->len &&
            budget) {
         RAMBlock *rb = discards.blocks->pdata[discards.next_block];
-        unsigned long word = discards.next_word++, *noted;
+        unsigned long word = discards.next_word++;
+        unsigned long *noted = find_noted(rb, word);
 
         if (!discards.noted || word >= rb->used_length / WORD_BYTES) {
             discards.next_block++;
             discards.next_word = 0;
-        } else if ((noted = find_noted(rb, word))) {
+        } else if (noted) {
             catch_up_word(rb, word, noted);
             budget--;
         }

@@ -38,8 +38,8 @@ uint64_t kemari_scan_room(void);
  * kemari_scan_take:
  *
  * Take up to @limit of the pages from ram_checkpoint_sync() for the next scan,
- * as far as they surely fit.  Holes become changes of @c at once, and those of a
- * word count as one page.  Returns that count.  Called with the BQL held.
+ * as far as they surely fit.  Holes become changes of @c at once, and those of
+ * a word count as one page.  Returns that count.  Called with the BQL held.
  */
 uint64_t kemari_scan_take(KemariCheckpoint *c, uint64_t limit);
 
