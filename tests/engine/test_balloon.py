@@ -11,7 +11,7 @@ from kmrtest.engine.spare import SpareVm
 
 pytestmark = pytest.mark.parallel
 
-SIZE = 32 * MIB
+SIZE = 64 * MIB
 MEMORY_MIB = (FREE + SIZE) // MIB
 BACKINGS = {
     "kept": keep_for(), "anonymous": (),

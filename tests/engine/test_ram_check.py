@@ -10,6 +10,7 @@ import pytest
 
 from kmrtest.engine import qtest
 from kmrtest.engine.ata import SataVm
+from kmrtest.engine.chain import Chain
 from kmrtest.engine.faulty_disk import FAIL, HANG, ScriptedDisk
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm, open_ram
 from kmrtest.engine.machine import PAGE
@@ -17,7 +18,7 @@ from kmrtest.engine.qtest import TIMEOUT_S, poll
 from kmrtest.engine.replicated import BLOCK, BUFFERS, IN, MIB
 from kmrtest.engine.spare import SpareVm
 from kmrtest.qmp import QemuError
-from kmrtest.wait import wait_for
+from kmrtest.wait import Timeout, wait_for
 
 pytestmark = pytest.mark.parallel
 
@@ -29,14 +30,25 @@ def two_nodes(qemu, *arguments):
     return (KeepingNode(qemu, name, MEMORY_MIB, *arguments) for name in "ab")
 
 
-def assert_passes(vm, mib=MEMORY_MIB + 1):
+def assert_passes(primary, standby, mib=MEMORY_MIB + 1):
     """Waits until each page was checked once more. The ROMs have 1 MiB."""
     def checked():
-        vm.primary.assert_state("protected")
-        return vm.standby.machine.kemari()["shadows"]["checked"]
+        info = primary.kemari()
+        assert info["state"] == "protected", info["reason"]
+        return standby.kemari()["shadows"]["checked"]
 
     end = checked() + mib * MIB // PAGE
     wait_for("a pass of the check", lambda: checked() > end, TIMEOUT_S, 0.1)
+
+
+def wait_cooled(primary):
+    """Until then, each checkpoint compares a hot page with its shadow."""
+    def protections():
+        return primary.kemari()["shadows"]["protections"]
+
+    before = protections()
+    poll("the pages to be protected", lambda: protections() > before)
+    primary.wait_checkpoints(2)
 
 
 def assert_found(vm, address):
@@ -62,6 +74,8 @@ def test_difference_is_found_and_repaired(qemu, side, page):
     if page == "shadowed":
         a.bus("memset", FREE, PAGE, 1)
     a.machine.wait_checkpoints(3)
+    if (side, page) == ("primary", "shadowed"):
+        wait_cooled(a.machine)
     getattr(vm, side).poke(FREE + 8, b"\2")
 
     assert_found(vm, FREE)
@@ -103,7 +117,7 @@ def test_holes_are_not_allocated(qemu):
     a, b = two_nodes(qemu)
     vm = KeepingVm(a)
     vm.protect(b, interval_ms=50)
-    assert_passes(vm)
+    assert_passes(a.machine, b.machine)
     assert max(a.resident_bytes(), b.resident_bytes()) < 8 * MIB
 
 
@@ -134,7 +148,7 @@ def test_read_in_flight_is_no_difference(qemu, driver):
         vm.start_read()
         disk.wait_hung()
         a.poke(BUFFERS, b"the first part of the data")
-        assert_passes(vm)
+        assert_passes(a.machine, b.machine)
 
 
 def test_failed_read_that_is_dropped_is_no_difference(qemu):
@@ -149,7 +163,7 @@ def test_failed_read_that_is_dropped_is_no_difference(qemu):
         poll("the guest to stop", lambda: a.machine.run_state() == "io-error")
         a.poke(BUFFERS, b"the first part of the data")
         vm.reset()
-        assert_passes(vm)
+        assert_passes(a.machine, b.machine)
 
 
 def test_video_modes_are_no_difference(qemu):
@@ -159,10 +173,29 @@ def test_video_modes_are_no_difference(qemu):
     a.bus("memset", VRAM, MIB, 1)
     vm.protect(b, interval_ms=50)
     qtest.enable_vbe(a.bus)
-    # Without VBE, a chain-4 write through the window of 128 KiB is emulated.
-    for port, value in (0x1ce, 4), (0x1cf, 0), (0x3c4, 0x0804), (0x3ce, 0x0006):
+    # QEMU emulates a write in chain-4 mode if only some planes are enabled.
+    for port, value in ((0x1ce, 4), (0x1cf, 0), (0x3c4, 0x0804),
+                        (0x3c4, 0x0102), (0x3ce, 0x0006), (0x3b4, 0x4014)):
         a.bus("outw", port, value)
-    a.machine.wait_checkpoints(2)
+    wait_cooled(a.machine)
     a.bus("writeb", 0xa8000, 2)
     assert (a.bus("readb", VRAM), a.bus("readb", VRAM + 0x8000)) == (0, 2)
-    assert_passes(vm, MEMORY_MIB + 2)
+    assert_passes(a.machine, b.machine, MEMORY_MIB + 2)
+
+
+@pytest.mark.parametrize("accel", ["tcg", "kvm"])
+def test_trial_and_reset_are_no_difference(qemu, accel):
+    """KVM updates the BIOS's kvmclock, and a reset restores the ACPI tables."""
+    try:
+        guest = Chain(qemu, "-accel", accel, "-M", "q35", "-m", "4",
+                      *qtest.FIRMWARE)
+        wait_for("the BIOS to start its timer",
+                 lambda: any(guest.primary.memory(4, qtest.BIOS_TICKS)), 30)
+    except (QemuError, Timeout) as error:
+        if accel == "tcg":
+            raise
+        pytest.skip(f"this machine's KVM runs no BIOS: {error}")
+    guest.primary.command("stop")
+    guest.protect(interval_ms=50)
+    guest.primary.command("system_reset")
+    assert_passes(guest.primary, guest.standby, 6)

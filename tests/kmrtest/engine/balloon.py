@@ -15,10 +15,8 @@ DEVICE = ("-device", f"virtio-balloon-pci,addr={SLOT},disable-modern=on,"
 
 
 def _run(bus, queue, descriptor):
-    qtest.submit(bus, queue, descriptor, slot=SLOT, port=PORT, ring=RING)
-    used_index = RING + PAGE + 2
-    qtest.poll("the balloon to take the pages",
-               lambda: bus("readw", used_index))
+    used = qtest.submit(bus, queue, descriptor, slot=SLOT, port=PORT, ring=RING)
+    qtest.poll("the balloon to take the pages", lambda: bus("readw", used + 2))
 
 
 def inflate(bus, addresses):

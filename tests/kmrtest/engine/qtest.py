@@ -148,7 +148,8 @@ def submit(bus, queue, *descriptors, features=0, slot=5, vector=None,
     """Resets the legacy virtio device in `slot`, and submits one request.
 
     A descriptor is (address, length, flags, next). Without descriptors, the
-    device is only reset. A `vector` for the queue requires MSI-X.
+    device is only reset. A `vector` for the queue requires MSI-X. Returns the
+    address of the used ring.
     """
     bus.write_config(slot, 0, {0x10: port, 0x04: 5})
     bus("outb", port + 18, 0)
@@ -163,10 +164,12 @@ def submit(bus, queue, *descriptors, features=0, slot=5, vector=None,
         bus.write(ring + 16 * at, struct.pack("<QIHH", *one))
     bus.write(ring + 16 * number, struct.pack("<3H", 0, bool(descriptors), 0))
     # A checkpoint with the used index of an earlier request would not load.
-    bus("writel", (ring + 18 * number + 6 + 0xfff) & ~0xfff, 0)
+    used = (ring + 18 * number + 6 + 0xfff) & ~0xfff
+    bus("writel", used, 0)
     bus("outl", port + 8, ring >> 12)
     bus("outb", port + 18, 7)
     bus("outw", port + 16, queue)
+    return used
 
 
 def enable_vbe(bus, bits=32):
