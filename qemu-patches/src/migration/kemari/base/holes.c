@@ -15,6 +15,7 @@
 #include "system/system.h"
 #include "compat.h"
 #include "holes.h"
+#include "ram-file.h"
 #include "word-diff.h"
 
 #define PAGEMAP_PRESENT BIT_ULL(63)
@@ -49,12 +50,8 @@ static bool is_tmpfs(RAMBlock *rb)
 static size_t hole_bytes(const RAMBlock *rb, const uint8_t *host, size_t size)
 {
     off_t offset = rb->fd_offset + (host - rb->host);
-    off_t data = lseek(rb->fd, offset, SEEK_DATA);
 
-    if (data < 0) {
-        return errno == ENXIO ? size : 0;
-    }
-    return MIN(data - offset, size);
+    return kemari_ram_file_seek_data(rb->fd, offset, offset + size) - offset;
 }
 
 /* Returns true if the @size bytes at @host lie in one hole of a tmpfs. */
