@@ -7,6 +7,7 @@
 
 #include <poll.h>
 #include <stdarg.h>
+#include <zlib.h>
 
 #include "stream.h"
 
@@ -47,9 +48,12 @@ void fuzz_set_block(size_t index, uint8_t *host, size_t pages)
     block->max_length = block->used_length * 2; /* The block is resizable. */
 }
 
-const uint8_t *kemari_holes_peek(uint8_t *page)
+unsigned long kemari_holes_checksum(uint8_t *host, unsigned n, uint32_t *crcs)
 {
-    return page;
+    for (unsigned i = 0; i < n; i++) {
+        crcs[i] = crc32(0, host + i * FUZZ_PAGE, FUZZ_PAGE);
+    }
+    return 0;
 }
 
 void kemari_holes_punch(uint8_t *host, size_t size)

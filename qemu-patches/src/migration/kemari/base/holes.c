@@ -8,6 +8,7 @@
  */
 
 #include "qemu/osdep.h"
+#include <zlib.h>
 #include "migration/kemari.h"
 #include "migration/ram.h"
 #include "qemu/bitops.h"
@@ -166,18 +167,17 @@ unsigned long kemari_holes_find(uint8_t *host, unsigned long pages)
     return find_among_absent(host, find_absent(host, pages));
 }
 
-const uint8_t *kemari_holes_peek(uint8_t *page)
+unsigned long kemari_holes_checksum(uint8_t *host, unsigned n, uint32_t *crcs)
 {
-    static const uint8_t zeroes[KEMARI_PAGE_BYTES];
+    unsigned long pages = MAKE_64BIT_MASK(0, n);
+    unsigned long data = pages & ~kemari_holes_find(host, pages);
+    unsigned long swapped = data ? find_absent(host, data) : 0;
 
-    if (!find_absent(page, 1)) {
-        return page;
+    for (unsigned i = 0; i < n; i++, host += KEMARI_PAGE_BYTES) {
+        crcs[i] = data & ~swapped & BIT(i) ? crc32(0, host, KEMARI_PAGE_BYTES) :
+                                             KEMARI_HOLE_CRC;
     }
-    if (find_among_absent(page, 1)) {
-        return zeroes;
-    }
-    /* The search may have had to read the page. */
-    return find_absent(page, 1) ? NULL : page;
+    return swapped;
 }
 
 bool kemari_page_is_zero(const void *host, size_t size)

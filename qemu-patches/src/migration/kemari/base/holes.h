@@ -22,13 +22,17 @@
  */
 unsigned long kemari_holes_find(uint8_t *host, unsigned long pages);
 
+/* The CRC-32 of a page of zeroes */
+#define KEMARI_HOLE_CRC 0xc71c0011
+
 /**
- * kemari_holes_peek:
+ * kemari_holes_checksum:
  *
- * Returns the content of the @page without allocating memory for it, or NULL if
- * it is in swap.
+ * Store the CRC-32 of each of the @n pages at @host in @crcs, without reading a
+ * hole.  @n is from 1 to BITS_PER_LONG.  Returns the pages that are left out,
+ * because they are in swap.
  */
-const uint8_t *kemari_holes_peek(uint8_t *page);
+unsigned long kemari_holes_checksum(uint8_t *host, unsigned n, uint32_t *crcs);
 
 /**
  * kemari_holes_punch:

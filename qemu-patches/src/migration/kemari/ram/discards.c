@@ -140,7 +140,7 @@ unsigned long kemari_discards_take(KemariChanges *changes, uint32_t block,
     }
     rb = discards.blocks->pdata[block];
     noted = find_noted(rb, word);
-    /* KVM reports each page of a new memory slot, as after a reset. */
+    /* KVM reports each page of a new memory slot. */
     likely = pages == ~0UL ? pages : 0;
     if (noted) {
         likely |= pages & *noted;

@@ -100,21 +100,28 @@ static void choose_pages(void)
                  check.first * KEMARI_PAGE_BYTES;
 }
 
+static void read_pages(uint32_t first, unsigned n)
+{
+    uint32_t crcs[BITS_PER_LONG];
+    unsigned long swapped =
+        kemari_holes_checksum(check.host + first * KEMARI_PAGE_BYTES, n, crcs);
+
+    for (unsigned i = 0; i < n; i++) {
+        /* An old standby would allocate a hole to check it. */
+        bool skip = swapped & BIT(i) ||
+                    (crcs[i] == KEMARI_HOLE_CRC && standby_is_old());
+
+        check.pages[first + i] = (KemariPageCheck) {
+            skip ? CHECK_SKIPPED : CHECK_READ, crcs[i]
+        };
+    }
+}
+
 void kemari_ram_check_read(void)
 {
     choose_pages();
-    for (uint32_t i = 0; i < check.n; i++) {
-        uint8_t *page = check.host + i * KEMARI_PAGE_BYTES;
-        const uint8_t *content = kemari_holes_peek(page);
-
-        /* An old standby would allocate a hole to check it. */
-        if (!content || (content != page && standby_is_old())) {
-            check.pages[i].state = CHECK_SKIPPED;
-            continue;
-        }
-        check.pages[i] = (KemariPageCheck) {
-            CHECK_READ, crc32(0, content, KEMARI_PAGE_BYTES)
-        };
+    for (uint32_t i = 0; i < check.n; i += BITS_PER_LONG) {
+        read_pages(i, MIN(check.n - i, BITS_PER_LONG));
     }
 }
 

@@ -147,39 +147,18 @@ static bool recv_bitmap(KemariComparison *c, unsigned long *pages, Error **errp)
     return true;
 }
 
-/* Returns a new bitmap with the @pages that are no holes. */
-static unsigned long *without_holes(const KemariComparison *c,
-                                    const unsigned long *pages)
-{
-    size_t word_size = BITS_PER_LONG * qemu_target_page_size();
-    unsigned long *data = bitmap_new(c->n_pages);
-
-    bitmap_copy(data, pages, c->n_pages);
-    /* The standby has sent the bitmap, and may have set bits past its end. */
-    data[BIT_WORD(c->n_pages - 1)] &= BITMAP_LAST_WORD_MASK(c->n_pages);
-    for (uint64_t word = 0; word < BITS_TO_LONGS(c->n_pages); word++) {
-        data[word] &= ~kemari_holes_find(main_ram->host + word * word_size,
-                                         data[word]);
-    }
-    return data;
-}
-
-/*
- * Compares @pages, and clears the bits of those that are equal.  A hole is not
- * read: sending it takes fewer bytes than its digest.
- */
+/* Compares @pages, and clears the bits of those that are equal. */
 static bool drop_equal_pages(KemariComparison *c, unsigned long *pages,
                              Error **errp)
 {
     g_autofree uint8_t *theirs = g_malloc(sizeof(c->batch.digests));
-    g_autofree unsigned long *data = without_holes(c, pages);
-    uint64_t page = find_first_bit(data, c->n_pages);
+    uint64_t page = find_first_bit(pages, c->n_pages);
     KemariRAMBatch *batch = &c->batch;
 
     while (page < c->n_pages) {
         for (batch->n = 0;
              batch->n < KEMARI_RAM_BATCH_PAGES && page < c->n_pages;
-             page = find_next_bit(data, c->n_pages, page + 1)) {
+             page = find_next_bit(pages, c->n_pages, page + 1)) {
             batch->pages[batch->n++] = page;
         }
         qemu_put_byte(c->f, REQUEST_DIGESTS);

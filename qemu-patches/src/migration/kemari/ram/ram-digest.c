@@ -15,9 +15,13 @@
 #include <gnutls/crypto.h>
 #endif
 #include "exec/target_page.h"
+#include "qemu/bitops.h"
 #include "qemu/bswap.h"
+#include "qemu/rcu.h"
 #include "qemu/thread.h"
 #include "migration/kemari/base/compat.h"
+#include "migration/kemari/base/holes.h"
+#include "migration/kemari/base/word-diff.h"
 #include "ram-digest.h"
 
 #define NONCE_BYTES 12
@@ -31,7 +35,31 @@ typedef struct KemariRAMShare {
     uint32_t begin, end;
     QemuThread thread;
     bool ok;
+    unsigned long holes;        /* in the word of the current page */
 } KemariRAMShare;
+
+#ifdef CONFIG_GNUTLS
+/* Returns the content of the batch's page @i, without reading a hole. */
+static const uint8_t *content(KemariRAMShare *share, uint32_t i)
+{
+    static const uint8_t zeroes[KEMARI_PAGE_BYTES];
+    const uint32_t *pages = share->batch->pages;
+    uint64_t page = pages[i], word = BIT_WORD(page);
+    uint8_t *host = share->batch->rb->host;
+
+    if (i == share->begin || BIT_WORD(pages[i - 1]) != word) {
+        unsigned long due = 0;
+
+        for (; i < share->end && BIT_WORD(pages[i]) == word; i++) {
+            due |= BIT_MASK(pages[i]);
+        }
+        share->holes = kemari_holes_find(
+            host + word * BITS_PER_LONG * KEMARI_PAGE_BYTES, due);
+    }
+    return share->holes & BIT_MASK(page) ? zeroes :
+                                           host + page * KEMARI_PAGE_BYTES;
+}
+#endif
 
 static void *digest_share(void *opaque)
 {
@@ -46,6 +74,7 @@ static void *digest_share(void *opaque)
     if (ret < 0) {
         return NULL;
     }
+    rcu_register_thread();
     for (uint32_t i = share->begin; i < share->end && ret >= 0; i++) {
         uint64_t page = batch->pages[i];
         uint8_t nonce[NONCE_BYTES] = {};
@@ -54,10 +83,11 @@ static void *digest_share(void *opaque)
         /* GMAC is GCM with only associated data. */
         stq_be_p(nonce, page);
         ret = gnutls_aead_cipher_encrypt(cipher, nonce, sizeof(nonce),
-                                         batch->rb->host + page * page_size,
-                                         page_size, KEMARI_RAM_DIGEST_BYTES,
-                                         "", 0, batch->digests[i], &size);
+                                         content(share, i), page_size,
+                                         KEMARI_RAM_DIGEST_BYTES, "", 0,
+                                         batch->digests[i], &size);
     }
+    rcu_unregister_thread();
     gnutls_aead_cipher_deinit(cipher);
     share->ok = ret >= 0;
 #endif

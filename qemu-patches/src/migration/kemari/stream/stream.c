@@ -9,9 +9,9 @@
  */
 
 #include "qemu/osdep.h"
-#include <zlib.h>
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
+#include "qemu/bitops.h"
 #include "qemu/bswap.h"
 #include "qemu/ctype.h"
 #include "qemu/cutils.h"
@@ -434,27 +434,45 @@ void kemari_stream_apply_checkpoint(KemariCheckpoint *c, QIOChannel *ioc)
     }
 }
 
+/* Verifies the @n @checks, which are those of adjacent pages. */
+static bool verify_run(const KemariWireCheck *checks, unsigned n,
+                       const GArray *ram, Error **errp)
+{
+    uint64_t id = be64_to_cpu(checks->page_id);
+    uint32_t crcs[BITS_PER_LONG];
+    unsigned long swapped =
+        kemari_holes_checksum(kemari_changes_find_page(ram, id), n, crcs);
+
+    for (unsigned i = 0; i < n; i++) {
+        if (!(swapped >> i & 1) && crcs[i] != be32_to_cpu(checks[i].crc)) {
+            error_setg(errp, "its " KEMARI_MEMORY_DIFFERS ": page %" PRIu64
+                       " of RAM block %" PRIu64 " has a wrong checksum",
+                       KEMARI_PAGE_NUMBER(id) + i, KEMARI_PAGE_BLOCK(id));
+            return false;
+        }
+    }
+    kemari_stats_add_count(KEMARI_COUNT_CHECKED, n - ctpopl(swapped));
+    return true;
+}
+
 bool kemari_stream_verify_checkpoint(KemariCheckpoint *c, Error **errp)
 {
     g_autoptr(GArray) ram = kemari_records_list_ram();
-    uint32_t checked = 0;
 
-    for (uint32_t i = 0; i < c->n_checks; i++) {
-        uint64_t id = be64_to_cpu(c->checks[i].page_id);
-        const uint8_t *page =
-            kemari_holes_peek(kemari_changes_find_page(ram, id));
+    for (uint32_t i = 0, n; i < c->n_checks; i += n) {
+        const KemariWireCheck *checks = c->checks + i;
 
-        if (page && crc32(0, page, KEMARI_PAGE_BYTES) !=
-                        be32_to_cpu(c->checks[i].crc)) {
-            error_setg(errp, "its " KEMARI_MEMORY_DIFFERS ": page %" PRIu64
-                       " of RAM block %" PRIu64 " has a wrong checksum",
-                       KEMARI_PAGE_NUMBER(id), KEMARI_PAGE_BLOCK(id));
+        n = 1;
+        while (n < MIN(c->n_checks - i, BITS_PER_LONG) &&
+               be64_to_cpu(checks[n].page_id) ==
+                   be64_to_cpu(checks->page_id) + n) {
+            n++;
+        }
+        if (!verify_run(checks, n, ram, errp)) {
             return false;
         }
-        checked += page != NULL;
     }
     c->n_checks = 0;
-    kemari_stats_add_count(KEMARI_COUNT_CHECKED, checked);
     return true;
 }
 
