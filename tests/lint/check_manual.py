@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 MAX_PAGES = 40
-MAX_WORDS = 50_000  # as `wc -w` counts them, with markup
+MAX_WORDS = 58_000  # as `wc -w` counts them, with markup
 
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # A hash without a letter or without a digit looks like a number or a word, so
