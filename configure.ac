@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 AC_PREREQ([2.71])
-AC_INIT([kemari], [0.3.0])
+AC_INIT([kemari], [0.4.0])
 AC_CONFIG_SRCDIR([resource-agents/vm.in])
 AC_CONFIG_AUX_DIR([build-aux])
 AC_CONFIG_HEADERS([config.h])

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # RPM packaging. Create the source archive with "make dist".
 Name:           kemari
-Version:        0.3.0
+Version:        0.4.0
 Release:        1%{?dist}
 Summary:        Fault-tolerant virtual machines on Pacemaker and Corosync
 License:        GPL-2.0-or-later
