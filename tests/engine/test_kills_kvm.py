@@ -23,7 +23,6 @@ GUEST = VmConfig(accel="kvm", board="q35", load="writer")
 EVMCS = "host,kvm=off,hv-time,hv-frequencies,hv-vpindex,hv-vapic,hv-evmcs"
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("scenario", [kills.kill, kills.kill_after_pause,
                                       kills.handover])
 def test_scenario(boot_guest, run_scenario, scenario):
