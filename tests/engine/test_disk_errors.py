@@ -69,6 +69,49 @@ def test_takeover_waits_for_a_hung_standby_disk(qemu):
         image.run("qemu-img", "compare", "-U", a.path, b.path)
 
 
+@pytest.mark.parametrize("first, awaited", [
+    ("primary", False), ("primary", True), ("standby", False),
+    pytest.param("standby", True, marks=pytest.mark.ci)])
+def test_guest_goes_on_with_the_disk_that_returns_first(qemu, first, awaited):
+    """The primary's disk hangs before the guest has another request for it."""
+    a, b = two_nodes(qemu)
+    with ScriptedDisk.attach(a) as own, FailingDisk.attach(b) as other:
+        vm = Vm(a)
+        vm.protect(b, timeout_ms=4000)
+        own.set_rule(f"[ $1 = pread ] && {HANG}")
+        other.freeze()
+        vm.complete((OUT, 0, BLOCK))
+        if awaited:
+            vm.flush()
+        poll("the primary to test its disk, or to drop the standby",
+             lambda: own.is_hung() or a.machine.kemari()["state"] == "holding")
+        info = a.machine.assert_state_stays("protected", 0.5)
+        assert info["peer-busy-ms"] == 0, "kemarid would drop the standby"
+        if first == "primary":
+            own.set_rule("")
+            assert a.machine.wait_state("holding")["cause"] == "standby-disk"
+        else:
+            other.thaw()
+            vm.wait_committed()
+            vm.fail_over()
+            assert b.read(0, BLOCK) == vm.requests[0][1]
+
+
+def test_stalled_standby_stays_while_the_primary_can_only_read(qemu):
+    a, b = two_nodes(qemu)
+    with ScriptedDisk.attach(a) as own, FailingDisk.attach(b) as other:
+        vm = Vm(a)
+        vm.protect(b, timeout_ms=4000)
+        own.set_rule(f"[ $1 = flush ] && {HANG}")
+        other.freeze()
+        vm.complete((OUT, 0, BLOCK))
+        vm.submit((FLUSH, 0, 0))
+        own.wait_hung()
+        a.machine.assert_state_stays("protected", 6)
+        own.set_rule("")
+        assert "'vda' is too slow" in a.machine.wait_state("holding")["reason"]
+
+
 @pytest.mark.quick
 @pytest.mark.parametrize("operation, error", [
     pytest.param("pwrite", "EIO", id="write"),

@@ -102,6 +102,20 @@ def test_hung_disk_gives_way_after_a_crash_of_kemarid(served):
     assert_write_completes_on(served, standby)
 
 
+@pytest.mark.parametrize("served", [ledger.NODES], indirect=True, ids=["all"])
+def test_guest_moves_to_the_disk_that_returns_first(served):
+    _, standby = served.wait_protected()
+    pair.shell(standby, "touch /run/hang")
+    begin_write(served)
+    assert_write_completes_on(served, "node1")
+    pair.shell("node1", "touch /run/hang")
+    begin_write(served)
+    assert_stays("the pair", lambda: pair.roles(served.name) ==
+                 ("node1", standby), OUTAGE_S)
+    pair.shell(standby, "rm /run/hang")
+    assert_write_completes_on(served, standby)
+
+
 def test_bad_sector_moves_the_guest_and_is_named(served):
     _, standby = served.wait_protected()
     pair.shell("node1", f"touch /run/bad.{ledger.LEDGER_OFFSET}")

@@ -40,6 +40,7 @@ system_ss.add(files(
   'disk/disk-probe.c',
   'disk/disk-progress.c',
   'disk/disk-scan.c',
+  'disk/disk-stall.c',
   'disk/disk-verify.c',
   'disk/disks.c',
   'disk/extents.c',

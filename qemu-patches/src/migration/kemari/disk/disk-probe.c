@@ -147,3 +147,19 @@ bool coroutine_fn kemari_disk_probe_works(BlockBackend *blk, bool writes)
     }
     return storage->len;
 }
+
+/* A search for data could block the main loop, so this reads the header. */
+void coroutine_fn kemari_disk_probe_wait(BlockBackend *blk)
+{
+    g_autoptr(GPtrArray) storage = NULL;
+
+    GRAPH_RDLOCK_GUARD();
+    storage = list_storage(blk);
+    for (unsigned i = 0; i < storage->len; i++) {
+        BdrvChild *child = storage->pdata[i];
+        int64_t sector = sector_size(child);
+        QEMU_AUTO_VFREE void *buf = qemu_blockalign(child->bs, sector);
+
+        bdrv_co_pread(child, 0, sector, buf, 0);
+    }
+}

@@ -18,4 +18,11 @@
  */
 bool coroutine_fn kemari_disk_probe_works(BlockBackend *blk, bool writes);
 
+/**
+ * kemari_disk_probe_wait:
+ *
+ * Wait until each image of @blk has answered a read, even with an error.
+ */
+void coroutine_fn kemari_disk_probe_wait(BlockBackend *blk);
+
 #endif

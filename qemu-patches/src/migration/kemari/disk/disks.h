@@ -76,7 +76,8 @@ typedef struct KemariDisk {
     size_t last_cleaned[KEMARI_LAST_CLEANED];
     size_t last_replayed;       /* the region of the standby's last write */
     QLIST_HEAD(, KemariEntry) writing; /* writes in flight */
-    CoQueue overlapping;        /* writes that wait for one in @writing */
+    unsigned n_flushing;        /* the guest's flushes in flight */
+    CoQueue overlapping;        /* restarted when either kind completes */
     uint64_t written;           /* number of journaled writes */
     uint64_t flushed;           /* @written at the last journaled flush */
     uint64_t last_flush;        /* the journal's n_queued after that flush */

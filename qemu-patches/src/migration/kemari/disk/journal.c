@@ -253,9 +253,12 @@ static int coroutine_fn handle_flush(KemariDisk *disk, BlockBackend *blk,
             }
             needed = kemari_journal_cover_writes(disk);
         }
+        disk->n_flushing++;
     }
     ret = blk_co_carry_out(blk, op);
     QEMU_LOCK_GUARD(&kemari_disks.lock);
+    disk->n_flushing--;
+    qemu_co_queue_restart_all(&disk->overlapping);
     /* From now on, the guest may tell a client that its data is durable. */
     kemari_journal.n_needed = MAX(kemari_journal.n_needed, needed);
     disk->flush_us = g_get_monotonic_time() - began_us;

@@ -26,6 +26,7 @@
 #include "migration/kemari/stream/stream.h"
 #include "disk-discard.h"
 #include "disk-io.h"
+#include "disk-stall.h"
 #include "disks.h"
 #include "extents.h"
 #include "flash.h"
@@ -34,6 +35,9 @@
 
 /* The maximum number of concurrent requests */
 #define REPLAY_DEPTH 32
+
+/* The primary gives a stalled standby up at one of its reports. */
+#define STALL_REPORT_MS 20
 
 /* This kind of record is never sent.  It stores the UEFI variables. */
 #define RECORD_FLASH KEMARI_RECORD__MAX
@@ -437,44 +441,31 @@ bool kemari_replay_begin_compare(KemariReplay *r)
 }
 
 /*
- * Fails if a record has failed, if the oldest message has been that for
- * @timeout_ms, or if it is twice as old.  A stall of the main loop does not
- * count.  Called with the lock held.
+ * Returns the stall (disk-stall.h) if the oldest message has been that for
+ * @timeout_ms, or if it is twice as old, and otherwise 0.  A stall of the main
+ * loop does not count.  Called with the lock held.
  */
-static bool check_disks(KemariReplay *r, uint32_t timeout_ms, Error **errp)
+static uint32_t find_stall(KemariReplay *r, uint32_t timeout_ms)
 {
     const KemariTask *t = g_queue_peek_head(&r->running);
     int64_t timeout_us = timeout_ms * 1000LL;
     int64_t due_us = g_get_monotonic_time() - timeout_us;
 
-    if (r->err) {
-        error_propagate(errp, error_copy(r->err));
-    } else if (!t || due_us < r->stalled_us ||
-               due_us < CLAMP(r->head_us, t->queued_us,
-                              t->queued_us + timeout_us)) {
-        return true;
-    } else if (t->record.kind == RECORD_FLASH) {
-        error_setg(errp, "its disk with the UEFI variables is too slow: it "
-                   "needs more than %" PRIu32 " ms", timeout_ms);
-    } else {
-        error_setg(errp, "its disk '%s' is too slow: it needs more than %"
-                   PRIu32 " ms for one checkpoint",
-                   kemari_disks.disk[t->record.disk]->name, timeout_ms);
+    if (!t || due_us < r->stalled_us ||
+        due_us < CLAMP(r->head_us, t->queued_us, t->queued_us + timeout_us)) {
+        return 0;
     }
-    if (!r->bad_crc) {
-        kemari_set_cause(KEMARI_CAUSE_STANDBY_DISK);
-    }
-    return false;
+    return t->record.kind == RECORD_FLASH ? KEMARI_STALL_FLASH :
+                                            t->record.disk + 1;
 }
 
 /*
- * Waits for one heartbeat period at most, and returns false if nothing has
- * happened.  The next checkpoint can arrive meanwhile.  Drops the lock.
+ * Waits for @ms at most, and returns false if nothing has happened.  The next
+ * checkpoint can arrive meanwhile.  Drops the lock.
  */
-static bool await_progress(KemariReplay *r, QIOChannel *ioc)
+static bool await_progress(KemariReplay *r, QIOChannel *ioc, uint32_t ms)
 {
-    int64_t end_us = g_get_monotonic_time() +
-                     kemari_heartbeat_period_ms() * 1000LL;
+    int64_t end_us = g_get_monotonic_time() + ms * 1000LL;
     bool reached;
 
     r->awaited = true;
@@ -485,8 +476,62 @@ static bool await_progress(KemariReplay *r, QIOChannel *ioc)
     return reached;
 }
 
+/*
+ * Leaves the decision about a @stall to the primary.  Returns false if that
+ * has ended the stream, or may be blocked in a send.  Drops the lock.
+ */
+static bool report_stall(KemariReplay *r, QIOChannel *ioc, uint32_t stall)
+{
+    bool sent;
+
+    qemu_mutex_unlock(&r->lock);
+    sent = kemari_channel_can_read_ahead() &&
+           kemari_stream_send_stall(ioc, stall, NULL);
+    qemu_mutex_lock(&r->lock);
+    return sent;
+}
+
+/* Waits until at most @r->limit records are pending.  Drops the lock. */
+static void await_limit(KemariReplay *r, QIOChannel *ioc, uint32_t timeout_ms,
+                        bool patient, Error **errp)
+{
+    int64_t busy_since_us = g_get_monotonic_time();
+    bool silent = false;
+
+    while (!r->err) {
+        uint32_t stall = find_stall(r, timeout_ms);
+        uint32_t ms = kemari_heartbeat_period_ms();
+
+        if (stall && !(patient && report_stall(r, ioc, stall))) {
+            kemari_disk_stall_fail(stall, timeout_ms, errp);
+            return;
+        }
+        if (stall) {
+            /* The primary must not take this time for a blocked main loop. */
+            busy_since_us = g_get_monotonic_time();
+            ms = MIN(ms, STALL_REPORT_MS);
+        } else if (silent) {
+            qemu_mutex_unlock(&r->lock);
+            kemari_stream_send_heartbeat(
+                ioc, KEMARI_ROLE_STANDBY,
+                (g_get_monotonic_time() - busy_since_us) / 1000, NULL);
+            qemu_mutex_lock(&r->lock);
+        }
+        if (r->err || pending(r) <= r->limit) {
+            break;
+        }
+        silent = !await_progress(r, ioc, ms);
+    }
+    if (r->err) {
+        error_propagate(errp, error_copy(r->err));
+        if (!r->bad_crc) {
+            kemari_set_cause(KEMARI_CAUSE_STANDBY_DISK);
+        }
+    }
+}
+
 bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit,
-                        uint32_t timeout_ms, Error **errp)
+                        uint32_t timeout_ms, bool patient, Error **errp)
 {
     ERRP_GUARD();
     int64_t begin_us = g_get_monotonic_time();
@@ -494,19 +539,7 @@ bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit,
     qemu_mutex_lock(&r->lock);
     /* The primary's window normally keeps the backlog smaller than this. */
     r->limit = r->bytes > KEMARI_MAX_DATA ? 0 : limit;
-    while (check_disks(r, timeout_ms, errp) && pending(r) > r->limit) {
-        if (!await_progress(r, ioc)) {
-            int64_t ms = (g_get_monotonic_time() - begin_us) / 1000;
-
-            /* At busy-timeout-ms, a heartbeat would hide the real cause. */
-            if (!check_disks(r, timeout_ms, errp)) {
-                break;
-            }
-            qemu_mutex_unlock(&r->lock);
-            kemari_stream_send_heartbeat(ioc, KEMARI_ROLE_STANDBY, ms, NULL);
-            qemu_mutex_lock(&r->lock);
-        }
-    }
+    await_limit(r, ioc, timeout_ms, patient, errp);
     /* Later on, a failed record would look like a finished one. */
     count_busy_time(r, g_get_monotonic_time());
     r->progress = (KemariProgress) {

@@ -79,10 +79,11 @@ bool kemari_replay_begin_compare(KemariReplay *r);
  *
  * Wait until at most the newest @limit records are pending, and send heartbeats
  * meanwhile.  Fails, and sends a refusal, if a record has failed or if the
- * disks need more than @timeout_ms for one message.
+ * disks need more than @timeout_ms for one message.  With @patient, the latter
+ * is only reported; see disk-stall.h.
  */
 bool kemari_replay_wait(KemariReplay *r, QIOChannel *ioc, uint32_t limit,
-                        uint32_t timeout_ms, Error **errp);
+                        uint32_t timeout_ms, bool patient, Error **errp);
 
 /**
  * kemari_replay_progress:

@@ -15,6 +15,7 @@
 #include "migration/kemari/base/stats.h"
 #include "migration/kemari/stream/channel.h"
 #include "migration/kemari/disk/disk-discard.h"
+#include "migration/kemari/disk/disk-stall.h"
 #include "migration/kemari/disk/disk-verify.h"
 #include "migration/kemari/disk/journal-pack.h"
 #include "migration/kemari/disk/journal.h"
@@ -118,8 +119,10 @@ bool kemari_message_recv_reply(QIOChannel *ioc, KemariMessage *m, bool *acked,
 {
     uint32_t flags = m ? m->c.flags : 0;
     uint64_t seq = flags & KEMARI_CKPT_PART ? 0 : m ? m->c.seq : UINT64_MAX;
+    uint32_t stall;
 
-    if (!kemari_stream_recv_reply(ioc, seq, acked, errp)) {
+    if (!kemari_stream_recv_reply(ioc, seq, acked, &stall, errp) ||
+        (stall && !kemari_disk_stall_tolerate(stall, errp))) {
         return false;
     }
     *acked = *acked && m;

@@ -271,10 +271,12 @@ static bool wait_for_disks(QIOChannel *ioc, uint32_t limit, Error **errp)
                               kemari_settings->timeout_ms :
                               MAX(kemari_settings->timeout_ms,
                                   kemari_settings->busy_timeout_ms);
+    bool patient = kemari_standby.joined &&
+                   kemari_handshake_version() >= KEMARI_STALL_VERSION;
 
     return !kemari_standby.replay ||
            kemari_replay_wait(kemari_standby.replay, ioc, limit, timeout_ms,
-                              errp);
+                              patient, errp);
 }
 
 /* Sends the acknowledgement of @c, with the replies about the disks. */

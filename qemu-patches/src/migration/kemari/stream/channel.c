@@ -254,10 +254,16 @@ static void read_some_ahead(QIOChannel *ioc)
     }
 }
 
+bool kemari_channel_can_read_ahead(void)
+{
+    size_t max = MIN(kemari_settings->staging / 4, READ_AHEAD_MAX);
+
+    return !ahead.err && (!ahead.bytes || ahead.bytes->len - ahead.at < max);
+}
+
 bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
                                int64_t end_us)
 {
-    size_t max = MIN(kemari_settings->staging / 4, READ_AHEAD_MAX);
     unsigned ready;
 
     if (ahead.bytes && ahead.at) {
@@ -265,9 +271,7 @@ bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
         ahead.at = 0;
     }
     do {
-        ready = poll_both(ioc, !ahead.err &&
-                               (!ahead.bytes || ahead.bytes->len < max),
-                          done, end_us);
+        ready = poll_both(ioc, kemari_channel_can_read_ahead(), done, end_us);
         if (ready == 1) {
             read_some_ahead(ioc);
         }

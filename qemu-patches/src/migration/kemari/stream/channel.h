@@ -140,6 +140,13 @@ bool kemari_channel_read_ahead(QIOChannel *ioc, EventNotifier *done,
 void kemari_channel_linger(QIOChannel *ioc, int64_t end_us);
 
 /**
+ * kemari_channel_can_read_ahead:
+ *
+ * Returns false if that has reached its limit, or the end of the stream.
+ */
+bool kemari_channel_can_read_ahead(void);
+
+/**
  * kemari_channel_drop_input:
  *
  * Drop what was read ahead or buffered, at the end of the stream.

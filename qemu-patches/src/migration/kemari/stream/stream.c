@@ -265,6 +265,16 @@ bool kemari_stream_send_heartbeat(QIOChannel *ioc, KemariRole sender,
            kemari_channel_send(ioc, &ack, sizeof(ack), errp);
 }
 
+bool kemari_stream_send_stall(QIOChannel *ioc, uint32_t stall, Error **errp)
+{
+    KemariWireSeq heartbeat = {
+        .magic = cpu_to_be32(MAGIC_HEARTBEAT),
+        .zero = cpu_to_be32(stall),
+    };
+
+    return kemari_channel_send(ioc, &heartbeat, sizeof(heartbeat), errp);
+}
+
 /* Handles a heartbeat.  Fails if the peer has been blocked for too long. */
 static bool handle_heartbeat(uint64_t ms, Error **errp)
 {
@@ -375,15 +385,17 @@ bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
 }
 
 bool kemari_stream_recv_reply(QIOChannel *ioc, uint64_t seq, bool *acked,
-                              Error **errp)
+                              uint32_t *stall, Error **errp)
 {
     KemariWireSeq ack;
 
     *acked = false;
+    *stall = 0;
     if (!kemari_channel_recv(ioc, &ack, sizeof(ack), errp)) {
         return false;
     }
     if (be32_to_cpu(ack.magic) == MAGIC_HEARTBEAT) {
+        *stall = be32_to_cpu(ack.zero);
         return handle_heartbeat(be64_to_cpu(ack.seq), errp);
     }
     kemari_stats_set_peer_busy_ms(0);
@@ -409,9 +421,10 @@ bool kemari_stream_recv_reply(QIOChannel *ioc, uint64_t seq, bool *acked,
 bool kemari_stream_recv_ack(QIOChannel *ioc, uint64_t seq, Error **errp)
 {
     bool acked = false;
+    uint32_t stall;
 
-    while (!acked && kemari_stream_recv_reply(ioc, seq, &acked, errp)) {
-        /* Skip the heartbeats. */
+    while (!acked && kemari_stream_recv_reply(ioc, seq, &acked, &stall, errp)) {
+        /* Skip the heartbeats.  Before the join, they name no stall. */
     }
     return acked;
 }

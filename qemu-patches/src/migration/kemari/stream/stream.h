@@ -66,6 +66,13 @@ bool kemari_stream_send_heartbeat(QIOChannel *ioc, KemariRole sender,
                                   uint32_t ms, Error **errp);
 
 /**
+ * kemari_stream_send_stall:
+ *
+ * Send a heartbeat of the standby that names a @stall of its disks.
+ */
+bool kemari_stream_send_stall(QIOChannel *ioc, uint32_t stall, Error **errp);
+
+/**
  * kemari_stream_recv_checkpoint:
  *
  * Receive and validate checkpoint @c->seq + 1, skipping heartbeats.  Its
@@ -86,10 +93,11 @@ bool kemari_stream_send_ack(QIOChannel *ioc, uint64_t seq, Error **errp);
  * kemari_stream_recv_reply:
  *
  * Receive either a heartbeat, or the acknowledgement of @seq, which sets
- * *@acked.  A refusal is returned as an error.
+ * *@acked.  *@stall is what the heartbeat names, or 0.  A refusal is returned
+ * as an error.
  */
 bool kemari_stream_recv_reply(QIOChannel *ioc, uint64_t seq, bool *acked,
-                              Error **errp);
+                              uint32_t *stall, Error **errp);
 
 /**
  * kemari_stream_recv_ack:

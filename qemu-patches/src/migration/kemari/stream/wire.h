@@ -45,6 +45,9 @@
 /* The first whose standby takes discards, and checks a page that is a hole */
 #define KEMARI_HOLES_VERSION 29
 
+/* The first whose primary decides about a standby with a stalled disk */
+#define KEMARI_STALL_VERSION 29
+
 /* This ends the refusal of an older peer, which that release still accepts. */
 #define KEMARI_UPGRADE_STEP "upgrade it to Kemari 0.2 first"
 
@@ -163,6 +166,12 @@ typedef struct QEMU_PACKED {
     uint32_t zero;
     uint64_t seq;
 } KemariWireSeq;
+
+/*
+ * In the standby's HEARTBEAT, @zero may instead name a disk that stalls: by its
+ * index plus one, or by this value for the UEFI variables.
+ */
+#define KEMARI_STALL_FLASH UINT32_MAX
 
 /* The standby's report about its disks; see backlog.h. */
 typedef struct QEMU_PACKED KemariProgress {
