@@ -3,8 +3,8 @@
  * The firmware of two_vcpus.py, which defines the names in capitals.
  *
  * The boot processor polls COMMAND_PORT, and counts the commands it has done.
- * A command is CMD_WRITE, CMD_COALESCED, or bits 8 to 15 of an IPI for the
- * second processor. That one counts its starts. Both count their SMIs.
+ * A command is CMD_WRITE, CMD_COPY, CMD_COALESCED, or bits 8 to 15 of an IPI
+ * for the second processor. That one counts its starts. Both count their SMIs.
  */
 
 #define MSR_APIC_BASE 0x1b
@@ -13,6 +13,8 @@
 #define ROM_SEGMENT 0xf000
 #define SMI_ENTRY 0x38000
 #define FIRST_PAGE 0x100000
+#define NO_DEVICE 0xd0000000
+#define COPY_BUFFER 0x2000
 #define WRITE_PAUSE_TICKS 500000
 
     .code16
@@ -56,6 +58,8 @@ done:
     jz 1b
     cmpb $CMD_WRITE, %al
     je write
+    cmpb $CMD_COPY, %al
+    je copy
     cmpb $CMD_COALESCED, %al
     je coalesced
     movb %al, %ah
@@ -70,6 +74,14 @@ coalesced:
     outb %al, $RTC_INDEX_PORT
     movl $E1000_RDT, %edi
     movl %eax, %fs:(%edi)
+    jmp done
+
+    /* KVM emulates this copy, and logs each byte before the next entry. */
+copy:
+    movl $NO_DEVICE, %esi
+    movl $COPY_BUFFER, %edi
+    movl $COPY_BYTES, %ecx
+    addr32 rep movsb %fs:(%esi), %es:(%edi)
     jmp done
 
     /* It writes slowly, so that no second write hides a lost one. */

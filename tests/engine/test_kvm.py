@@ -13,9 +13,10 @@ from kmrtest.engine import nested, qtest, two_vcpus
 from kmrtest.engine.kept import KeepingNode, KeepingVm, keep_for, open_ram
 from kmrtest.engine.machine import PAGE, assert_same_memory, dirty_ring_sizes
 from kmrtest.engine.qtest import INCOMING, QTEST, TIMEOUT_S, synchronize
-from kmrtest.engine.two_vcpus import (CMD_COALESCED, CMD_INIT, CMD_SIPI,
-                                      CMD_SMI, CMD_WRITE, COMMAND_PORT,
-                                      COUNTERS, EVENT_S, WRITER_MIB, assemble)
+from kmrtest.engine.two_vcpus import (CMD_COALESCED, CMD_COPY, CMD_INIT,
+                                      CMD_SIPI, CMD_SMI, CMD_WRITE,
+                                      COMMAND_PORT, COUNTERS, EVENT_S,
+                                      WRITER_MIB, assemble)
 from kmrtest.qmp import QemuError
 from kmrtest.wait import wait_for
 
@@ -160,6 +161,21 @@ def test_interrupted_reset_of_the_dirty_ring(qemu, firmware, workdir,
     wait_for("the interruption", lambda: not trigger.exists(), EVENT_S)
     guest.primary.wait_committed()
     assert "all memory counts as dirty" in guest.primary.stderr_text()
+    guest.assert_standby_is_equal()
+
+
+@pytest.mark.nested_kvm("amd")  # With Intel's PML, a ring has more reserve.
+def test_overflow_of_the_dirty_ring(qemu, firmware):
+    """A ring cannot hold the entries of two copies."""
+    def has_overflowed():
+        guest.send(CMD_COPY, CMD_COPY)
+        return "ring has overflowed" in guest.primary.stderr_text()
+
+    guest = Guest(qemu, firmware, *RING, mib=WRITER_MIB)
+    guest.protect(interval_ms=2000)
+    wait_for("an overflow", has_overflowed, TIMEOUT_S)
+    guest.send(*[CMD_COPY] * 6)
+    guest.out(COMMAND_PORT, CMD_WRITE)
     guest.assert_standby_is_equal()
 
 

@@ -11,6 +11,7 @@ COUNTERS = {"COMMANDS": 0x1000, "STARTS": 0x1004, "SMIS": 0x1008,
             "WRITES": 0x100c}
 COMMAND_PORT, STAY_IN_SMM_PORT = 0x81, 0x82
 CMD_WRITE, CMD_SMI, CMD_INIT, CMD_SIPI = 1, 0x42, 0x45, 0x46
+CMD_COPY, COPY_BYTES = 2, 900
 CMD_COALESCED = 0x40  # It is also the index of a spare CMOS register.
 RTC_INDEX_PORT, RTC_DATA_PORT = 0x70, 0x71
 E1000 = "-device", "e1000,addr=5,romfile="
@@ -23,6 +24,7 @@ def assemble(directory, writer_mib):
         build.TESTS / "engine/firmware.S", directory / "firmware",
         bare_metal.ROM, COMMAND_PORT=COMMAND_PORT,
         STAY_IN_SMM_PORT=STAY_IN_SMM_PORT, CMD_WRITE=CMD_WRITE,
+        CMD_COPY=CMD_COPY, COPY_BYTES=COPY_BYTES,
         CMD_COALESCED=CMD_COALESCED, RTC_INDEX_PORT=RTC_INDEX_PORT,
         E1000_RDT=E1000_RDT, WRITER_MIB=writer_mib, **COUNTERS)
 
