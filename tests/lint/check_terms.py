@@ -47,7 +47,7 @@ EXEMPT = [
     # npm generates this file.
     (r"package-lock\.json", ".+"),
     # Linux has this term for a memfd.
-    ("kept.memory|ram-file|guest_ram", "(?i)seal"),
+    ("kept.memory|ram-file|guest_ram|holes", "(?i)seal"),
     # State files keep their stored format.
     (r"stateformat\.c|test_state_files|test_kernel_faults", '["/]solo["/]'),
     (r"stateformat\.c", '"own disks, "'),
