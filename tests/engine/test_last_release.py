@@ -5,7 +5,7 @@ import pytest
 
 from kmrtest import build
 from kmrtest.engine import balloon
-from kmrtest.engine.kept import FREE, keep_for
+from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm, keep_for
 from kmrtest.engine.machine import PAGE, assert_same_memory
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import (BLOCK, MIB, OUT, REGION, Vm, fill,
@@ -65,8 +65,6 @@ def test_guest_moves_to_release_0_3_0_and_back(qemu):
     for step in range(3):
         first = FREE + step * MIB
         balloon.inflate(vm.primary.bus, range(first, first + MIB, PAGE))
-        poll("a checksum", lambda: vm.standby.machine.kemari()["shadows"][
-            "checked"])
         vm.assert_equal()
         if step == 0:
             vm.wait_rounds()
@@ -76,6 +74,18 @@ def test_guest_moves_to_release_0_3_0_and_back(qemu):
         else:
             vm.hand_over()
             vm.protect(vm.free_node())
+
+
+def test_standby_of_0_3_0_is_not_checked(qemu):
+    """Its trial loads can change the page of kvmclock."""
+    a, b = (KeepingNode(qemu, name, 17) for name in "ab")
+    vm = KeepingVm(a)
+    a.bus("writeb", FREE, 1)
+    qemu.emulator = build.release_emulator("0.3.0")
+    vm.protect(b)
+    b.poke(FREE, b"\2")
+    # That release takes 16 checksums in each checkpoint.
+    a.machine.wait_checkpoints(2 * FREE // PAGE // 16)
 
 
 def test_spare_in_the_old_emulator_is_refused(qemu):

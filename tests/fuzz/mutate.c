@@ -16,6 +16,7 @@
 
 #define BATCH_HEAD 8   /* bytes of its length and its checksum */
 #define CHANGE_HEAD 16 /* bytes of a page ID and a mask of lines */
+#define FEW_CHECKS 16  /* So many checksums fit into a small input. */
 
 GByteArray *fuzz_hello, *fuzz_ready;
 
@@ -136,7 +137,7 @@ static size_t repair_ram(struct repair *r, uint8_t *head, size_t room)
         return 0;
     }
     /* A wrong checksum ends the stream, so most checkpoints have none. */
-    limit(r, body + at, next_random(r, 4) ? 0 : KEMARI_OLD_MAX_CHECKS);
+    limit(r, body + at, next_random(r, 4) ? 0 : FEW_CHECKS);
     checks = (uint32_t)ldl_be_p(body + at);
     at += 4;
     if (checks > (room - at) / sizeof(KemariWireCheck)) {

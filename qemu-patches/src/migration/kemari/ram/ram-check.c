@@ -59,11 +59,6 @@ void kemari_ram_check_begin(void)
     check.n = 0;
 }
 
-static bool standby_is_old(void)
-{
-    return kemari_handshake_version() < KEMARI_HOLES_VERSION;
-}
-
 static uint64_t block_pages(const GArray *ram, uint32_t block)
 {
     return g_array_index(ram, struct iovec, block).iov_len / KEMARI_PAGE_BYTES;
@@ -85,14 +80,13 @@ static void choose_pages(void)
 {
     g_autoptr(GArray) ram = kemari_records_list_ram();
     int64_t now_us = g_get_monotonic_time(), us = page_us(ram, now_us);
-    int64_t max = standby_is_old() ? KEMARI_OLD_MAX_CHECKS : KEMARI_MAX_CHECKS;
 
     while (check.block >= ram->len ||
            check.first >= block_pages(ram, check.block)) {
         check.block = (check.block + 1) % ram->len;
         check.first = 0;
     }
-    check.paid_us = MAX(check.paid_us, now_us - max * us);
+    check.paid_us = MAX(check.paid_us, now_us - KEMARI_MAX_CHECKS * us);
     check.n = MIN((now_us - check.paid_us) / us,
                   block_pages(ram, check.block) - check.first);
     check.paid_us += check.n * us;
@@ -107,18 +101,21 @@ static void read_pages(uint32_t first, unsigned n)
         kemari_holes_checksum(check.host + first * KEMARI_PAGE_BYTES, n, crcs);
 
     for (unsigned i = 0; i < n; i++) {
-        /* An old standby would allocate a hole to check it. */
-        bool skip = swapped & BIT(i) ||
-                    (crcs[i] == KEMARI_HOLE_CRC && standby_is_old());
-
         check.pages[first + i] = (KemariPageCheck) {
-            skip ? CHECK_SKIPPED : CHECK_READ, crcs[i]
+            swapped & BIT(i) ? CHECK_SKIPPED : CHECK_READ, crcs[i]
         };
     }
 }
 
 void kemari_ram_check_read(void)
 {
+    /*
+     * The trial loads of an older standby can change the page of kvmclock.  No
+     * synchronization repairs that, so each pass would end the pair.
+     */
+    if (kemari_handshake_version() < KEMARI_HOLES_VERSION) {
+        return;
+    }
     choose_pages();
     for (uint32_t i = 0; i < check.n; i += BITS_PER_LONG) {
         read_pages(i, MIN(check.n - i, BITS_PER_LONG));

@@ -155,7 +155,6 @@ typedef struct QEMU_PACKED {
 } KemariWireCheck;
 
 #define KEMARI_MAX_CHECKS 1024
-#define KEMARI_OLD_MAX_CHECKS 16        /* before KEMARI_HOLES_VERSION */
 
 /* In every version, a refusal has these words if the standby's RAM is wrong. */
 #define KEMARI_MEMORY_DIFFERS "memory differs from the primary's"
