@@ -113,7 +113,14 @@ static int create_in_tmpfs(void)
         return -1;
     }
     fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    unlink(path);
+    /*
+     * Without a name, the file may be writable for all, like a memfd. QEMU is
+     * not its owner, and mincore() would otherwise hide the holes from it.
+     */
+    if (fd >= 0 && (unlink(path) != 0 || fchmod(fd, 0666) != 0)) {
+        close(fd);
+        return -1;
+    }
     return fd;
 }
 

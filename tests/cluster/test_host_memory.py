@@ -108,6 +108,10 @@ def test_guest_has_huge_pages_from_adoption_to_release(lab):
         smaps = pair.on(node, "cat",
                         f"/proc/{plain.qemu_pid(node)}/smaps_rollup")
         assert kept.huge_bytes(smaps) > 0, smaps
+        # Otherwise an unprivileged QEMU cannot see the file's holes.
+        assert pair.on(node, "find", f"/proc/{plain.qemu_pid(node)}/fd",
+                       "-lname", "*/kemari-ram-*", "-exec", "stat", "-Lc", "%a",
+                       "{}", "+").split() == ["666"]
 
     spares.configure_all("[replication]", "spare = no")
     plain.start("node1")

@@ -10,7 +10,7 @@ import pytest
 from kmrtest.engine import kept
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm
 from kmrtest.engine.machine import PAGE
-from kmrtest.engine.qtest import INCOMING, QTEST
+from kmrtest.engine.qtest import INCOMING, QTEST, poll
 from kmrtest.engine.replicated import MIB
 from kmrtest.qmp import QemuError
 
@@ -65,6 +65,18 @@ def test_memfd_of_an_earlier_release_is_reused(qemu, in_tmpfs):
     vm.protect(a)
     assert b.machine.compared["differing"] < MIB
     vm.assert_equal()
+
+
+def test_holes_of_another_users_file_stay_free(qemu, in_tmpfs, workdir):
+    """QEMU creates the file as root, as an adoption does."""
+    workdir.chmod(0o777)
+    a, b = (KeepingNode(qemu, name, SIZE // MIB, *in_tmpfs,
+                        "-run-with", "user=65534:65534") for name in "ab")
+    vm = KeepingVm(a)
+    vm.protect(b, interval_ms=50)
+    poll("a pass of the memory check",
+         lambda: b.machine.kemari()["shadows"]["checked"] > SIZE // PAGE)
+    assert max(a.resident_bytes(), b.resident_bytes()) < FREE
 
 
 def test_limited_tmpfs_is_not_used(qemu, workdir):

@@ -51,14 +51,19 @@ static bool is_sealed_memfd(int fd)
            qemu_fd_getpagesize(fd) == qemu_real_host_page_size();
 }
 
-/* No other QEMU can guess the name while it exists. */
+/*
+ * No other QEMU can guess the name while it exists.  Without a name, the file
+ * is writable for all, like a memfd.  Otherwise mincore() would hide its holes
+ * from a later QEMU of another user.
+ */
 static int create_in(const char *dir, size_t size, Error **errp)
 {
     g_autofree char *uuid = g_uuid_string_random();
     g_autofree char *path = g_strdup_printf("%s/" NAME "-%s", dir, uuid);
     int fd = qemu_create(path, O_RDWR | O_EXCL, 0600, errp);
 
-    if (fd >= 0 && (unlink(path) < 0 || ftruncate(fd, size) < 0)) {
+    if (fd >= 0 && (unlink(path) < 0 || fchmod(fd, 0666) < 0 ||
+                    ftruncate(fd, size) < 0)) {
         error_setg_errno(errp, errno, "cannot prepare '%s'", path);
         close(fd);
         return -1;
