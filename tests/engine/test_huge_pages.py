@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kmrtest.engine import kept
+from kmrtest.engine import kept, network
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm
 from kmrtest.engine.machine import PAGE
 from kmrtest.engine.qtest import INCOMING, QTEST, poll
@@ -77,6 +77,35 @@ def test_holes_of_another_users_file_stay_free(qemu, in_tmpfs, workdir):
     poll("a pass of the memory check",
          lambda: b.machine.kemari()["shadows"]["checked"] > SIZE // PAGE)
     assert max(a.resident_bytes(), b.resident_bytes()) < FREE
+
+
+@pytest.mark.ci
+def test_postcopy_replaces_a_page_that_is_in_use(qemu, in_tmpfs):
+    """Linux cannot split a huge page while a pipe refers to it."""
+    def command(machine, name, generation, **more):
+        machine.command(f"x-kemari-{name}", instance=machine.instance,
+                        generation=generation, **more)
+
+    arguments = "-m", str(SIZE // MIB), *kept.keep_for(), *in_tmpfs
+    bus = qemu.bus()
+    with network.namespace():
+        source = qemu.start(*bus.arguments, *arguments)
+        target = qemu.start(*QTEST, *arguments, *INCOMING)
+    bus("memset", FREE, HUGE_PAGE, 1)
+    for machine, peer in (target, source), (source, target):
+        command(machine, "prepare", 1, peer=peer.instance, confirm=True)
+        machine.command("x-kemari-postcopy", uri="tcp:127.0.0.1:7", hybrid=True)
+    source.wait_state("in-sync")
+    command(source, "confirm", 2)
+
+    reader, writer = os.pipe()
+    with kept.open_ram(target) as ram, open(reader), open(writer):
+        poll("the first page", lambda: any(os.pread(ram.fileno(), 1, FREE)))
+        os.splice(ram.fileno(), writer, PAGE, offset_src=FREE)
+        bus("memset", FREE + PAGE, PAGE, 2)
+        command(source, "handover", 3)
+        target.wait_state("synchronized")
+        assert target.memory(PAGE, FREE + PAGE) == b"\2" * PAGE
 
 
 def test_limited_tmpfs_is_not_used(qemu, workdir):

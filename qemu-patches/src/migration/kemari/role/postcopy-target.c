@@ -21,6 +21,7 @@
 #include "net/filter-kemari.h"
 #include "qapi/error.h"
 #include "qapi/qapi-commands-migration.h"
+#include "qemu/madvise.h"
 #include "qemu/timer.h"
 #include "system/cpus.h"
 #include "migration/kemari/base/compat.h"
@@ -138,6 +139,20 @@ static void poll_migration(void *opaque)
     kemari_postcopy_disable();
 }
 
+/*
+ * Post-copy discards the pages that pre-copy has left stale.  If Linux cannot
+ * split a huge page of a tmpfs, it only zeroes them, and reports success.  The
+ * guest would read these zeroes, and not wait for the page.  QEMU enables huge
+ * pages again when the migration ends.
+ */
+static int disable_shared_huge_pages(RAMBlock *rb, void *opaque)
+{
+    if (qemu_ram_is_shared(rb)) {
+        qemu_madvise(rb->host, rb->max_length, QEMU_MADV_NOHUGEPAGE);
+    }
+    return 0;
+}
+
 void kemari_postcopy_target_start(const char *uri, Error **errp)
 {
     ERRP_GUARD();
@@ -153,6 +168,7 @@ void kemari_postcopy_target_start(const char *uri, Error **errp)
     if (*errp) {
         return;
     }
+    foreach_not_ignored_block(disable_shared_huge_pages, NULL);
     /* Each connection inherits the options. */
     listener = mis->transport_data;
     for (size_t i = 0; i < listener->nsioc; i++) {
