@@ -136,14 +136,15 @@ static off_t seek_data(int fd, off_t start, off_t end)
 /*
  * Before Linux 6.4, pages look like a hole while khugepaged joins them into a
  * huge one.  A read of the first one waits for the end of that, and allocates
- * nothing.  So a hole counts only if it is still there afterward.
+ * nothing.  Likewise, a page looks like a hole while compaction moves it, and a
+ * read waits for that.  So a hole counts only if it is still there afterward.
  */
 off_t kemari_ram_file_seek_data(int fd, off_t start, off_t end)
 {
     off_t data = seek_data(fd, start, end);
     char byte;
 
-    if (data == start) {
+    if (data == start || pread(fd, &byte, 1, start) < 0) {
         return start;
     }
     for (off_t at = QEMU_ALIGN_DOWN(start, HUGE_PAGE_BYTES); at < data;
