@@ -380,6 +380,28 @@ long long kmr_proc_meminfo_kib(const char *name)
     return field_kib(text, name);
 }
 
+/* Returns a value of ZFS's statistics, whose lines are "NAME TYPE VALUE". */
+static long long arc_kib(const char *text, const char *name)
+{
+    const char *line = strstr(text, name);
+    char *value;
+
+    if (!line) {
+        return 0;
+    }
+    strtol(line + strlen(name), &value, 10);
+    return strtoll(value, nullptr, 10) / 1024;
+}
+
+long long kmr_proc_available_kib(void)
+{
+    char text[16384];
+
+    kmr_file_read(text, sizeof(text), "/proc/spl/kstat/zfs/arcstats");
+    return kmr_proc_meminfo_kib("MemAvailable:") +
+           MAX(arc_kib(text, "\nsize ") - arc_kib(text, "\nc_min "), 0);
+}
+
 long long kmr_proc_normal_memory_kib(void)
 {
     return kmr_proc_meminfo_kib("MemTotal:") - kmr_proc_meminfo_kib("Hugetlb:");

@@ -95,6 +95,12 @@ long long kmr_proc_status_kib(const struct kmr_proc *proc, const char *name);
 /* Returns a field of /proc/meminfo, such as "MemTotal:", in KiB, or 0. */
 long long kmr_proc_meminfo_kib(const char *name);
 
+/*
+ * Returns the memory that is free or can be reclaimed, in KiB. Unlike
+ * MemAvailable, that includes ZFS's ARC, which grows to half of a host or more.
+ */
+long long kmr_proc_available_kib(void);
+
 /* Returns the host's memory outside the huge page pool, in KiB. */
 long long kmr_proc_normal_memory_kib(void);
 

@@ -151,7 +151,7 @@ static void check_host_memory(struct kmr_daemon *daemon)
         kmr_proc_normal_memory_kib() * RESERVE_PERCENT / 100;
 
     /* Twice the reserve ends the shortage, so that it does not flap. */
-    daemon->memory_is_short = kmr_proc_meminfo_kib("MemAvailable:") <
+    daemon->memory_is_short = kmr_proc_available_kib() <
                               reserve_kib * (daemon->memory_is_short ? 2 : 1);
     for (unsigned i = 0; daemon->memory_is_short && i < daemon->vm_count; i++) {
         struct kmr_vm *vm = daemon->vms[i];

@@ -91,7 +91,7 @@ struct kmr_memory_sample kmr_memory_use_sample(const pid_t *holders,
     struct tally tally = { .files = files };
     /* Memory that a QEMU gets from here on must not look like a program's. */
     long long total_kib = kmr_proc_normal_memory_kib();
-    long long used_kib = total_kib - kmr_proc_meminfo_kib("MemAvailable:");
+    long long used_kib = total_kib - kmr_proc_available_kib();
 
     for (char **name = names; *name; name++) {
         g_autofree char *path = g_build_filename(STATUS_DIR, *name, NULL);

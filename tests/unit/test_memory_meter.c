@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Tests the memory limit that follows from a host's other users. */
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/mount.h>
 
 #include <cmocka.h>
+#include <glib.h>
 
 #include "core/memory_meter.h"
+#include "hypervisor/memory_use.h"
 
 #define TOTAL_MIB 100000u
 #define SAMPLE_MS 3000u
@@ -103,6 +107,35 @@ static void test_memory_of_an_ended_qemu_is_no_program(void **)
     assert_stays(&host, 85000, 2ull * KMR_MEMORY_METER_HOLD_MS);
 }
 
+static uint64_t used_mib_with_arc(unsigned long long size_mib)
+{
+    g_autofree char *statistics =
+        g_strdup_printf("l2_size 4 1\nc_min 4 %llu\nsize 4 %llu\n",
+                        2048ull << 20, size_mib << 20);
+
+    assert_true(g_file_set_contents("/proc/spl/kstat/zfs/arcstats", statistics,
+                                    -1, nullptr));
+    return kmr_memory_use_sample(nullptr, 0).used_mib;
+}
+
+static void test_arc_of_zfs_is_a_cache(void **)
+{
+    if (unshare(CLONE_NEWNS) != 0 ||
+        mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
+        mount("none", "/proc", "tmpfs", 0, nullptr) != 0) {
+        skip();
+    }
+    assert_true(g_file_set_contents("/proc/meminfo",
+                                    "MemTotal: 65536000 kB\n"
+                                    "MemAvailable: 4096000 kB\n",
+                                    -1, nullptr));
+    assert_int_equal(kmr_memory_use_sample(nullptr, 0).used_mib, 60000);
+    assert_int_equal(g_mkdir_with_parents("/proc/spl/kstat/zfs", 0755), 0);
+    assert_int_equal(used_mib_with_arc(1000), 60000);
+    assert_int_equal(used_mib_with_arc(52048), 10000);
+    assert_int_equal(umount("/proc"), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -111,6 +144,7 @@ int main(void)
         cmocka_unit_test(test_overcommitted_host_still_has_a_limit),
         cmocka_unit_test(test_varying_program_counts_with_its_peak),
         cmocka_unit_test(test_memory_of_an_ended_qemu_is_no_program),
+        cmocka_unit_test(test_arc_of_zfs_is_a_cache),
     };
 
     return cmocka_run_group_tests(tests, nullptr, nullptr);

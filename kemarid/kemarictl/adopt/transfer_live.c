@@ -64,7 +64,7 @@ char *kmr_ctl_transfer_live_obstacle(xmlDoc *live)
                      "self::locked or @mode='immediate' or @type='file' or "
                      "(@mode='shared' and not(../source/@type='memfd'))]");
     uint64_t needed_mib = (ram_bytes(live) >> 20) + RESERVE_MIB;
-    uint64_t free_mib = (uint64_t)kmr_proc_meminfo_kib("MemAvailable:") >> 10;
+    uint64_t free_mib = (uint64_t)kmr_proc_available_kib() >> 10;
 
     if (special) {
         return g_strdup_printf("its memory has the setting <%s>",
