@@ -50,6 +50,7 @@
 #include "daemon/memory_watch.h"
 #include "daemon/network_watch.h"
 #include "daemon/notify.h"
+#include "daemon/oom_score.h"
 #include "daemon/overdue_fencing.h"
 #include "daemon/peer_fence.h"
 #include "daemon/peer_messages.h"
@@ -277,6 +278,7 @@ static void stop(struct kmr_daemon *daemon)
     kmr_cpg_stop(daemon->cpg);
     kmr_udp_channel_close(daemon->udp);
     for (unsigned i = 0; i < daemon->vm_count; i++) {
+        kmr_oom_score_restore(daemon->vms[i]);
         kmr_qemu_disconnect(daemon->vms[i]);
         kmr_standby_invite_cancel(daemon->vms[i]);
         kmr_frame_relay_close(daemon->vms[i]);

@@ -101,9 +101,9 @@ static int apply(const struct kmr_vm *vm, int score)
     return err ? err : kmr_proc_set_oom_score(&vm->proc, score);
 }
 
-void kmr_oom_score_update(struct kmr_vm *vm)
+static void update(struct kmr_vm *vm, int score)
 {
-    int score = score_of(vm->pair.phase), err;
+    int err;
 
     if (vm->proc.pid == 0) {
         if (vm->oom_pid != 0) {
@@ -124,4 +124,14 @@ void kmr_oom_score_update(struct kmr_vm *vm)
                "pair %s: cannot set the OOM score of QEMU (pid %d): %s",
                vm->pair.vm, (int)vm->proc.pid, strerror(-err));
     }
+}
+
+void kmr_oom_score_update(struct kmr_vm *vm)
+{
+    update(vm, score_of(vm->pair.phase));
+}
+
+void kmr_oom_score_restore(struct kmr_vm *vm)
+{
+    update(vm, ORIGINAL_SCORE);
 }

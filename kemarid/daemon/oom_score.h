@@ -13,4 +13,7 @@
 /* Follows the VM's phase. Call this after each step. */
 void kmr_oom_score_update(struct kmr_vm *vm);
 
+/* Call this at kemarid's exit. After a downgrade, nothing would lower it. */
+void kmr_oom_score_restore(struct kmr_vm *vm);
+
 #endif

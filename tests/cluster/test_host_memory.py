@@ -74,6 +74,13 @@ def test_first_victims_end_no_guest(vm):
     faults.systemctl(vm.third, "start", "kemarid")
     pair.assert_kemarictl(vm.third, "protect vm0", 0)
     wait_for_score(vm.third, 900)
+
+    # After a downgrade, the next kemarid would never lower the score.
+    faults.systemctl(vm.third, "stop", "kemarid")
+    assert oom_score(vm.third) == 7
+    faults.systemctl(vm.third, "start", "kemarid")
+    pair.assert_kemarictl(vm.third, "protect vm0", 0)
+    wait_for_score(vm.third, 900)
     faults.signal_qemu(vm.standby)
     wait_for_score(vm.third, 7)
     vm.client.wait_for_answers()
