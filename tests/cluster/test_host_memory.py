@@ -93,7 +93,12 @@ def test_untouched_plain_guest_counts(vm):
         wait_for("the limit to fall", lambda: limit_mib(node) == 1, 60, 1)
 
     spares.wait()
-    for node in vm.third, vm.standby, vm.primary:
+    start_plain(vm.primary)
+    # That host would admit no standby in place of the primary.
+    for command in "drill vm0", "move-disk vm0 vda /var/tmp/moved.img":
+        pair.assert_kemarictl(vm.third, f"{command} --dry-run", 1,
+                              f"{vm.primary} lacks")
+    for node in vm.third, vm.standby:
         start_plain(node)
     wait_for("the spare to give way", lambda: pair.transitions(
         vm.since_us, reason="other VMs need its memory"), 60, 0.5)

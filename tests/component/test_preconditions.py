@@ -137,12 +137,20 @@ def test_other_users_of_memory_are_named(cluster):
     cluster()
     run("crm_resource", "--resource=vm0-clone", "--meta",
         "--set-parameter=promotable", "--parameter-value=true")
-    set_status({"node1": {"others_mib": 500}, "node2": {"others_mib": 9000}},
-               state="unprotected", standby=None, reason_code="no-memory",
-               reason="no node for a standby: node2 lacks 24 MiB of memory")
-    row = first_condition()
+
+    def diagnose(others_mib):
+        set_status({"node1": {"others_mib": 500},
+                    "node2": {"others_mib": 500, "free_mib": 0},
+                    "node3": {"others_mib": others_mib, "free_mib": 0}},
+                   state="unprotected", standby=None, reason_code="no-memory",
+                   reason="no node for a standby: node2 lacks 1024 MiB")
+        return first_condition()
+
+    row = diagnose(9000)
     assert (row["id"], row["verdict"]) == ("standby-memory-taken", "warning")
-    assert "9000 MiB on node2" in row["cause"]
+    assert "9000 MiB on node3" in row["cause"]
+    # It would not help to stop them all.
+    assert diagnose(1000)["id"] != "standby-memory-taken"
 
 
 def define(workdir):
@@ -362,6 +370,25 @@ def test_two_hosts_must_reach_each_other(cluster):
                 "node1": {"listener": {"range": "5000-5063"}}})
     assert re.search("node1: node2 cannot reach.* 5000-5063",
                      unmet()["no-next-standby"])
+
+
+def test_one_of_two_hosts_must_admit_a_standby_again(cluster):
+    """The primary's host may be over its limit, because no boot is refused."""
+    cluster(constraints=BAN + "resource-discovery='never'/>")
+    set_status({"node1": {"free_mib": 0}})
+    assert not unmet()
+    set_status({"node1": {"free_mib": -24}})
+    assert "node1: it lacks 24 MiB" in unmet()["no-next-standby"]
+    cluster()
+    set_status({"node1": {"free_mib": -24}})
+    assert not unmet()
+
+
+@cases("state, value", unchecked=("unchecked", 0), separate=("separate", 1))
+def test_unchecked_network_is_no_fault(cluster, state, value):
+    cluster()
+    set_status(network={"state": state, "reason": "a reason"})
+    assert f'_network_fault{{vm="vm0"}} {value}' in kemarictl("metrics")
 
 
 @cases("has_key, action", firewall=(True, "open 4711/udp"),

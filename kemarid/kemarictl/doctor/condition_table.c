@@ -298,7 +298,7 @@ static const struct kmr_ctl_precondition incidents[] = {
         .severity = KMR_CTL_PRECONDITION_REMARK,
         .flags = KMR_CTL_PRECONDITION_REPLACES_ADVICE,
         .explains = KMR_CTL_PLIGHT_NO_STANDBY,
-        .check_vm = kmr_ctl_needs_guest_standby_memory,
+        .check_vm = kmr_ctl_needs_standby_memory_not_taken,
         .cause = "guests and programs outside Kemari need {value} MiB on "
                  "{name}, which leaves too little for a standby",
         .action = "stop some of them, or set vm_memory_mib there; to list the "

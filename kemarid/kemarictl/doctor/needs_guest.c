@@ -341,25 +341,6 @@ void kmr_ctl_needs_guest_standby_emulator(struct kmr_ctl_facts *facts,
     }
 }
 
-void kmr_ctl_needs_guest_standby_memory(struct kmr_ctl_facts *facts,
-                                        const struct kmr_info_pair *pair)
-{
-    if (!kmr_ctl_needs_guest_seeks_standby(pair) ||
-        !has_code(pair, "no-memory")) {
-        return;
-    }
-    KMR_INFO_EACH(member, facts->status->members) {
-        long long mib = kmr_ctl_json_int(member->survey, "others_mib");
-        g_autofree char *value = g_strdup_printf("%lld", mib);
-
-        if (mib > 0 && !member->vote_only &&
-            !g_str_equal(member->name, pair->primary.node)) {
-            KMR_CTL_UNMET(facts, .name = member->name, .value = value);
-            return;
-        }
-    }
-}
-
 void kmr_ctl_needs_guest_in_sync(struct kmr_ctl_facts *facts,
                                  const struct kmr_info_pair *pair)
 {

@@ -72,6 +72,18 @@ static void visit_third_hosts(struct kmr_ctl_facts *facts, visitor *visit)
     }
 }
 
+/* Without a third host, the next standby goes where the primary is now. */
+static void visit_next_hosts(struct kmr_ctl_facts *facts, visitor *visit)
+{
+    visit_third_hosts(facts, visit);
+    KMR_INFO_EACH(pair, facts->status->pairs) {
+        if (kmr_ctl_pair_status_is_fresh(pair, "protected") &&
+            !has_third_host(facts, pair)) {
+            visit(facts, pair, pair->primary.node);
+        }
+    }
+}
+
 /* Returns the first unmet row that keeps `vm` off `node`, or NULL. */
 static const struct kmr_info_unmet *find_obstacle(
     const struct kmr_ctl_facts *facts, const char *node, const char *vm)
@@ -177,15 +189,11 @@ static void check_port(struct kmr_ctl_facts *facts,
 
 void kmr_ctl_needs_standby_port(struct kmr_ctl_facts *facts)
 {
-    visit_third_hosts(facts, check_port);
+    visit_next_hosts(facts, check_port);
     /* Each attempt to synchronize would seem to be a recovery. */
     KMR_INFO_EACH(pair, facts->status->pairs) {
         if (pair->standby.present && kmr_ctl_needs_guest_seeks_standby(pair)) {
             check_port(facts, pair, pair->standby.node);
-        } else if (kmr_ctl_pair_status_is_fresh(pair, "protected") &&
-                   !has_third_host(facts, pair)) {
-            /* After a move, the next stream runs the other way. */
-            check_port(facts, pair, pair->primary.node);
         }
     }
 }
@@ -256,28 +264,61 @@ void kmr_ctl_needs_standby_read_only(struct kmr_ctl_facts *facts)
     }
 }
 
-static void check_memory(struct kmr_ctl_facts *facts,
-                         const struct kmr_info_pair *pair, const char *node)
+/* Returns what `node` lacks for the VM's standby, or 0 if that is unknown. */
+static long long lacking_mib(const struct kmr_ctl_facts *facts,
+                             const struct kmr_info_pair *pair, const char *node)
 {
-    const char *vm = pair->name;
-    const json_t *third = json_object_get(facts->surveys, node);
+    const json_t *host = json_object_get(facts->surveys, node);
     const json_t *primary = json_object_get(facts->surveys, pair->primary.node);
     long long needed_mib =
         kmr_ctl_json_int(kmr_ctl_json_find(json_object_get(primary, "demands"),
-                                           "vm", vm),
+                                           "vm", pair->name),
                          "mib");
-    long long lacking_mib = needed_mib - kmr_ctl_json_int(third, "free_mib");
-    g_autofree char *value = g_strdup_printf("%lld", lacking_mib);
 
-    if (needed_mib > 0 && json_object_get(third, "free_mib") &&
-        lacking_mib > 0) {
-        KMR_CTL_UNMET(facts, .node = node, .vm = vm, .value = value);
+    if (needed_mib <= 0 || !json_object_get(host, "free_mib")) {
+        return 0;
+    }
+    if (g_str_equal(node, pair->primary.node)) {
+        needed_mib = 0; /* The standby would take the primary's place. */
+    }
+    return MAX(needed_mib - kmr_ctl_json_int(host, "free_mib"), 0);
+}
+
+static void check_memory(struct kmr_ctl_facts *facts,
+                         const struct kmr_info_pair *pair, const char *node)
+{
+    long long mib = lacking_mib(facts, pair, node);
+    g_autofree char *value = g_strdup_printf("%lld", mib);
+
+    if (mib > 0) {
+        KMR_CTL_UNMET(facts, .node = node, .vm = pair->name, .value = value);
     }
 }
 
 void kmr_ctl_needs_standby_memory(struct kmr_ctl_facts *facts)
 {
-    visit_third_hosts(facts, check_memory);
+    visit_next_hosts(facts, check_memory);
+}
+
+void kmr_ctl_needs_standby_memory_not_taken(struct kmr_ctl_facts *facts,
+                                            const struct kmr_info_pair *pair)
+{
+    if (!kmr_ctl_needs_guest_seeks_standby(pair) ||
+        !g_str_equal(pair->reason_code, "no-memory")) {
+        return;
+    }
+    KMR_INFO_EACH(member, facts->status->members) {
+        long long others_mib = kmr_ctl_json_int(member->survey, "others_mib");
+        long long mib = lacking_mib(facts, pair, member->name);
+        g_autofree char *value = g_strdup_printf("%lld", others_mib);
+
+        /* The others are to blame only if the standby fits without them. */
+        if (is_third_host(facts, pair, member->name) && mib > 0 &&
+            mib <= others_mib) {
+            KMR_CTL_UNMET(facts, .name = member->name, .value = value);
+            return;
+        }
+    }
 }
 
 /* ---- The sums ---- */
@@ -311,15 +352,17 @@ void kmr_ctl_needs_standby_first(struct kmr_ctl_facts *facts)
     report_obstacle(facts, NULL, obstacle);
 }
 
-/* Returns the row that keeps a stream from the primary's node, or NULL. */
+/* Returns the row that keeps a standby off the primary's node, or NULL. */
 static const struct kmr_info_unmet *find_blocked_return(
     const struct kmr_ctl_facts *facts, const struct kmr_info_pair *pair)
 {
     const struct kmr_info_unmet *obstacle =
         find_obstacle(facts, pair->primary.node, pair->name);
 
-    return obstacle && g_str_equal(obstacle->id, "host-port-blocked") ? obstacle
-                                                                      : NULL;
+    return obstacle && (g_str_equal(obstacle->id, "host-port-blocked") ||
+                        g_str_equal(obstacle->id, "memory-short"))
+               ? obstacle
+               : NULL;
 }
 
 /* A VM with only two hosts gets its next standby when the lost one is back. */

@@ -15,6 +15,9 @@ kmr_ctl_facts_check kmr_ctl_needs_standby_replica;
 kmr_ctl_facts_check kmr_ctl_needs_standby_read_only;
 kmr_ctl_facts_check kmr_ctl_needs_standby_memory;
 
+/* Reports other users of a host's memory that keep a VM from its standby. */
+kmr_ctl_facts_vm_check kmr_ctl_needs_standby_memory_not_taken;
+
 /* Reports a clone that has fewer instances than its VM needs. */
 kmr_ctl_facts_check kmr_ctl_needs_standby_clone_max;
 

@@ -673,7 +673,8 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_memory,
         .cause = "it lacks {value} MiB for a standby of {vm}",
-        .action = "add memory or a host, or stop a VM",
+        .action = "stop a guest or a program there, add memory or a host, or "
+                  "overcommit it with vm_memory_mib",
     },
     /* For `adopt`, this host and another one meet these rows. */
     {

@@ -179,7 +179,8 @@ static void print_vms(struct kmr_info_pair **pairs)
                  "guest's network.");
     KMR_INFO_EACH(pair, pairs) {
         print_sample("kemari_vm_network_fault", pair, NULL, NULL,
-                     *pair->network.reason != '\0');
+                     *pair->network.reason != '\0' &&
+                         !kmr_ctl_pair_status_network_is(pair, "unchecked"));
     }
     print_family("kemari_vm_node", "gauge", "Node that runs the VM; always 1.");
     KMR_INFO_EACH(pair, pairs) {

@@ -110,11 +110,11 @@ static double handover_downtime_s(const char *vm)
     return seconds;
 }
 
-/* A test must do no harm. */
-static int refuse_host_only(const struct kmr_ctl_vm *vm, char **ret_error)
+/* A test must cost neither connections nor the VM's protection. */
+static int refuse_harm(const struct kmr_ctl_vm *vm, char **ret_error)
 {
     return !kmr_ctl_pair_status_network_is(vm->pair, "host-only")
-               ? 0
+               ? kmr_ctl_protection_check_memory(vm, vm->primary, ret_error)
                : kmr_ctl_error_set(
                      ret_error, -ENETDOWN,
                      "%s; to move it anyway, run: kemarictl handover %s",
@@ -123,7 +123,7 @@ static int refuse_host_only(const struct kmr_ctl_vm *vm, char **ret_error)
 
 static int check_drill(struct kmr_ctl_operation *op, char **ret_error)
 {
-    int err = refuse_host_only(&op->vm, ret_error);
+    int err = refuse_harm(&op->vm, ret_error);
 
     return err ? err : check(op, ret_error);
 }
@@ -138,7 +138,7 @@ static int drill(struct kmr_ctl_operation *op, char **ret_error)
     /* What happens during the first wait is not part of the test. */
     if ((err = kmr_ctl_protection_wait(&op->vm, ret_error)) ||
         (err = kmr_ctl_operation_watch_guests(op, ret_error)) ||
-        (err = refuse_host_only(&op->vm, ret_error)) ||
+        (err = refuse_harm(&op->vm, ret_error)) ||
         (err = kmr_ctl_vm_move(&op->vm, "handover", ret_error))) {
         return err;
     }

@@ -237,6 +237,8 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         return run_step(move, move->hosts, "query", NULL, ret_error);
     }
     if ((err = check_vm(&op->vm, ret_error)) ||
+        (err = kmr_ctl_protection_check_memory(&op->vm, op->vm.primary,
+                                               ret_error)) ||
         (err = kmr_ctl_consequences_check_handover(change->vm, ret_error)) ||
         (err = measure(change, ret_error)) ||
         (err = provide_images(move, false, ret_error)) ||
