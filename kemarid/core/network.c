@@ -187,6 +187,9 @@ static void explain_no_probes(const struct endpoint *primary,
         cause = "its TAP device is on no bridge";
     } else if (takes_probes(end->nic)) {
         cause = "both hosts have the same MAC address in it";
+    } else if (!end->nic->bridge[0]) {
+        cause = "macvtap needs Kemari 0.4 with probes there, and another mode "
+                "than passthrough";
     }
     report_unchecked(verdict, end->node, cause);
 }

@@ -192,12 +192,16 @@ static void on_sequence_reply(const struct kmr_qmp_client_reply *reply,
         return;
     }
     kmr_guest_watch_on_command_done(vm, sequence->command);
-    if (reply->err == -EREMOTEIO && strstr(reply->error, "CommandNotFound")) {
+    if (reply->err != -EREMOTEIO || !strstr(reply->error, "CommandNotFound")) {
+        kmr_text_set(text, sizeof(text), reply->error);
+    } else if (sequence->command == KMR_COMMAND_ADOPT_SYNC) {
+        kmr_text_set(text, sizeof(text),
+                     "with the emulator of Kemari 0.3, a synchronization "
+                     "starts over after a restart of kemarid");
+    } else {
         snprintf(text, sizeof(text), "%.200s is not the patched emulator",
                  vm->daemon->config.emulator[0] ? vm->daemon->config.emulator
                                                 : "the domain's <emulator>");
-    } else {
-        kmr_text_set(text, sizeof(text), reply->error);
     }
     kmr_qemu_command_done(vm, sequence->command, sequence->tag, reply->err == 0,
                           reply->err != 0 && reply->err != -EREMOTEIO, text);

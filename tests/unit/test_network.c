@@ -194,6 +194,8 @@ static void test_missing_probes_have_a_reason(void **state)
     expect_doubt(standby, "the same MAC address");
     memset(standby->nics[1].bridge_mac, 0, KMR_MAC_BYTES);
     expect_doubt(standby, "on node2: its port may drop probes");
+    standby->nics[1].bridge[0] = '\0';
+    expect_doubt(standby, "on node2: macvtap needs Kemari 0.4");
     standby->count = 1;
     expect_doubt(standby, "on node2: one of its NICs");
     expect_doubt(NULL, "");
