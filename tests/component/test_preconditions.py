@@ -396,7 +396,8 @@ def test_unchecked_network_is_no_fault(cluster, state, value):
 def test_heartbeats_must_arrive(cluster, has_key, action):
     cluster()
     set_status({"node3": {"heartbeat_port": 4711, "has_key": has_key,
-                          "silent_links": [{"node": "node1", "address": "::7"}]}})
+                          "silent_links": [{"node": "node1",
+                                            "address": "::7"}]}})
     assert re.search(rf"node3 gets no heartbeats from node1 \(::7\).*{action}",
                      unmet()["heartbeats-missing"])
 
