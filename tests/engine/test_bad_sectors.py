@@ -154,6 +154,22 @@ def test_single_error_is_no_bad_sector(qemu):
     assert announced(a) == []
 
 
+@each_kind
+def test_random_errors_never_reach_the_guest(qemu, kind):
+    """With a bad cable, one of a request's many parts is likely to fail."""
+    a, _ = nodes(qemu)
+    with FailingDisk.attach(a, "p" + OPERATIONS[kind], "EIO", 0.1) as disk:
+        vm = Vm(a)
+        disk.fail()
+        for _ in range(150):
+            result = request(vm, kind, 0, MIB // 4)
+            while result == "stopped":
+                vm.command(a, "retry", report=False)
+                result = outcome(vm)
+            assert result == "done"
+        assert announced(a) == []
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("kind, error", [
     pytest.param(IN, "EIO", id="dead"),
@@ -178,6 +194,34 @@ def test_volume_that_has_lost_a_part_stops_the_guest(qemu):
         vm = Vm(a)
         disk.set_rule(f"[ $at -lt {SIZE // 4} ] && {FAIL}")
         assert request(vm, IN, 0) == "stopped"
+
+
+@pytest.mark.parametrize("dead", [True, False], ids=["dead", "bad_sector"])
+def test_zeroes_of_a_thin_volume_prove_nothing(qemu, dead):
+    """Like a thin pool, the server answers for a hole without its disk."""
+    a, _ = nodes(qemu)
+    os.truncate(a.path, 0)
+    os.truncate(a.path, 1024 * MIB)
+    fill(a, 0, SIZE)
+    with ScriptedDisk.attach(a) as disk:
+        vm = Vm(a)
+        disk.set_rule(f"[ $at {f'-lt {SIZE}' if dead else f'= {BAD}'} ] && "
+                      + FAIL)
+        assert request(vm, IN, BAD) == ("stopped" if dead else "failed")
+
+
+def test_no_test_writes_to_a_shareable_disk(qemu):
+    """Another guest may write to that sector between the read and the write."""
+    a, _ = nodes(qemu)
+    a.device += ",share-rw=on"
+    with ScriptedDisk.attach(a) as disk:
+        vm = Vm(a)
+        disk.set_rule(f"[ $at = {BAD} ] && {FAIL}; "
+                      "[ $1 = pwrite ] && touch $f.written")
+        assert request(vm, IN, BAD) == "failed"
+        result = request(vm, OUT, BAD)
+        assert not os.path.exists(f"{a.path}.written")
+        assert result == "stopped"
 
 
 @pytest.mark.ci

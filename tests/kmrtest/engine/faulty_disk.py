@@ -46,9 +46,12 @@ class _Server(contextlib.AbstractContextManager):
 
 
 class FailingDisk(_Server):
-    """Between fail() and repair(), each `request` fails with `error`."""
+    """Between fail() and repair(), each `request` fails with `error`.
 
-    def __init__(self, path, request="pwrite", error="EIO"):
+    With a `rate` below 1, a read or a write does so only with that probability.
+    """
+
+    def __init__(self, path, request="pwrite", error="EIO", rate=1):
         self._flag = flag = Path(f"{path}.fails")
         if request == "flush":  # The error filter does not cover flushes.
             super().__init__(
@@ -59,7 +62,7 @@ class FailingDisk(_Server):
         else:
             super().__init__(
                 path, "--filter=error", "file", path, f"error={error}",
-                f"error-{request}-rate=1", f"error-{request}-file={flag}")
+                f"error-{request}-rate={rate}", f"error-{request}-file={flag}")
 
     def fail(self):
         self._flag.touch()

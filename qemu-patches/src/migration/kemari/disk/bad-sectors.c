@@ -2,9 +2,10 @@
  * Kemari: bad sectors that the guest runs into
  *
  * Few layers of a storage stack keep a medium error apart from a lost path.  So
- * a sector is bad only if it fails again, and the rest of the disk works both
+ * a sector is bad only if it keeps failing, and the rest of the disk works both
  * before and after that.  An outage that begins or ends meanwhile fails one of
- * those tests, and stops the guest.  So does a lost reservation.
+ * those tests, and stops the guest.  So can random errors, and so does a lost
+ * reservation.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
  */
@@ -29,6 +30,13 @@
  * parts, of which only one fails, rather than in halves.
  */
 #define N_PARTS 64
+
+/*
+ * On a path that loses requests at random, one of those parts is likely to
+ * fail.  So its sector is tried so many times more, or for so long.
+ */
+#define MAX_CONFIRMATIONS 8
+#define CONFIRMATION_US G_USEC_PER_SEC
 
 /* The guest gets the error for further sectors, without an event. */
 #define MAX_KNOWN 1024
@@ -124,10 +132,10 @@ static bool may_be_bad_sector(int ret)
 
 /*
  * Repeats @op in parts, down to one sector.  Returns 0, or the error of the
- * part at *@offset.
+ * part *@failed.
  */
 static int coroutine_fn repeat(BlockBackend *blk, const BlkOp *op,
-                               int64_t *offset)
+                               BlkOp *failed)
 {
     int64_t sector = MAX(blk_get_request_alignment(blk), BDRV_SECTOR_SIZE);
     int64_t step = ROUND_UP(DIV_ROUND_UP(op->bytes, N_PARTS), sector);
@@ -139,20 +147,33 @@ static int coroutine_fn repeat(BlockBackend *blk, const BlkOp *op,
         part.offset += at;
         part.qiov_offset += op->qiov ? at : 0;
         part.bytes = MIN(step, op->bytes - at);
-        *offset = part.offset;
+        *failed = part;
         ret = blk_co_repeat(blk, &part);
         if (may_be_bad_sector(ret) && part.bytes > sector) {
-            ret = repeat(blk, &part, offset);
+            ret = repeat(blk, &part, failed);
         }
     }
     return ret;
 }
 
+static bool coroutine_fn keeps_failing(BlockBackend *blk, const BlkOp *sector)
+{
+    int64_t end_us = g_get_monotonic_time() + CONFIRMATION_US;
+    unsigned n = 0;
+
+    do {
+        if (!may_be_bad_sector(blk_co_repeat(blk, sector))) {
+            return false;
+        }
+    } while (++n < MAX_CONFIRMATIONS && g_get_monotonic_time() < end_us);
+    return true;
+}
+
 static int coroutine_fn examine(BlockBackend *blk, const BlkOp *op, int ret)
 {
-    AioContext *home = qemu_get_current_aio_context();
     bool write = op->kind == BLK_OP_WRITE;
-    int64_t offset;
+    AioContext *home;
+    BlkOp sector;
     bool stops;
 
     if (!may_be_bad_sector(ret) || !op->bytes ||
@@ -161,12 +182,15 @@ static int coroutine_fn examine(BlockBackend *blk, const BlkOp *op, int ret)
         !kemari_disk_probe_works(blk, write)) {
         return ret;
     }
-    ret = repeat(blk, op, &offset);
-    if (!may_be_bad_sector(ret) || !kemari_disk_probe_works(blk, write)) {
+    ret = repeat(blk, op, &sector);
+    if (!may_be_bad_sector(ret) || !keeps_failing(blk, &sector) ||
+        !kemari_disk_probe_works(blk, write)) {
         return ret;
     }
+    /* A repeated write may have been held, and followed its disk elsewhere. */
+    home = qemu_get_current_aio_context();
     aio_co_reschedule_self(qemu_get_aio_context());
-    stops = announce(blk, offset, write);
+    stops = announce(blk, sector.offset, write);
     aio_co_reschedule_self(home);
     return stops ? ret : -BLK_ERRNO_LOST;
 }

@@ -8,6 +8,7 @@
 #include "block/bad-sectors.h"
 #include "block/block-io.h"
 #include "block/block_int.h"
+#include "qemu/cutils.h"
 #include "qemu/memalign.h"
 #include "disk-probe.h"
 
@@ -17,6 +18,12 @@
  */
 #define N_SAMPLES 16
 #define MAX_FAILED_SAMPLES 2
+
+/*
+ * A thin volume reports no holes, but answers for them without its disk.  So a
+ * sector of zeroes is no sample, and up to so many sectors are read.
+ */
+#define MAX_READS 256
 
 /* The samples come from so many extents, because each costs a query. */
 #define MAX_EXTENTS 256
@@ -102,6 +109,7 @@ static int64_t find_sector(const GArray *extents, int64_t index)
 /*
  * Reads a sector from each of N_SAMPLES equal parts of the data.  The choice is
  * random, or the host's page cache would have the sectors of the last test.
+ * The last resort is the first sector, which even a nearly empty disk uses.
  */
 static bool coroutine_fn GRAPH_RDLOCK
 storage_works(BdrvChild *child, bool writes)
@@ -111,7 +119,7 @@ storage_works(BdrvChild *child, bool writes)
     int64_t total = list_data(child, extents);
     int64_t sector = sector_size(child);
     int64_t readable = -1;
-    unsigned failed = 0;
+    unsigned good = 0, failed = 0;
     QEMUIOVector qiov;
     QEMU_AUTO_VFREE void *buf = qemu_blockalign(child->bs, sector);
 
@@ -119,17 +127,24 @@ storage_works(BdrvChild *child, bool writes)
         return !total && !writes;
     }
     qemu_iovec_init_buf(&qiov, buf, sector);
-    for (unsigned i = 0; i < N_SAMPLES; i++) {
-        int64_t index = (i + g_random_double()) / N_SAMPLES * total;
+    for (unsigned i = 0; i < MAX_READS && good + failed < N_SAMPLES; i++) {
+        double part = i % N_SAMPLES + g_random_double();
+        int64_t index = i < MAX_READS - 1 ? part / N_SAMPLES * total : 0;
         int64_t offset = find_sector(extents, MIN(index, total - 1)) * sector;
 
-        if (bdrv_co_preadv(child, offset, sector, &qiov, 0) >= 0) {
+        if (bdrv_co_preadv(child, offset, sector, &qiov, 0) < 0) {
+            if (++failed > MAX_FAILED_SAMPLES) {
+                return false;
+            }
+        } else if (!buffer_is_zero(buf, sector)) {
+            good++;
             readable = offset;
-        } else if (++failed > MAX_FAILED_SAMPLES) {
-            return false;
+        } else if (!good) {
+            readable = offset;
         }
     }
-    return !writes || bdrv_co_rewrite(child, readable, &qiov) >= 0;
+    return failed <= good &&
+           (!writes || bdrv_co_rewrite(child, readable, &qiov) >= 0);
 }
 
 bool coroutine_fn kemari_disk_probe_works(BlockBackend *blk, bool writes)
@@ -138,6 +153,11 @@ bool coroutine_fn kemari_disk_probe_works(BlockBackend *blk, bool writes)
 
     GRAPH_RDLOCK_GUARD();
     storage = list_storage(blk);
+    /* A rewrite could undo the write of another guest that shares the disk. */
+    if (!storage->len ||
+        (writes && blk_co_root(blk)->shared_perm & BLK_PERM_WRITE)) {
+        return false;
+    }
     for (unsigned i = 0; i < storage->len; i++) {
         BdrvChild *child = storage->pdata[i];
 
@@ -145,7 +165,7 @@ bool coroutine_fn kemari_disk_probe_works(BlockBackend *blk, bool writes)
             return false;
         }
     }
-    return storage->len;
+    return true;
 }
 
 /* A search for data could block the main loop, so this reads the header. */

@@ -14,7 +14,8 @@
  * kemari_disk_probe_works:
  *
  * Returns true if nearly all samples of each image of @blk can be read.  With
- * @writes, one of them must also accept its own content again.
+ * @writes, one of them must also accept its own content again, which is never
+ * tried on a disk that others may write to.
  */
 bool coroutine_fn kemari_disk_probe_works(BlockBackend *blk, bool writes);
 
