@@ -472,6 +472,7 @@ static int stop_and_keep(struct kmr_ctl_vm *vm, struct kmr_ctl_restore *restore,
     int err = kmr_ctl_vm_stop(vm, ret_error);
 
     restore->own = own_replica(vm, restore);
+    err = err ? err : kmr_ctl_vm_check_no_writer(vm, ret_error);
     err = err ? err : check_again(vm, restore, ret_error);
     if (!err && restore->rolls_back) {
         /* Damage is a reason for a restore, so it must not prevent one. */
@@ -567,11 +568,22 @@ void kmr_ctl_restore_clear(void *state)
 
 /* ---- The command ---- */
 
-static bool differs(struct kmr_ctl_operation *op, const xmlNode *disk,
-                    const xmlNode *saved, const char *what, const char *path)
+/* A running guest's reserved NBD export is named NAME@INSTANCE (domxml.h). */
+static const char *source_of(const struct kmr_ctl_vm *vm, const xmlNode *disk)
 {
-    const char *now = text_at(disk, path), *then = text_at(saved, path);
+    const char *name = text_at(disk, "source/@file|source/@dev|source/@name");
+    g_autofree char *untagged = g_strndup(name, strcspn(name, "@"));
 
+    return vm->definition->storage == KMR_CTL_STORAGE_RESERVED &&
+                   kmr_xml_find(disk, "source[@protocol='nbd']")
+               ? g_intern_string(untagged)
+               : name;
+}
+
+/* `now` and `then` are results of text_at() or source_of(). */
+static bool differs(struct kmr_ctl_operation *op, const xmlNode *disk,
+                    const char *what, const char *now, const char *then)
+{
     if (now != then) {
         kmr_ctl_operation_loses(
             op,
@@ -606,10 +618,13 @@ static bool is_doubtful(struct kmr_ctl_operation *op,
         const xmlNode *saved = counterpart(restore->saved, disk);
 
         if (saved && is_wanted(restore, disk)) {
-            found |= differs(op, disk, saved, "source",
-                             "source/@file|source/@dev|source/@name");
-            found |= differs(op, disk, saved, "server", "source/host/@name");
-            found |= differs(op, disk, saved, "serial", "serial");
+            found |= differs(op, disk, "source", source_of(&op->vm, disk),
+                             source_of(&op->vm, saved));
+            found |=
+                differs(op, disk, "server", text_at(disk, "source/host/@name"),
+                        text_at(saved, "source/host/@name"));
+            found |= differs(op, disk, "serial", text_at(disk, "serial"),
+                             text_at(saved, "serial"));
         }
     }
     return found;

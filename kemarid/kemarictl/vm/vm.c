@@ -215,9 +215,42 @@ static char *advise(struct kmr_ctl_vm *vm)
                : g_strdup_printf("see: kemarictl status %s", vm->name);
 }
 
-int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error)
+/*
+ * Returns 0 if the VM could boot here, KMR_CTL_FAILED if the data is wrong,
+ * EX_TEMPFAIL for any other obstacle that lasts, or -errno.
+ */
+static int ask_about_boot(const struct kmr_ctl_vm *vm, char **ret_obstacle)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
+    int err = EX_TEMPFAIL;
+
+    while (err == EX_TEMPFAIL && kmr_ctl_wait_next(&wait)) {
+        g_clear_pointer(ret_obstacle, g_free);
+        err = kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
+                                  INSPECT_TIMEOUT_MS, NULL, ret_obstacle);
+    }
+    return err;
+}
+
+int kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm, char **ret_error)
+{
+    g_autofree char *obstacle = NULL;
+    int err;
+
+    /* With replicated disks, a lost QEMU writes only to its own replica. */
+    if (vm->replicated || vm->generation == 0) {
+        return 0;
+    }
+    err = ask_about_boot(vm, &obstacle);
+    if (err == 0 || err == KMR_CTL_FAILED) {
+        return 0;
+    }
+    return kmr_ctl_error_set(ret_error, -EBUSY, "%s; see: kemarictl status %s",
+                             obstacle, vm->name);
+}
+
+int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error)
+{
     g_autofree char *obstacle = NULL, *advice = NULL;
     int err;
 
@@ -232,12 +265,7 @@ int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error)
         !vm->pair->present) {
         return err;
     }
-    for (err = EX_TEMPFAIL; err == EX_TEMPFAIL && kmr_ctl_wait_next(&wait);) {
-        g_clear_pointer(&obstacle, g_free);
-        err = kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
-                                  INSPECT_TIMEOUT_MS, NULL, &obstacle);
-    }
-    if (err <= 0) {
+    if ((err = ask_about_boot(vm, &obstacle)) <= 0) {
         return err ? kmr_ctl_error_set(ret_error, err, "%s", obstacle) : 0;
     }
     advice = advise(vm);

@@ -100,6 +100,13 @@ int kmr_ctl_vm_check_data(struct kmr_ctl_vm *vm, char **ret_error);
 int kmr_ctl_vm_check_images(struct kmr_ctl_vm *vm, char **ret_error);
 
 /*
+ * Fails unless kemarid knows that each QEMU that could write to a stopped VM's
+ * shared or reserved disks is dead. Pacemaker forgets a lost node sooner, as
+ * without fencing or after a fabric device's.
+ */
+int kmr_ctl_vm_check_no_writer(const struct kmr_ctl_vm *vm, char **ret_error);
+
+/*
  * Makes this node's replica of a stopped VM the only current one. Unlike
  * `force-boot`, this gives up no other replica that has data of its own.
  */

@@ -157,3 +157,23 @@ def test_backup_and_restore(vm):
         vm.third, f"kemari-reserve show nbd://storage:{disks.PORT}/vm0")
     vm.start_client()
     assert not disks.refused_writes()
+
+
+@pytest.mark.lab(**cluster.RELAXED_TIMEOUTS)
+def test_restore_keeps_an_unfenced_primary_out(vm, lab):
+    """Pacemaker forgets the lost node, but its QEMU can reach the storage."""
+    lab.discard()
+    backups.Backup(vm.primary, "vm0")
+    vm.verify()
+    pair.shell(vm.standby, "pcs property set stonith-enabled=false")
+    pacemaker.settle()
+    for link in "repl", "cluster":
+        net.cut(vm.primary, link)
+    wait_for("the takeover",
+             lambda: pair.primary(nodes=[vm.standby]) == vm.standby, 120)
+    backups.restore(vm.standby, "vm0", status=1, text="not confirmed dead")
+    assert "generation" in pair.shell(
+        vm.third, f"kemari-reserve show nbd://storage:{disks.PORT}/vm0")
+    for link in "repl", "cluster":
+        net.heal(vm.primary, link)
+    pair.wait_protected()
