@@ -293,7 +293,7 @@ void kmr_placement_invite_or_queue(struct kmr_step *step,
     const char *busy = busy_node(step, peer);
 
     if (peer->read_only != KMR_READ_ONLY_EQUAL) {
-        kmr_step_set_reason(pair, KMR_REASON_OTHER,
+        kmr_step_set_reason(pair, KMR_REASON_QUEUED,
                             "its read-only images are compared with those on ");
         kmr_text_add(pair->reason, sizeof(pair->reason), peer->node);
     } else if (busy) {

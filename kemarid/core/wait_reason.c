@@ -243,6 +243,12 @@ struct kmr_wait kmr_wait_reason_format(const struct kmr_pair *pair,
         append(ret_text, pair->disks.problem, "");
         break;
     case KMR_BLOCKER_READ_ONLY:
+        append(ret_text, pair->read_only_text, "");
+        /* Without the last primary's node, only a person knows an update. */
+        if (!kmr_pair_is_online(pair, pair->consensus.record.owner.node)) {
+            return wait_for(KMR_WAIT_CHOICE, "");
+        }
+        break;
     case KMR_BLOCKER_HASHING:
         append(ret_text, pair->read_only_text, "");
         break;

@@ -107,6 +107,25 @@ const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
     return result->digest;
 }
 
+GArray *kmr_base_digest_stamps(const struct kmr_daemon *daemon,
+                               const char *digest)
+{
+    GArray *stamps = g_array_new(false, false, sizeof(uint64_t));
+    GHashTableIter results;
+    void *key, *value;
+
+    g_hash_table_iter_init(&results, daemon->base_digests->results);
+    while (*digest && g_hash_table_iter_next(&results, &key, &value)) {
+        const struct result *result = value;
+        uint64_t stamp = g_ascii_strtoull(key, NULL, 16);
+
+        if (g_strcmp0(result->digest, digest) == 0) {
+            g_array_append_val(stamps, stamp);
+        }
+    }
+    return stamps;
+}
+
 uint64_t kmr_base_digest_failed_ms(const struct kmr_daemon *daemon,
                                    uint64_t stamp)
 {

@@ -9,6 +9,8 @@
 
 #include <stdint.h>
 
+#include <glib.h>
+
 #include "daemon/context.h"
 
 /* Reads the stored digests, which may block. */
@@ -21,6 +23,10 @@ void kmr_base_digest_start(struct kmr_daemon *daemon);
  */
 const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
                                 uint64_t stamp);
+
+/* Returns a new array of the uint64_t stamps whose content has `digest`. */
+GArray *kmr_base_digest_stamps(const struct kmr_daemon *daemon,
+                               const char *digest);
 
 /* Returns for how long the result for `stamp` has been "". */
 uint64_t kmr_base_digest_failed_ms(const struct kmr_daemon *daemon,

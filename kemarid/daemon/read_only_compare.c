@@ -73,8 +73,10 @@ struct kmr_read_only_verdict kmr_read_only_compare_for_standby(
 }
 
 /*
- * A stopped VM may get a new image. The last primary's node has to have it. An
- * overlay is corrupt on another base, so a new base must be on all hosts.
+ * A stopped VM may get a new image. The last primary's node has to have it.
+ * That node may be dead, so several others stand in for it if they all agree.
+ * An overlay is corrupt on another base, so a new base needs that node and all
+ * others.
  */
 static bool is_update(const json_t *reference, const char *path,
                       const json_t *ours, json_t *nodes)
@@ -83,18 +85,24 @@ static bool is_update(const json_t *reference, const char *path,
         json_object_get(json_object_get(reference, "images"), path);
     const json_t *last =
         json_object_get(nodes, kmr_json_string(reference, "node"));
+    unsigned same = 0, different = 0;
     const char *node;
     json_t *images;
 
     json_object_foreach(nodes, node, images) {
         const json_t *theirs = json_object_get(images, path);
 
-        if (has(guests, "base") && !has(theirs, "error") &&
-            !is_same(ours, theirs)) {
-            return false;
+        if (is_same(ours, theirs)) {
+            same++;
+        } else if (!has(theirs, "error")) {
+            different++;
         }
     }
-    return is_same(ours, json_object_get(last, path));
+    if (!last) {
+        return !has(guests, "base") && different == 0 && same >= 2;
+    }
+    return is_same(ours, json_object_get(last, path)) &&
+           (!has(guests, "base") || different == 0);
 }
 
 static enum kmr_read_only judge_boot(const json_t *reference, const char *path,

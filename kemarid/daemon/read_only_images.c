@@ -107,7 +107,24 @@ static void on_timer(void *data)
     images->on_change(images->vm);
 }
 
-static void restart_poll(struct kmr_read_only_images *images)
+/* Tells the poll by which stamps it can recognize the image `guests`. */
+static void add_known(struct kmr_read_only_images *images, unsigned index,
+                      const json_t *guests)
+{
+    g_autoptr(GArray) copies =
+        kmr_base_digest_stamps(images->vm->daemon,
+                               kmr_json_string(guests, "digest"));
+
+    kmr_stamp_poll_add_known(images->poll, index,
+                             kmr_json_u64(guests, "stamp"));
+    for (unsigned i = 0; i < copies->len; i++) {
+        kmr_stamp_poll_add_known(images->poll, index,
+                                 g_array_index(copies, uint64_t, i));
+    }
+}
+
+static void restart_poll(struct kmr_read_only_images *images,
+                         const json_t *guests)
 {
     g_autoptr(GPtrArray) paths = g_ptr_array_new();
     const char *path;
@@ -122,6 +139,9 @@ static void restart_poll(struct kmr_read_only_images *images)
         g_ptr_array_add(paths, NULL);
         images->poll = kmr_stamp_poll_new((const char *const *)paths->pdata,
                                           images->qemu, images->salt);
+        for (unsigned i = 0; paths->pdata[i]; i++) {
+            add_known(images, i, json_object_get(guests, paths->pdata[i]));
+        }
         examine(images);
     }
 }
@@ -142,7 +162,7 @@ static void follow_vm(struct kmr_read_only_images *images, json_t *guests)
         json_decref(images->wanted);
         images->wanted = json_incref(wanted);
         images->qemu = qemu;
-        restart_poll(images);
+        restart_poll(images, guests);
     }
 }
 

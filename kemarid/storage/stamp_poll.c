@@ -24,7 +24,8 @@
 struct image {
     struct kmr_stamped result;
     char descriptor[sizeof(((struct kmr_stamped *)0)->elsewhere)]; /* or "" */
-    uint64_t id; /* of the file behind `descriptor` */
+    uint64_t id;   /* of the file behind `descriptor` */
+    GArray *known; /* see kmr_stamp_poll_add_known() */
 };
 
 struct examination {
@@ -42,8 +43,23 @@ struct kmr_stamp_poll {
     struct kmr_stamped results[];
 };
 
-/* Sets `descriptor` to that of the file which QEMU has opened by this path. */
-static bool find_descriptor(pid_t qemu, struct image *image)
+static bool is_known(const struct image *image, const char *link)
+{
+    uint64_t stamp = image->known->len ? kmr_imagewatch_stat(link).stamp : 0;
+
+    for (unsigned i = 0; stamp != 0 && i < image->known->len; i++) {
+        if (g_array_index(image->known, uint64_t, i) == stamp) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/*
+ * Sets `descriptor` to that of the file which QEMU has opened by this path. The
+ * name no longer matches if the file was moved, or a link was changed.
+ */
+static bool find_descriptor(pid_t qemu, struct image *image, bool by_name)
 {
     g_auto(GStrv) names = kmr_file_list("/proc/%d/fd", (int)qemu);
     g_autofree char *resolved = realpath(image->result.path, NULL);
@@ -54,8 +70,10 @@ static bool find_descriptor(pid_t qemu, struct image *image)
         g_autofree char *link =
             g_strdup_printf("/proc/%d/fd/%s", (int)qemu, *name);
         g_autofree char *target = g_file_read_link(link, NULL);
+        bool has_name =
+            g_strcmp0(target, path) == 0 || g_strcmp0(target, deleted) == 0;
 
-        if (g_strcmp0(target, path) == 0 || g_strcmp0(target, deleted) == 0) {
+        if (by_name ? has_name : is_known(image, link)) {
             kmr_text_set(image->descriptor, sizeof(image->descriptor), link);
             image->id = kmr_imagewatch_stat(link).id;
             return true;
@@ -118,7 +136,8 @@ static void stamp_image(const struct examination *all, struct image *image)
     stamp_path(&found, all->salt);
     found.elsewhere[0] = '\0';
     if (!is_open && all->qemu != 0 && !found.device) {
-        is_open = find_descriptor(all->qemu, image);
+        is_open = find_descriptor(all->qemu, image, true) ||
+                  find_descriptor(all->qemu, image, false);
     }
     open_stamp = is_open ? kmr_imagewatch_stat(image->descriptor).stamp : 0;
     /* QEMU exits, so its guest will not see what the path has by now. */
@@ -148,6 +167,9 @@ static void clear(void *data)
 {
     const struct examination *all = data;
 
+    for (unsigned i = 0; all->paths[i]; i++) {
+        g_array_unref(all->images[i].known);
+    }
     g_strfreev(all->paths);
 }
 
@@ -169,10 +191,19 @@ struct kmr_stamp_poll *kmr_stamp_poll_new(const char *const *paths, pid_t qemu,
     all->salt = salt;
     for (unsigned i = 0; i < count; i++) {
         all->images[i].result.path = all->paths[i];
+        all->images[i].known = g_array_new(false, false, sizeof(uint64_t));
         poll->results[i].path = all->paths[i];
         poll->results[i].err = -ETIMEDOUT;
     }
     return poll;
+}
+
+void kmr_stamp_poll_add_known(struct kmr_stamp_poll *poll, unsigned index,
+                              uint64_t stamp)
+{
+    struct examination *all = kmr_job_data(poll->job);
+
+    g_array_append_val(all->images[index].known, stamp);
 }
 
 void kmr_stamp_poll_free(struct kmr_stamp_poll *poll)

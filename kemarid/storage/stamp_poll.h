@@ -30,6 +30,14 @@ struct kmr_stamp_poll;
 struct kmr_stamp_poll *kmr_stamp_poll_new(const char *const *paths, pid_t qemu,
                                           uint64_t salt);
 
+/*
+ * Says that the file with `stamp` has the guest's content for the path number
+ * `index`. That finds an open file which has lost its name. Call this only
+ * before the first examination.
+ */
+void kmr_stamp_poll_add_known(struct kmr_stamp_poll *poll, unsigned index,
+                              uint64_t stamp);
+
 /* Does not wait for the thread. NULL is allowed. */
 void kmr_stamp_poll_free(struct kmr_stamp_poll *poll);
 

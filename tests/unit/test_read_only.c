@@ -9,6 +9,7 @@
 #include <glib/gstdio.h>
 
 #include "daemon/read_only_compare.h"
+#include "storage/imagewatch.h"
 #include "storage/stamp_poll.h"
 #include "loop_help.h"
 
@@ -98,6 +99,28 @@ static void last_node_may_update_a_disk(void **state)
     assert_int_equal(boot(GUESTS, "node2", UPDATED, UPDATED), EQUAL);
 }
 
+/* The guest last ran on node1, which is offline. node2 is to boot it. */
+static enum kmr_read_only boot_with_third(const char *guests, const char *node2,
+                                          const char *node3)
+{
+    json_auto_t *reference = reference_of(guests);
+    json_auto_t *nodes = json_pack("{s:o, s:o}", "node2", list_of(node2),
+                                   "node3", list_of(node3));
+
+    return kmr_read_only_compare_for_boot(reference, "node2", nodes).state;
+}
+
+static void survivors_may_agree_on_an_update(void **state)
+{
+    (void)state;
+    assert_int_equal(boot_with_third(GUESTS, UPDATED, UPDATED), EQUAL);
+    assert_int_equal(boot_with_third(GUESTS, UNHASHED, UNHASHED), EQUAL);
+    assert_int_equal(boot_with_third(GUESTS, UPDATED, COPY), DIFFERENT);
+    assert_int_equal(boot_with_third(GUESTS, UPDATED, MISSING), DIFFERENT);
+    assert_int_equal(boot_with_third(GUESTS, UPDATED, UNREPORTED), DIFFERENT);
+    assert_int_equal(boot_with_third(GUESTS_BASE, UPDATED, UPDATED), DIFFERENT);
+}
+
 static void base_is_updated_on_all_nodes(void **state)
 {
     (void)state;
@@ -157,6 +180,35 @@ static void open_file_counts(void **state)
     g_rmdir(directory);
 }
 
+static void open_file_counts_after_its_link_has_changed(void **state)
+{
+    g_autofree char *directory = g_dir_make_tmp("kemari-XXXXXX", NULL);
+    g_autofree char *old = g_build_filename(directory, "old", NULL);
+    g_autofree char *path = g_build_filename(directory, "latest", NULL);
+    const char *const paths[] = { path, NULL };
+    struct kmr_stamp_poll *poll;
+    uint64_t stamp;
+    int fd;
+
+    (void)state;
+    assert_true(g_file_set_contents(old, "old", -1, NULL));
+    assert_int_equal(symlink(old, path), 0);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    stamp = kmr_imagewatch_stat(path).stamp;
+    assert_int_equal(g_unlink(path), 0);
+    assert_true(g_file_set_contents(path, "new", -1, NULL));
+
+    poll = kmr_stamp_poll_new(paths, getpid(), 0);
+    kmr_stamp_poll_add_known(poll, 0, stamp);
+    assert_int_equal(examine(poll).stamp, stamp);
+
+    kmr_stamp_poll_free(poll);
+    close(fd);
+    g_unlink(old);
+    g_unlink(path);
+    g_rmdir(directory);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -164,8 +216,10 @@ int main(void)
         cmocka_unit_test(standby_does_not_wait_in_vain),
         cmocka_unit_test(boot_needs_the_last_content),
         cmocka_unit_test(last_node_may_update_a_disk),
+        cmocka_unit_test(survivors_may_agree_on_an_update),
         cmocka_unit_test(base_is_updated_on_all_nodes),
         cmocka_unit_test(open_file_counts),
+        cmocka_unit_test(open_file_counts_after_its_link_has_changed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

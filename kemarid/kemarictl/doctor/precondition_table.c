@@ -662,7 +662,9 @@ const struct kmr_ctl_precondition kmr_ctl_precondition_table[] = {
         .flags = KMR_CTL_PRECONDITION_EXCLUDES_HOST,
         .check = kmr_ctl_needs_standby_read_only,
         .cause = "{value}",
-        .action = "move each wrong copy aside, and run: {command}",
+        .action = "if the image was updated under the running guest, reboot "
+                  "that; otherwise move each wrong copy aside, and run: "
+                  "{command}",
         .command = "kemarictl provision {vm}",
     },
     /* It has the memory for a standby. */

@@ -8,7 +8,7 @@ import pytest
 from kmrtest.lab import disks, faults, ledger, pacemaker, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.ledger import NODES
-from kmrtest.wait import now_us
+from kmrtest.wait import assert_stays, now_us
 
 pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
               pytest.mark.lab(**ledger.LAB_OPTIONS)]
@@ -16,6 +16,10 @@ pytestmark = [pytest.mark.parallel, pytest.mark.reuse_lab,
 # No sample of the engine's handshake covers this byte.
 CHANGE = "printf x | dd of={} bs=1M seek=45 conv=notrunc,fsync status=none"
 READ_ONLY = "<readonly/></disk>"
+SLOW_DIGEST = """#!/bin/sh
+while [ "$1" = digest -a -e /run/slow ]; do sleep 0.1; done
+exec /usr/bin/kemarictl "$@"
+"""
 
 
 def deploy(guest, device):
@@ -88,6 +92,57 @@ def test_replaced_image_is_not_the_one_in_use(guest, iso):
     guest.start()
     guest.write()
     wait_unfit(guest)
+
+
+def test_image_that_was_moved_aside_stays_the_one_in_use(guest, iso):
+    """No descriptor of QEMU has the image's name any more."""
+    primary, standby, third = roles(guest)
+    for node in NODES:
+        pair.shell(node, f"mv {iso} {iso}.old; cp {iso}.old {iso}; "
+                   + CHANGE.format(iso))
+    wait_unfit(guest, third)
+    instance = guest.status()["standby"]["instance"]
+    for node in primary, standby:
+        faults.systemctl(node, "restart", "kemarid")
+        guest.write()
+        wait_unfit(guest, third)
+        assert_stays("the standby", lambda:
+                     guest.status()["standby"]["instance"] == instance, 3)
+    assert "reboot" in guest.output(standby, "status")
+
+
+def test_update_boots_without_the_last_primary(guest, iso):
+    primary, standby, third = roles(guest)
+    guest.stop()
+    pacemaker.ban(guest.resource, primary)
+    faults.systemctl(primary, "stop", "kemarid")
+    pair.shell(standby, CHANGE.format(iso))
+    guest.start()
+    guest.assert_stays_down(standby, "differs from the guest's")
+    status = " ".join(guest.output(standby, "status").split())
+    assert f"kemarictl force-boot {guest.name}" in status, status
+    pair.shell(third, CHANGE.format(iso))
+    guest.wait("to boot", guest.qemu_nodes)
+    faults.systemctl(primary, "start", "kemarid")
+    guest.write()
+    pacemaker.clear(guest.resource)
+
+
+def test_wait_for_a_large_image_is_a_queue(guest, iso, lab):
+    """`upgrade` soon gives up on a VM that waits for another reason."""
+    lab.discard()
+    primary, standby, third = roles(guest)
+    guest.stop()
+    for node in standby, third:
+        faults.install_wrapper(node, "kemarictl", SLOW_DIGEST)
+        pair.shell(node, f"touch /run/slow {iso}")
+    pacemaker.ban(guest.resource, standby)
+    guest.start()
+    guest.wait_for_output(third, "status", "images are compared with those on")
+    assert guest.status()["reason_code"] == "queued"
+    guest.wait_only_on(primary)
+    pair.shell(third, "rm /run/slow")
+    guest.write()
 
 
 def test_host_with_another_image_does_not_boot(guest, iso):
