@@ -331,7 +331,7 @@ static bool try_handover(struct kmr_step *step)
 {
     struct kmr_pair *pair = step->pair;
 
-    /* The standby must be in sync. No vote (`claim`) or retry may be pending. */
+    /* It needs a standby in sync, and no pending vote (`claim`) or retry. */
     if (pair->phase != KMR_PHASE_PROTECTED || pair->claim != KMR_CLAIM_NONE ||
         step->event->now_ms < pair->retry_ms || !handover_may_help(step)) {
         return false;

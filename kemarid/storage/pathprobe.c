@@ -311,8 +311,8 @@ enum kmr_pathprobe_state kmr_pathprobe_state(const struct kmr_pathprobe *probe)
 
 /*
  * Returns the time that the completed writes to `device` have taken, or 0. For
- * the device mapper and MD, Linux 6.1 counts writes and their sectors as soon as
- * they are submitted, so those numbers also grow while the disk below hangs.
+ * the device mapper and MD, Linux 6.1 counts writes and their sectors as soon
+ * as they are submitted, so those numbers also grow while the disk below hangs.
  */
 static uint64_t count_write_ticks(dev_t device)
 {

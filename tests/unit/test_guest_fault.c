@@ -163,7 +163,7 @@ static void hit_bad_sector(unsigned node)
     scenario_run(2 * KMR_BAD_SECTOR_RETRY_MS);
 }
 
-/* Each replica has a sector that no rewrite repairs, and the guest uses both. */
+/* Each replica has a sector that no rewrite repairs. The guest uses both. */
 static void test_bad_sectors_move_the_guest_only_so_often(void **state)
 {
     (void)state;
