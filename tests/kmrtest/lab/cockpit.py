@@ -41,9 +41,10 @@ def archives(*packages):
     """Returns the files of Debian packages, and of what this machine lacks."""
     install = ["apt-get", "install", "--yes", "--no-install-recommends",
                "-qq", "-oDebug::NoLocking=1", *packages]
-    # The lines name each package with its version.
-    wanted = re.findall(r"(?m)^Inst .*",
-                        base.run([*install, "--simulate"]).stdout)
+    # A simulation downloads nothing, but needs the methods that offline.py
+    # hides. Its lines name each package with its version.
+    plan = base.run(["env", "--unset=APT_CONFIG", *install, "--simulate"])
+    wanted = re.findall(r"(?m)^Inst .*", plan.stdout)
     key = hashlib.sha256(str(wanted).encode()).hexdigest()[:16]
     directory = build.CACHE / "archives" / key
     if not directory.is_dir():
