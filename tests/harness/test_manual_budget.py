@@ -25,12 +25,12 @@ def lint(tree, files, status):
 
 
 @cases("path, text, finding",
-       word=("docs/design/0.md", "word\n" * 1251, "has 50001 words"),
-       word_of_man_page=(MAN_PAGE, "word\n" * 1251, "has 50001 words"),
+       word=("docs/design/0.md", "word\n" * 1451, "has 58001 words"),
+       word_of_man_page=(MAN_PAGE, "word\n" * 1451, "has 58001 words"),
        page=("docs/empty.md", "", "has 41 pages"))
 def test_one_more_exceeds_the_budget(tmp_path, path, text, finding):
     pages = [MAN_PAGE, *(f"docs/design/{number}.md" for number in range(39))]
-    lint(tmp_path, {**dict.fromkeys(pages, "word\n" * 1250),
+    lint(tmp_path, {**dict.fromkeys(pages, "word\n" * 1450),
                     "README.md": "word\n", "docs/images/a.svg": "word\n"}, 0)
     assert finding in lint(tmp_path, {path: text}, 1)
 
