@@ -24,6 +24,9 @@ from kmrtest.wait import wait_for
 pytestmark = pytest.mark.parallel
 
 BAR = 0xe0000000
+# the modes of a blit on cirrus
+BACKWARDS, FROM_CPU, TRANSPARENT, EXPAND = 0x01, 0x04, 0x08, 0x80
+DEPTH_16, DEPTH_24 = 0x10, 0x20
 LOADS = 20
 PAUSED_PC = "-accel", "tcg", "-M", "pc", "-m", "2", "-S"
 
@@ -201,6 +204,45 @@ def test_cleared_screen(qemu, bug):
     assert bus("readl", BAR) == 0
     with bug():
         assert target_bus("readl", BAR) == 0
+
+
+def blit(bus, mode, width, height, target):
+    """Starts a blit that sets all bits. Its pitch is one page."""
+    registers = {0x20: (width - 1, 2), 0x22: (height - 1, 2),
+                 0x24: (PAGE, 2), 0x26: (PAGE, 2), 0x28: (target, 3),
+                 0x30: (mode, 1), 0x32: (0x0e, 1), 0x31: (2, 1)}
+    for first, (value, size) in registers.items():
+        for index, byte in enumerate(value.to_bytes(size, "little"), first):
+            bus("outw", 0x3ce, byte << 8 | index)
+
+
+def test_cirrus_edges(qemu, bug):
+    """cirrus logs another range than it has drawn."""
+    def draw():
+        blit(bus, FROM_CPU | BACKWARDS, 4, 1, 2 * PAGE + 1)
+        bus("writel", 0xa0000, 0)
+        blit(bus, EXPAND | DEPTH_24, 1, 1, 4 * PAGE - 1)
+        # With an odd width, each line starts one byte later.
+        blit(bus, TRANSPARENT | DEPTH_16, 1, 9, 8 * PAGE - 8)
+        # In write mode 5, a byte sets eight pixels, which wrap around.
+        for value in 0x040b, 0x0505, 0xff01:
+            bus("outw", 0x3ce, value)
+        bus("writeb", BAR + 4 * MIB - 1, 0xff)
+
+    def unset(side):
+        """Each of these bytes is in a page that only its blit reaches."""
+        return [at for at in (2 * PAGE - 1, 4 * PAGE + 1, 16 * PAGE, 0)
+                if side("readb", BAR + at) != 0xff]
+
+    source, bus = start_device(qemu, "cirrus-vga")
+    target, target_bus = start_device(qemu, "cirrus-vga", *INCOMING)
+    bus.write_config(5, 0, {0x10: BAR, 0x04: 3})
+    bus("outw", 0x3c4, 0x0107)  # the extended modes
+    source.command("migrate-set-parameters", downtime_limit=0)
+    migrate_around(qemu, source, bus, target, draw)
+    assert not unset(bus)
+    with bug():
+        assert not unset(target_bus)
 
 
 def test_busy_blitter(qemu, bug):
