@@ -5,6 +5,8 @@
  * machine type, which a running guest cannot get.  The two sides of a pair
  * negotiate a stream version instead.
  *
+ * This also covers the pages that KVM writes unknown to QEMU's logs.
+ *
  * This file is a part of kvm.c.
  *
  * SPDX-License-Identifier: GPL-2.0-or-later
@@ -29,6 +31,17 @@
 #define MSR_AMD64_DE_CFG                  0xc0011029
 
 #define EXTRA_MSRS_MAX 32
+
+/* These offsets in the VP assist page are from Hyper-V's specification. */
+#define ASSIST_ENLIGHTEN_VMENTRY   40
+#define ASSIST_CURRENT_NESTED_VMCS 48
+#define ASSIST_PAGE_ENABLE         1
+
+/* This offset is a part of the ABI of KVM_GET_NESTED_STATE. */
+#define VMCS12_LINK_POINTER 176
+
+/* No guest has RAM at this address. */
+#define NO_PAGE (1ULL << 63)
 
 /* KVM_HC_KICK_CPU uses the reserved delivery mode "remote read". */
 #define MSI_DATA_KICK (3 << MSI_DATA_DELIVERY_MODE_SHIFT)
@@ -56,6 +69,7 @@ typedef struct KVMExtra {
     X86CPU *cpu;
     KVMExtraMSRs initial;       /* the MSRs that this vCPU has */
     KVMExtraState state;
+    uint64_t last_evmcs;        /* see kvm_extra_log_evmcs() */
 } KVMExtra;
 
 static KVMExtra *kvm_extras;
@@ -204,11 +218,104 @@ static void kvm_extra_init(X86CPU *cpu)
     if (!kvm_extras) {
         kvm_extras = g_new0(KVMExtra, current_machine->smp.max_cpus);
     }
-    *kvm_extra(cpu) = (KVMExtra) { .cpu = cpu };
+    *kvm_extra(cpu) = (KVMExtra) { .cpu = cpu, .last_evmcs = NO_PAGE };
     kvm_extra_list_msrs(cpu);
     qemu_add_vm_change_state_handler(kvm_extra_kick, kvm_extra(cpu));
     vmstate_register(NULL, CPU(cpu)->cpu_index, &vmstate_kvm_extra,
                      kvm_extra(cpu));
+}
+
+/*
+ * Returns the RAM that has the page at @address, or NULL.  The guest chooses
+ * that address, and an access to a device would take the BQL from a freeze.
+ * Called in an RCU critical section.
+ */
+static MemoryRegion *kvm_extra_find_page(uint64_t address, hwaddr *offset)
+{
+    hwaddr size = TARGET_PAGE_SIZE;
+    MemoryRegion *mr = address_space_translate(
+        &address_space_memory, address & TARGET_PAGE_MASK, offset, &size, false,
+        MEMTXATTRS_UNSPECIFIED);
+
+    return memory_region_is_ram(mr) && size == TARGET_PAGE_SIZE ? mr : NULL;
+}
+
+/* Returns the enlightened VMCS that the VP assist page names, or NO_PAGE. */
+static uint64_t kvm_extra_evmcs(const CPUX86State *env)
+{
+    const uint8_t *assist;
+    MemoryRegion *mr;
+    hwaddr offset;
+
+    if (!(env->msr_hv_vapic & ASSIST_PAGE_ENABLE)) {
+        return NO_PAGE;
+    }
+    RCU_READ_LOCK_GUARD();
+    mr = kvm_extra_find_page(env->msr_hv_vapic, &offset);
+    if (!mr) {
+        return NO_PAGE;
+    }
+    assist = qemu_ram_get_host_addr(mr->ram_block) + offset;
+    return assist[ASSIST_ENLIGHTEN_VMENTRY] ?
+           ldq_le_p(assist + ASSIST_CURRENT_NESTED_VMCS) : NO_PAGE;
+}
+
+/*
+ * KVM writes the enlightened VMCS at each nested VM exit, but logs it only when
+ * it unmaps it.  It does so at the first VM entry with another one, so the page
+ * that the guest has named before may still be mapped.
+ */
+static void kvm_extra_log_evmcs(KVMExtra *extra)
+{
+    uint64_t pages[] = { extra->last_evmcs, kvm_extra_evmcs(&extra->cpu->env) };
+
+    RCU_READ_LOCK_GUARD();
+    for (int i = 0; i < ARRAY_SIZE(pages); i++) {
+        hwaddr offset;
+        MemoryRegion *mr =
+            pages[i] == NO_PAGE ? NULL : kvm_extra_find_page(pages[i], &offset);
+
+        if (mr) {
+            memory_region_set_dirty(mr, offset, TARGET_PAGE_SIZE);
+        }
+    }
+    extra->last_evmcs = pages[1];
+}
+
+/* Returns the shadow VMCS that a nested guest uses, or NO_PAGE. */
+static uint64_t kvm_extra_shadow_vmcs(const struct kvm_nested_state *nested)
+{
+    return nested && nested->format == KVM_STATE_NESTED_FORMAT_VMX &&
+           nested->size >= sizeof(*nested) + sizeof(nested->data.vmx[0]) ?
+           ldq_le_p(nested->data.vmx[0].vmcs12 + VMCS12_LINK_POINTER) : NO_PAGE;
+}
+
+/*
+ * Gives the undo log each page that KVM is about to learn of.  Which of them it
+ * writes without running the vCPU depends on the kernel.  It writes the last
+ * two when the reset after a trial ends a nested guest.
+ */
+static void kvm_extra_save_pages(const CPUX86State *env)
+{
+    const uint64_t pages[] = {
+        env->wall_clock_msr,
+        env->wall_clock_msr + TARGET_PAGE_SIZE, /* It needs no alignment. */
+        env->system_time_msr,
+        env->steal_time_msr,
+        env->async_pf_en_msr,
+        env->pv_eoi_en_msr,
+        env->msr_hv_hypercall,
+        env->msr_hv_tsc,
+        env->msr_hv_vapic,
+        env->msr_hv_synic_evt_page,
+        env->msr_hv_synic_msg_page,
+        kvm_extra_evmcs(env),
+        kvm_extra_shadow_vmcs(env->nested_state),
+    };
+
+    for (int i = 0; i < ARRAY_SIZE(pages); i++) {
+        ram_undo_save_physical(pages[i], 1);
+    }
 }
 
 static int kvm_extra_read_msrs(X86CPU *cpu, KVMExtraMSRs *msrs)
@@ -230,6 +337,9 @@ static int kvm_extra_get_msrs(X86CPU *cpu)
     KVMExtraMSRs now;
     int ret = kvm_extra_read_msrs(cpu, &now);
 
+    if (global_dirty_tracking) {
+        kvm_extra_log_evmcs(extra);
+    }
     state->n_msrs = 0;
     for (int i = 0; !ret && i < now.info.nmsrs; i++) {
         if (now.entries[i].data != extra->initial.entries[i].data) {
