@@ -6,6 +6,7 @@ import pytest
 from kmrtest.engine import balloon
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm, keep_for
 from kmrtest.engine.machine import PAGE, assert_same_memory
+from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import BLOCK, GIB, MIB, OUT, Vm, two_nodes
 from kmrtest.engine.spare import SpareVm
 
@@ -131,23 +132,49 @@ def test_standby_logs_discards_for_the_spare(qemu):
     vm.add_spare()
     vm.feed(interval_ms=600000)
     vm.spare.machine.freeze()
-    balloon.inflate(vm.primary.bus, pages(MIB))
+    before = resident(vm.spare)
+    balloon.inflate(vm.primary.bus, pages(SIZE))
     settle(vm)
     vm.fail_over()
     vm.spare.machine.thaw()
     vm.switch()
+    settle(vm)
+    assert_freed(before, SIZE, vm.standby)
     vm.assert_equal()
 
 
-def test_kept_memory_is_freed_by_the_next_pair(qemu):
-    a, b = (KeepingNode(qemu, name, MEMORY_MIB, *balloon.DEVICE)
-            for name in "ab")
+@pytest.mark.parametrize("sent_to", ["nobody", "another", "lost"])
+def test_kept_memory_is_freed_by_the_next_pair(qemu, sent_to):
+    """The discards were in no checkpoint, or in one that it has not applied."""
+    def freezes():
+        return a.machine.kemari()["freeze-us"]["count"]
+
+    a, b, c = (KeepingNode(qemu, name, MEMORY_MIB, *balloon.DEVICE)
+               for name in "abc")
     vm = KeepingVm(a)
     a.fill_memory()
-    vm.protect(b)
-    vm.lose_standby()
+    a.poke(FREE, bytes(SIZE // 2))  # The comparison finds these pages equal.
+    vm.protect(b, interval_ms=10000)
+    b.poke(FREE, bytes(SIZE // 2))
+    if sent_to == "lost":
+        b.machine.freeze()
+    else:
+        vm.lose_standby()
+    if sent_to == "another":
+        vm.protect(c, interval_ms=50)
     balloon.inflate(a.bus, pages(SIZE))
-    vm.protect(b)
+    if sent_to == "another":
+        settle(vm)
+    elif sent_to == "lost":
+        before = freezes()
+        a.machine.command("stop")
+        poll("a checkpoint", lambda: freezes() > before)
+        a.machine.command("cont")
+    if sent_to != "nobody":
+        vm.lose_standby()
+
+    vm.protect(b, interval_ms=50)
     settle(vm)
+    assert (a.machine.compared["scope"] == "logged") == (sent_to != "another")
     assert max(a.resident_bytes(), b.resident_bytes()) < 12 * MIB
     vm.assert_equal()

@@ -28,6 +28,7 @@
 static struct {
     /* The noted pages, by their ram_addr_t.  RAM blocks are word-aligned. */
     unsigned long *noted;
+    unsigned long *suspected;   /* in the same way */
     uint64_t n_words;
 
     GPtrArray *blocks;          /* RAMBlock; NULL without a stream */
@@ -35,18 +36,32 @@ static struct {
     unsigned long next_word;
 } discards;
 
-void ram_discard_note(RAMBlock *rb, uint64_t offset, uint64_t length)
+static void cover_block(const RAMBlock *rb)
 {
     uint64_t n_words = DIV_ROUND_UP(rb->offset + rb->max_length, WORD_BYTES);
+    long from = discards.n_words * BITS_PER_LONG, to = n_words * BITS_PER_LONG;
 
-    if (n_words > discards.n_words) {
-        discards.noted = bitmap_zero_extend(discards.noted,
-                                            discards.n_words * BITS_PER_LONG,
-                                            n_words * BITS_PER_LONG);
+    if (to > from) {
+        discards.noted = bitmap_zero_extend(discards.noted, from, to);
+        discards.suspected = bitmap_zero_extend(discards.suspected, from, to);
         discards.n_words = n_words;
     }
+}
+
+void ram_discard_note(RAMBlock *rb, uint64_t offset, uint64_t length)
+{
+    cover_block(rb);
     bitmap_set(discards.noted, (rb->offset + offset) / KEMARI_PAGE_BYTES,
                length / KEMARI_PAGE_BYTES);
+}
+
+void kemari_discards_suspect(const RAMBlock *rb, const unsigned long *pages)
+{
+    unsigned long *suspected;
+
+    cover_block(rb);
+    suspected = discards.suspected + rb->offset / WORD_BYTES;
+    bitmap_or(suspected, suspected, pages, rb->used_length / KEMARI_PAGE_BYTES);
 }
 
 void kemari_discards_begin(void)
@@ -96,17 +111,25 @@ static KemariRange take_run(unsigned long *pages)
     return (KemariRange) { first, n };
 }
 
-static void catch_up_word(RAMBlock *rb, unsigned long word,
-                          unsigned long *noted)
+/* Returns false if there was nothing to look at. */
+static bool catch_up_word(RAMBlock *rb, unsigned long word)
 {
-    /* The guest has used the others again. */
-    *noted = kemari_holes_find(rb->host + word * WORD_BYTES, *noted);
-    for (unsigned long holes = *noted; holes;) {
+    uint64_t at = rb->offset / WORD_BYTES + word;
+    unsigned long pages = discards.noted[at] | discards.suspected[at];
+
+    if (!pages) {
+        return false;
+    }
+    /* The guest uses the others. */
+    discards.noted[at] = kemari_holes_find(rb->host + word * WORD_BYTES, pages);
+    discards.suspected[at] = 0;
+    for (unsigned long holes = discards.noted[at]; holes;) {
         KemariRange run = take_run(&holes);
 
         qemu_ram_set_dirty(rb, word * WORD_BYTES + run.id * KEMARI_PAGE_BYTES,
                            run.n_pages * KEMARI_PAGE_BYTES);
     }
+    return true;
 }
 
 void kemari_discards_catch_up(void)
@@ -117,13 +140,12 @@ void kemari_discards_catch_up(void)
            budget) {
         RAMBlock *rb = discards.blocks->pdata[discards.next_block];
         unsigned long word = discards.next_word++;
-        unsigned long *noted = find_noted(rb, word);
 
-        if (!discards.noted || word >= rb->used_length / WORD_BYTES) {
+        if (word >= rb->used_length / WORD_BYTES ||
+            rb->offset / WORD_BYTES + word >= discards.n_words) {
             discards.next_block++;
             discards.next_word = 0;
-        } else if (noted) {
-            catch_up_word(rb, word, noted);
+        } else if (catch_up_word(rb, word)) {
             budget--;
         }
     }

@@ -17,6 +17,14 @@
 #include "migration/kemari/stream/checkpoint.h"
 
 /**
+ * kemari_discards_suspect:
+ *
+ * Note that the next standby may have memory for the @pages of @rb, a bitmap.
+ * It has missed the discards among them, even if another standby has got those.
+ */
+void kemari_discards_suspect(const RAMBlock *rb, const unsigned long *pages);
+
+/**
  * kemari_discards_begin:
  *
  * Begin a stream, after its handshake.  Without one, or if the standby is too
@@ -34,8 +42,8 @@ void kemari_discards_end(void);
 /**
  * kemari_discards_catch_up:
  *
- * Mark some more of the pages dirty that were discarded before the stream
- * began.  The standby may have got zeroes for them.  Called before a capture.
+ * Mark some more of the holes dirty that were discarded or suspected before the
+ * stream began.  The standby may have zeroes there.  Called before a capture.
  */
 void kemari_discards_catch_up(void);
 

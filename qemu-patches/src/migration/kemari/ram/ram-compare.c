@@ -50,6 +50,7 @@
 #include "migration/kemari/base/settings.h"
 #include "migration/kemari/base/state.h"
 #include "migration/kemari/stream/channel.h"
+#include "discards.h"
 #include "kept-memory.h"
 #include "ram-compare.h"
 #include "ram-digest.h"
@@ -226,6 +227,7 @@ static bool compare_logged(KemariComparison *c, const QemuUUID *pair,
     }
     bql_lock();
     kemari_ram_log_merge(c->pages);
+    kemari_discards_suspect(main_ram, c->pages);
     bql_unlock();
     draw_samples(c, samples);
     bitmap_andnot(samples, samples, c->pages, c->n_pages);
@@ -251,6 +253,7 @@ static bool compare_data(KemariComparison *c, KemariCompareScope *scope,
                          Error **errp)
 {
     g_autofree unsigned long *theirs = bitmap_new(c->n_pages);
+    g_autofree unsigned long *surplus = bitmap_new(c->n_pages);
 
     qemu_put_byte(c->f, REQUEST_DATA);
     if (!send_request(c, errp)) {
@@ -264,6 +267,10 @@ static bool compare_data(KemariComparison *c, KemariCompareScope *scope,
     if (bitmap_empty(theirs, c->n_pages)) {
         *scope = KEMARI_COMPARE_SCOPE_EMPTY;
     }
+    bitmap_andnot(surplus, theirs, c->pages, c->n_pages);
+    bql_lock();
+    kemari_discards_suspect(main_ram, surplus);
+    bql_unlock();
     bitmap_andnot(c->pages, c->pages, theirs, c->n_pages);
     if (!drop_equal_pages(c, theirs, errp)) {
         return false;

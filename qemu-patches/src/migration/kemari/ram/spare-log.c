@@ -24,6 +24,7 @@
 #include "migration/kemari/disk/disks.h"
 #include "migration/kemari/disk/journal-queue.h"
 #include "migration/kemari/disk/mismatch.h"
+#include "discards.h"
 #include "ram-log.h"
 #include "spare-log.h"
 
@@ -67,6 +68,7 @@ static void select_pages(const KemariArea *area, const unsigned long *due,
                          unsigned long *recent, const void *opaque)
 {
     ram_precopy_select_pages(area->owner, due);
+    kemari_discards_suspect(area->owner, due);
 }
 
 static void add_precopy_pages(const KemariArea *area, const unsigned long *due,
