@@ -6,9 +6,12 @@ import pytest
 from kmrtest.engine import balloon
 from kmrtest.engine.kept import FREE, KeepingNode, KeepingVm, keep_for
 from kmrtest.engine.machine import PAGE, assert_same_memory
+from kmrtest.engine.pair import BOOT_S
 from kmrtest.engine.qtest import poll
 from kmrtest.engine.replicated import BLOCK, GIB, MIB, OUT, Vm, two_nodes
 from kmrtest.engine.spare import SpareVm
+from kmrtest.engine.vmconfig import VmConfig
+from kmrtest.wait import wait_for
 
 pytestmark = pytest.mark.parallel
 
@@ -178,3 +181,35 @@ def test_kept_memory_is_freed_by_the_next_pair(qemu, sent_to):
     assert (a.machine.compared["scope"] == "logged") == (sent_to != "another")
     assert max(a.resident_bytes(), b.resident_bytes()) < 12 * MIB
     vm.assert_equal()
+
+
+class LargeGuest(VmConfig):
+    memory_mib = 1280
+
+
+@pytest.mark.parametrize("compressed, limit_mib", [(False, 15), (True, 2)])
+def test_linux_inflates(boot_guest, compressed, limit_mib, record_property):
+    """Nearly all that is sent are the guest's writes to each `struct page`."""
+    def resize(size):
+        primary.command("balloon", value=size)
+        wait_for("the balloon to reach its size",
+                 lambda: primary.command("query-balloon")["actual"] == size,
+                 BOOT_S, 0.1)
+
+    pair = boot_guest(LargeGuest(
+        load="idle", extras=("balloon",), qemu_args=keep_for(),
+        kernel_args="workload.predirty=1100"))
+    primary, size = pair.primary, LargeGuest.memory_mib * MIB
+    primary.command("migrate-set-parameters", max_bandwidth=1 << 40)
+    pair.configure(tls=None, compressed=compressed)
+    pair.protect()
+    before = primary.kemari()["bytes"]
+    resize(size - GIB)
+    primary.wait_checkpoints(3)
+
+    sent = pair.assert_protected()["bytes"] - before
+    record_property("sent_kib", sent >> 10)
+    assert sent < limit_mib * MIB
+    resize(size)
+    pair.standby.kill()
+    pair.release()

@@ -39,9 +39,11 @@ class Pair:
         self.primary = testbed.start_machine(0)
         self.primary.wait_console(READY, BOOT_S)
 
-    def configure(self, tls="psk", round_trip_ms=0, **settings):
+    def configure(self, tls="psk", round_trip_ms=0, compressed=False,
+                  **settings):
         """Sets up the next streams. `settings` are for x-kemari-prepare."""
         self.tls = tls
+        self.compressed = compressed
         self.round_trip_ms = round_trip_ms
         self.settings = {"timeout_ms": LONG_TIMEOUT_MS, **settings}
 
@@ -87,6 +89,8 @@ class Pair:
             self.command(machine, "prepare", peer=peer.instance, **settings)
             machine.enable_kemari()
         self._set_up_tls()
+        if self.compressed:
+            primary.command("x-kemari-compress")
         return next(self._ports)
 
     def start_sync(self, **settings):
