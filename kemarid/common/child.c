@@ -16,6 +16,7 @@
 #include <glib.h>
 
 #include "common/clock.h"
+#include "common/file.h"
 #include "common/loop.h"
 
 /* The captured stdout or stderr of a child. */
@@ -294,4 +295,20 @@ void kmr_child_cancel(struct kmr_child *child)
         child->cb = NULL;
         kill_group(child);
     }
+}
+
+void kmr_child_kill(struct kmr_child *child)
+{
+    kill_group(child);
+}
+
+uint64_t kmr_child_read_bytes(const struct kmr_child *child)
+{
+    static const char key[] = "rchar:";
+    char line[64];
+
+    return kmr_file_line(line, sizeof(line), "/proc/%d/io", (int)child->pid) &&
+                   g_str_has_prefix(line, key)
+               ? g_ascii_strtoull(line + strlen(key), nullptr, 10)
+               : 0;
 }

@@ -69,6 +69,12 @@ int kmr_child_run(const struct kmr_child_spec *spec, kmr_child_cb cb,
  * reaps the child. NULL is allowed. */
 void kmr_child_cancel(struct kmr_child *child);
 
+/* Kills the child's process group. The callback comes when it has exited. */
+void kmr_child_kill(struct kmr_child *child);
+
+/* Returns how much the child has read, or 0 if the kernel does not count it. */
+uint64_t kmr_child_read_bytes(const struct kmr_child *child);
+
 /* Returns true if `pid` is the child, or in its process group. */
 bool kmr_child_is(const struct kmr_child *child, int pid);
 

@@ -11,19 +11,26 @@
 #include "common/child.h"
 #include "common/clock.h"
 #include "common/format.h"
+#include "common/loop.h"
 
 #define CACHE_FILE KMR_STATE_DIR "/base-digests"
 #define FORMAT_VERSION 1
 #define RESULTS_MAX 8192 /* kemarictl has half as many in its file. */
-/* A large or hung image must not hold up all others. */
-#define CHILDREN_MAX 4u
+/* A large image must not hold up all others. */
+#define WORKERS_MAX 4u
+/* A child that hangs on storage may be unkillable, and the VMs need theirs. */
+#define CHILDREN_MAX (KMR_CHILD_MAX / 4)
 #define RETRY_MS 60000u
+#define REVIEW_MS 10000u /* The callers ask every second. */
 
 struct result {
     char *digest;       /* "" after a failure, and NULL before the first end */
     uint64_t failed_ms; /* of the first failure */
     uint64_t retry_ms;
     struct kmr_child *child;
+    bool dismissed;      /* The child is killed, but has not exited. */
+    bool wanted;         /* since the last review */
+    uint64_t read_bytes; /* by the child, at the last review */
     struct kmr_base_digests *all;
 };
 
@@ -31,6 +38,9 @@ struct kmr_base_digests {
     GHashTable *results; /* by the stamp in hexadecimal */
     unsigned serial;
     unsigned children;
+    unsigned workers; /* the children that are not dismissed */
+    bool crowded;     /* An image has had to wait since the last review. */
+    struct kmr_timer review;
 };
 
 static void free_result(void *data)
@@ -70,6 +80,11 @@ static void on_hashed(const struct kmr_child_result *child, void *user)
     }
     result->child = NULL;
     result->all->children--;
+    result->all->workers -= !result->dismissed;
+    /* That is no failure, which would exempt the image from the comparison. */
+    if (result->dismissed && !ok) {
+        return;
+    }
     /* A bad sector near the end must not keep the disk busy. */
     result->retry_ms = kmr_now_ms() + RETRY_MS + 10 * (uint64_t)child->took_ms;
     if (!ok && result->digest) {
@@ -85,24 +100,80 @@ static void on_hashed(const struct kmr_child_result *child, void *user)
     result->all->serial++;
 }
 
-const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
-                                uint64_t stamp)
+/*
+ * A hung child may have read for hours before an outage of its storage, so it
+ * stays until another image needs its place.
+ */
+static void review_child(void *, void *data, void *)
 {
-    g_autofree char *key = g_strdup_printf("%" PRIx64, stamp);
+    struct result *result = data;
+    uint64_t before_bytes = result->read_bytes;
+    bool hangs;
+
+    if (!result->child || result->dismissed) {
+        return;
+    }
+    result->read_bytes = kmr_child_read_bytes(result->child);
+    hangs = before_bytes != 0 && result->read_bytes == before_bytes;
+    if (!result->wanted || (hangs && result->all->crowded)) {
+        kmr_child_kill(result->child);
+        result->dismissed = true;
+        result->retry_ms = result->wanted ? kmr_now_ms() + RETRY_MS : 0;
+        result->all->workers--;
+    }
+    result->wanted = false;
+}
+
+static void on_review(void *data)
+{
+    struct kmr_base_digests *digests = data;
+
+    g_hash_table_foreach(digests->results, review_child, nullptr);
+    digests->crowded = false;
+    if (digests->workers > 0) {
+        kmr_timer_start(&digests->review, REVIEW_MS, on_review, digests);
+    }
+}
+
+static void start_child(struct result *result, const char *path,
+                        const char *key)
+{
     const char *argv[] = { "kemarictl", "digest", path, key, NULL };
     const struct kmr_child_spec spec = { .argv = argv,
                                          .timeout_ms = KMR_CHILD_JOB_MAX_MS,
                                          .out_max = KMR_CHILD_OUTPUT_MAX };
+    struct kmr_base_digests *digests = result->all;
+
+    if (digests->workers >= WORKERS_MAX || digests->children >= CHILDREN_MAX) {
+        digests->crowded = true;
+        return;
+    }
+    if (kmr_child_start(&spec, on_hashed, result, &result->child) != 0) {
+        return;
+    }
+    digests->children++;
+    digests->workers++;
+    result->dismissed = false;
+    result->read_bytes = 0;
+    if (digests->review.due_ms == 0) {
+        kmr_timer_start(&digests->review, REVIEW_MS, on_review, digests);
+    }
+}
+
+const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
+                                uint64_t stamp)
+{
+    g_autofree char *key = g_strdup_printf("%" PRIx64, stamp);
     struct kmr_base_digests *digests = daemon->base_digests;
     struct result *result = g_hash_table_lookup(digests->results, key);
 
     if (!result) {
         result = add_result(digests, key);
     }
+    result->wanted = true;
     if ((!result->digest || !*result->digest) && !result->child &&
-        kmr_now_ms() >= result->retry_ms && digests->children < CHILDREN_MAX &&
-        kmr_child_start(&spec, on_hashed, result, &result->child) == 0) {
-        digests->children++;
+        kmr_now_ms() >= result->retry_ms) {
+        start_child(result, path, key);
     }
     return result->digest;
 }
@@ -169,6 +240,7 @@ void kmr_base_digest_stop(struct kmr_daemon *daemon)
         g_steal_pointer(&daemon->base_digests);
 
     if (digests) {
+        kmr_timer_stop(&digests->review);
         g_hash_table_unref(digests->results);
     }
 }

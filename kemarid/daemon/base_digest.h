@@ -19,7 +19,8 @@ void kmr_base_digest_start(struct kmr_daemon *daemon);
 /*
  * Returns the digest of the file that has or had `stamp` (storage/imagewatch.h)
  * at `path`, or "" if that cannot be found out. The text is valid until the
- * loop runs again. NULL means that the caller has to ask again later.
+ * loop runs again. NULL means that the caller has to ask again, about every
+ * second: the hashing ends when nobody asks any more.
  */
 const char *kmr_base_digest_get(struct kmr_daemon *daemon, const char *path,
                                 uint64_t stamp);

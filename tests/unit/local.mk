@@ -40,6 +40,7 @@ unit_tests = \
 	tests/unit/test_attr \
 	tests/unit/test_attrwatch \
 	tests/unit/test_ballot_timeout \
+	tests/unit/test_base_digest \
 	tests/unit/test_check \
 	tests/unit/test_child \
 	tests/unit/test_config \
@@ -136,6 +137,7 @@ io_test_libs = $(kemari_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(CMAP_LIBS) \
 	$(FENCING_LIBS) $(GNUTLS_LIBS) $(CMOCKA_LIBS)
 tests_unit_test_attr_LDADD = $(io_test_libs)
 tests_unit_test_attrwatch_LDADD = $(io_test_libs)
+tests_unit_test_base_digest_LDADD = $(io_test_libs)
 tests_unit_test_check_LDADD = $(check_libs) $(io_test_libs)
 tests_unit_test_child_LDADD = $(io_test_libs)
 tests_unit_test_config_LDADD = $(io_test_libs)
@@ -178,6 +180,9 @@ tests_unit_test_attr_SOURCES = tests/unit/test_attr.c $(fast_clock)
 tests_unit_test_attr_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 tests_unit_test_attrwatch_SOURCES = tests/unit/test_attrwatch.c $(fast_clock)
 tests_unit_test_attrwatch_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
+tests_unit_test_base_digest_SOURCES = tests/unit/test_base_digest.c \
+	kemarid/daemon/base_digest.c $(fast_clock)
+tests_unit_test_base_digest_LDFLAGS = $(AM_LDFLAGS) $(fast_clock_ldflags)
 
 tests_unit_test_config_docs_CFLAGS = $(AM_CFLAGS) \
 	-DTOP_SRCDIR='"$(abs_top_srcdir)"'
