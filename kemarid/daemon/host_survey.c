@@ -19,6 +19,7 @@
 #include "daemon/notify.h"
 #include "daemon/nvram_watch.h"
 #include "daemon/probe_ports.h"
+#include "daemon/replica_watch.h"
 #include "daemon/settings.h"
 #include "daemon/stream_setup.h"
 #include "daemon/vm.h"
@@ -131,6 +132,25 @@ static json_t *uncopied_nvram_json(const struct kmr_daemon *daemon)
         }
     }
     return vms;
+}
+
+/* Returns the set of the VMs that may boot here once an image is hashed. */
+static json_t *hashing_json(const struct kmr_daemon *daemon)
+{
+    json_t *set = json_object();
+
+    for (unsigned i = 0; i < daemon->vm_count; i++) {
+        const struct kmr_vm *vm = daemon->vms[i];
+        enum kmr_blocker blocker = kmr_pair_may_boot(&vm->pair);
+
+        /* A replica counts as changed until its base proves to be a copy. */
+        if (blocker == KMR_BLOCKER_HASHING ||
+            (blocker == KMR_BLOCKER_CHANGED &&
+             kmr_replica_watch_lacks_digest(vm))) {
+            json_object_set_new(set, vm->pair.vm, json_true());
+        }
+    }
+    return set;
 }
 
 static json_t *demands_json(const struct kmr_daemon *daemon)
@@ -251,6 +271,7 @@ static json_t *make_survey(const struct kmr_daemon *daemon, uint64_t now_ms)
     }
     json_object_set_new(survey, "configured", configured_json(&daemon->config));
     json_object_set_new(survey, "displays", displays_json(daemon));
+    json_object_set_new(survey, "hashing", hashing_json(daemon));
     json_object_set_new(survey, "uncopied_nvram", uncopied_nvram_json(daemon));
     json_object_set_new(survey, "notify_error",
                         json_string(kmr_notify_error(daemon)));

@@ -32,6 +32,7 @@ struct image {
     struct kmr_imagewatch *writers;
     uint64_t seen;    /* a base's stamp at the last check */
     unsigned changes; /* of that stamp, since the content was last right */
+    bool unhashed;    /* The digest for that stamp is being computed. */
     bool remote;      /* It is on a file server. */
     struct kmr_filepoll *poll;
 };
@@ -222,6 +223,7 @@ static bool base_is_right(struct kmr_vm *vm, struct image *image,
 
     image->changes += stamp != image->seen;
     image->seen = stamp;
+    image->unhashed = !now;
     if (stamp == image->stamp || (then && *then && g_strcmp0(then, now) == 0)) {
         image->changes = 0;
         return true;
@@ -236,6 +238,16 @@ bool kmr_replica_watch_is_hashing(const struct kmr_vm *vm)
 {
     for (size_t i = 0; i < vm->replica_watch->count; i++) {
         if (vm->replica_watch->images[i].changes > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool kmr_replica_watch_lacks_digest(const struct kmr_vm *vm)
+{
+    for (size_t i = 0; i < vm->replica_watch->count; i++) {
+        if (vm->replica_watch->images[i].unhashed) {
             return true;
         }
     }

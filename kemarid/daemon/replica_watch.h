@@ -38,6 +38,9 @@ void kmr_replica_watch_check(struct kmr_vm *vm);
 /* Returns true until each changed base has proved to be an identical copy. */
 bool kmr_replica_watch_is_hashing(const struct kmr_vm *vm);
 
+/* Returns true while the present file of any base is being hashed. */
+bool kmr_replica_watch_lacks_digest(const struct kmr_vm *vm);
+
 /*
  * Returns false, and a message of up to KMR_REASON_MAX bytes, if the open
  * replica does not list each writable disk of `live`. No pair may form then:

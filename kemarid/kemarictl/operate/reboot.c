@@ -146,9 +146,13 @@ static int await_boot(struct kmr_ctl_vm *vm, const char *old, char **ret_error)
         kmr_ctl_boot_time_allow(vm->name, false, &wait.timeout_ms, ret_error);
 
     while (!err && kmr_ctl_wait_next(&wait)) {
-        if (kmr_ctl_vm_refresh(vm, NULL) == 0 && is_running(vm) &&
-            strcmp(vm->instance, old) != 0) {
+        bool answers = kmr_ctl_vm_refresh(vm, NULL) == 0;
+
+        if (answers && is_running(vm) && strcmp(vm->instance, old) != 0) {
             return 0;
+        }
+        if (answers) {
+            kmr_ctl_vm_await_hashing(vm, &wait);
         }
         err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error);
         if (!err && !vm->resource.enabled) {

@@ -9,6 +9,7 @@
 
 #include "common/clock.h"
 #include "kemarictl/util/error.h"
+#include "kemarictl/util/json.h"
 #include "kemarictl/util/program.h"
 #include "kemarictl/util/wait.h"
 #include "kemarictl/vm/boot_time.h"
@@ -166,6 +167,22 @@ void kmr_ctl_vm_clear(struct kmr_ctl_vm *vm)
     g_clear_pointer(&vm->definition, kmr_ctl_definition_free);
 }
 
+bool kmr_ctl_vm_await_hashing(const struct kmr_ctl_vm *vm,
+                              struct kmr_ctl_wait *wait)
+{
+    KMR_INFO_EACH(member, vm->status->members) {
+        if (kmr_ctl_json_bool(json_object_get(member->survey, "hashing"),
+                              vm->name)) {
+            kmr_ctl_wait_progress(wait,
+                                  "  waiting for %s to hash a read-only image",
+                                  member->name);
+            kmr_ctl_wait_restart(wait);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- What a command needs ---- */
 
 static int require_definition(struct kmr_ctl_vm *vm, char **ret_error)
@@ -222,12 +239,16 @@ static char *advise(struct kmr_ctl_vm *vm)
 static int ask_about_boot(const struct kmr_ctl_vm *vm, char **ret_obstacle)
 {
     struct kmr_ctl_wait wait = { .timeout_ms = SETTLE_TIMEOUT_MS };
+    KMR_CTL_VM_AUTO struct kmr_ctl_vm now = { .name = vm->name };
     int err = EX_TEMPFAIL;
 
     while (err == EX_TEMPFAIL && kmr_ctl_wait_next(&wait)) {
         g_clear_pointer(ret_obstacle, g_free);
         err = kmr_ctl_client_call(KMR_ARGV("check-replica", vm->name),
                                   INSPECT_TIMEOUT_MS, NULL, ret_obstacle);
+        if (err == EX_TEMPFAIL && kmr_ctl_vm_refresh(&now, NULL) == 0) {
+            kmr_ctl_vm_await_hashing(&now, &wait);
+        }
     }
     return err;
 }
@@ -372,9 +393,13 @@ int kmr_ctl_vm_start(struct kmr_ctl_vm *vm, char **ret_error)
     while (
         !err && kmr_ctl_wait_next(&wait) &&
         !(err = kmr_ctl_vm_resource_get(vm->name, &vm->resource, ret_error))) {
-        kmr_ctl_vm_refresh(vm, NULL);
+        bool answers = kmr_ctl_vm_refresh(vm, NULL) == 0;
+
         if (vm->resource.running) {
             return 0;
+        }
+        if (answers && kmr_ctl_vm_await_hashing(vm, &wait)) {
+            continue;
         }
         if (vm->primary[0]) {
             g_clear_pointer(&unplanned, g_free);

@@ -12,6 +12,7 @@
 
 #include "common/info.h"
 #include "core/group.h"
+#include "kemarictl/util/wait.h"
 #include "kemarictl/vm/definition.h"
 #include "kemarictl/vm/site_record.h"
 #include "kemarictl/vm/unfinished.h"
@@ -79,6 +80,13 @@ const struct kmr_ctl_replica *kmr_ctl_vm_replica(const struct kmr_ctl_vm *vm,
  * current and intact replica, or NULL.
  */
 const char *kmr_ctl_vm_data_node(const struct kmr_ctl_vm *vm);
+
+/*
+ * Hashing can take hours, and needs no person. If the boot of a freshly
+ * refreshed VM waits for that, says so, restarts `wait`, and returns true.
+ */
+bool kmr_ctl_vm_await_hashing(const struct kmr_ctl_vm *vm,
+                              struct kmr_ctl_wait *wait);
 
 /* Fails unless the loaded VM meets `needs`, a set of enum kmr_ctl_need. */
 int kmr_ctl_vm_require(struct kmr_ctl_vm *vm, unsigned needs, char **ret_error);

@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from kmrtest.lab import disks, faults, ledger, pacemaker, pair
+from kmrtest.lab import cluster, disks, faults, ledger, pacemaker, pair
 from kmrtest.lab.disks import live_path
 from kmrtest.lab.ledger import NODES
 from kmrtest.wait import assert_stays, now_us
@@ -143,6 +143,24 @@ def test_wait_for_a_large_image_is_a_queue(guest, iso, lab):
     guest.wait_only_on(primary)
     pair.shell(third, "rm /run/slow")
     guest.write()
+
+
+def test_start_waits_for_a_large_image(guest, iso, lab):
+    """It gives up on any other obstacle after a minute."""
+    lab.discard()
+    primary, standby, third = roles(guest)
+    guest.stop()
+    pacemaker.ban(guest.resource, primary)
+    faults.install_wrapper(standby, "kemarictl", SLOW_DIGEST)
+    pair.shell(standby, f"touch /run/slow {iso}")
+    with cluster.spawn(primary, "timeout", "300", "kemarictl", "start",
+                       guest.name) as start:
+        assert_stays("the command waits", lambda: start.poll() is None, 70, 1)
+        pair.shell(standby, "rm /run/slow")
+        text = start.communicate()[0]
+    assert start.returncode == 0, text
+    assert f"waiting for {standby} to hash a read-only image" in text
+    assert f"runs on {standby}" in text
 
 
 def test_host_with_another_image_does_not_boot(guest, iso):
