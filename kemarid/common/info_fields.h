@@ -184,6 +184,7 @@
     X(display, TEXT_OR_NULL)                              \
     X(waits_for, TEXT)                                    \
     X(wait_node, TEXT)                                    \
+    X(lost_writer, TEXT)                                  \
     OPTIONAL(domain, TEXT)                                \
     OPTIONAL(diagnosis, LIST(unmet))                      \
     OPTIONAL(last_backup, INT)                            \

@@ -160,6 +160,27 @@ bool kmr_pair_is_online(const struct kmr_pair *pair, const char *node)
     return kmr_text_equal(node, pair->node) || (peer && peer->present);
 }
 
+static bool is_lost(const struct kmr_pair *pair, const struct kmr_inst *inst)
+{
+    return inst->id[0] != '\0' && !inst->dead &&
+           !kmr_pair_is_online(pair, inst->node);
+}
+
+const char *kmr_pair_lost_writer(const struct kmr_pair *pair)
+{
+    const struct kmr_record *record = &pair->consensus.record;
+
+    if (record->replicated) {
+        return "";
+    }
+    for (unsigned i = 0; i < KMR_EARLIER_MAX; i++) {
+        if (is_lost(pair, &record->earlier[i])) {
+            return record->earlier[i].node;
+        }
+    }
+    return is_lost(pair, &record->owner) ? record->owner.node : "";
+}
+
 bool kmr_pair_can_vote(const struct kmr_pair *pair,
                        const struct kmr_voter *voter)
 {

@@ -274,6 +274,12 @@ const char *kmr_pair_unmanaged_node(const struct kmr_pair *pair);
 /* Returns true if `node` is the local node, or its kemarid is in the group. */
 bool kmr_pair_is_online(const struct kmr_pair *pair, const char *node);
 
+/*
+ * Returns an offline node whose QEMU may still write to the VM's shared or
+ * reserved disks, or "". A shutdown of the guest would not change that.
+ */
+const char *kmr_pair_lost_writer(const struct kmr_pair *pair);
+
 /* Returns true if `voter` is online, with the state file in the record. */
 bool kmr_pair_can_vote(const struct kmr_pair *pair,
                        const struct kmr_voter *voter);

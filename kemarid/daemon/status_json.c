@@ -438,6 +438,7 @@ static struct kmr_info_pair pair_info(GPtrArray *pool, struct kmr_vm *vm)
         .unmanaged_on = kmr_pair_unmanaged_node(&vm->pair),
         .local = local_info(vm),
         .owner = vm->pair.consensus.record.owner.node,
+        .lost_writer = kmr_pair_lost_writer(&vm->pair),
 
         .generation = best->record.generation,
         .voters = list_voters(pool, vm, false),

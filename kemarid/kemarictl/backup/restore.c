@@ -496,12 +496,29 @@ static int stop_and_keep(struct kmr_ctl_vm *vm, struct kmr_ctl_restore *restore,
     return err ? err : check_again(vm, restore, ret_error);
 }
 
+/* This spares the guest a shutdown after which its disks would be refused. */
+static int check_no_lost_writer(struct kmr_ctl_vm *vm, char **ret_error)
+{
+    int err = kmr_ctl_vm_refresh(vm, ret_error);
+    const char *node = vm->pair->lost_writer;
+
+    return err || !*node
+               ? err
+               : kmr_ctl_error_set(
+                     ret_error, -EBUSY,
+                     "%s ran %s, and is not confirmed dead; bring it back, or "
+                     "turn it off and run: pcs stonith confirm %s",
+                     node, vm->name, node);
+}
+
 int kmr_ctl_restore_stage(struct kmr_ctl_vm *vm,
                           struct kmr_ctl_restore *restore, char **ret_error)
 {
     bool enabled = vm->resource.enabled;
     int err = restore->rolls_back ? 0 : unpack(restore, ret_error);
 
+    /* A node may have been lost since the plan. */
+    err = err ? err : check_no_lost_writer(vm, ret_error);
     if (!err && (err = stop_and_keep(vm, restore, ret_error)) && enabled &&
         kmr_ctl_vm_resource_enable(vm->name, true, NULL) == 0) {
         printf("%s: the resource is enabled again\n", vm->name);
@@ -696,6 +713,7 @@ static int check(struct kmr_ctl_operation *op, char **ret_error)
         kmr_ctl_undo_point_of(&op->vm.unfinished, restore->store);
     restore->rolls_back = true;
     if ((err = check_covers_earlier(op, ret_error)) ||
+        (err = check_no_lost_writer(&op->vm, ret_error)) ||
         (err = choose(op, ret_error))) {
         return err;
     }

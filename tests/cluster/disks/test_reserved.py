@@ -171,7 +171,9 @@ def test_restore_keeps_an_unfenced_primary_out(vm, lab):
         net.cut(vm.primary, link)
     wait_for("the takeover",
              lambda: pair.primary(nodes=[vm.standby]) == vm.standby, 120)
+    qemu = pair.qemu_pid(vm.standby)
     backups.restore(vm.standby, "vm0", status=1, text="not confirmed dead")
+    assert pair.qemu_pid(vm.standby) == qemu, "the guest was shut down"
     assert "generation" in pair.shell(
         vm.third, f"kemari-reserve show nbd://storage:{disks.PORT}/vm0")
     for link in "repl", "cluster":
