@@ -258,16 +258,20 @@ struct kmr_timeouts kmr_config_timeouts_for_pause(uint32_t pause_ms)
     return timeouts;
 }
 
-void kmr_config_allow_pause(struct kmr_config *config, uint32_t pause_ms)
+void kmr_config_allow_pause(struct kmr_config *config,
+                            struct kmr_config_pause pause)
 {
-    struct kmr_timeouts needed = kmr_config_timeouts_for_pause(pause_ms);
+    /* A heartbeat_ms above stream_ms would have no effect. */
+    uint32_t longest_ms = MAX(pause.heartbeats_ms, pause.stream_ms);
 
-    config->pause_ms = pause_ms;
+    config->pause = pause;
     if (!config->has_heartbeat_ms) {
-        config->vm.timeouts.heartbeat_ms = needed.heartbeat_ms;
+        config->vm.timeouts.heartbeat_ms =
+            kmr_config_timeouts_for_pause(pause.heartbeats_ms).heartbeat_ms;
     }
     if (!config->has_stream_ms) {
-        config->vm.timeouts.stream_ms = needed.stream_ms;
+        config->vm.timeouts.stream_ms =
+            kmr_config_timeouts_for_pause(longest_ms).stream_ms;
     }
 }
 

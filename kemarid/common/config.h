@@ -67,6 +67,12 @@ struct kmr_config_override {
     char value[16];
 };
 
+/* For how long a bond may be silent while it replaces a link; 0 without one. */
+struct kmr_config_pause {
+    uint32_t heartbeats_ms; /* It carries all of a host's heartbeats. */
+    uint32_t stream_ms;     /* It carries a replication link. */
+};
+
 /* A string that the file does not set is empty. */
 struct kmr_config {
     /* [node] */
@@ -116,7 +122,7 @@ struct kmr_config {
 
     /* [timeouts]; see kmr_config_allow_pause() */
     bool has_heartbeat_ms, has_stream_ms; /* The file sets them. */
-    uint32_t pause_ms;
+    struct kmr_config_pause pause;
 
     struct kmr_vm_config vm; /* the node's values; see kmr_config_for_vm() */
     struct kmr_config_override overrides[KMR_CONFIG_OVERRIDES_MAX];
@@ -126,13 +132,11 @@ struct kmr_config {
 /* Sets all members to their defaults. */
 void kmr_config_init(struct kmr_config *config);
 
-/*
- * Derives the defaults of heartbeat_ms and stream_ms from the time for which a
- * healthy node's links may all be silent. That is 0 without a bond.
- */
-void kmr_config_allow_pause(struct kmr_config *config, uint32_t pause_ms);
+/* Derives the defaults of heartbeat_ms and stream_ms from the `pause`. */
+void kmr_config_allow_pause(struct kmr_config *config,
+                            struct kmr_config_pause pause);
 
-/* Returns the timeouts that outlast such a pause. */
+/* Returns the timeouts that outlast a pause of all links. */
 struct kmr_timeouts kmr_config_timeouts_for_pause(uint32_t pause_ms);
 
 /* Returns the configured emulator, or else the oldest installed release.

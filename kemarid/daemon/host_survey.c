@@ -45,7 +45,7 @@ struct received {
     json_t *survey;
     uint32_t nodeid;
     uint64_t time_ms;
-    uint32_t pause_ms; /* of its bond; this outlasts a restart of its kemarid */
+    struct kmr_config_pause pause; /* This outlasts a restart of its kemarid. */
 };
 
 struct kmr_host_survey {
@@ -362,6 +362,13 @@ void kmr_host_survey_repeat(struct kmr_daemon *daemon)
     daemon->survey->due_ms = 0;
 }
 
+static uint32_t read_pause_ms(const json_t *object, const char *key)
+{
+    json_int_t pause_ms = json_integer_value(json_object_get(object, key));
+
+    return (uint32_t)CLAMP(pause_ms, 0, PAUSE_MAX_MS);
+}
+
 /*
  * Each node judges all others, so all need the timeouts for the slowest bond. A
  * kemarid's first survey has yet to look for its own.
@@ -369,16 +376,19 @@ void kmr_host_survey_repeat(struct kmr_daemon *daemon)
 static void follow_bonds(struct kmr_daemon *daemon, struct received *last)
 {
     const json_t *bond = json_object_get(last->survey, "bond");
-    json_int_t pause_ms = json_integer_value(json_object_get(bond, "pause_ms"));
-    uint32_t longest_ms = 0;
+    struct kmr_config_pause longest = {};
 
     if (bond) {
-        last->pause_ms = (uint32_t)CLAMP(pause_ms, 0, PAUSE_MAX_MS);
+        last->pause.heartbeats_ms = read_pause_ms(bond, "pause_ms");
+        last->pause.stream_ms = read_pause_ms(last->survey, "stream_pause_ms");
     }
     for (unsigned i = 0; i < KMR_GROUP_MAX; i++) {
-        longest_ms = MAX(longest_ms, daemon->survey->nodes[i].pause_ms);
+        struct kmr_config_pause pause = daemon->survey->nodes[i].pause;
+
+        longest.heartbeats_ms = MAX(longest.heartbeats_ms, pause.heartbeats_ms);
+        longest.stream_ms = MAX(longest.stream_ms, pause.stream_ms);
     }
-    kmr_settings_allow_pause(daemon, longest_ms);
+    kmr_settings_allow_pause(daemon, longest);
 }
 
 bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
@@ -403,7 +413,8 @@ bool kmr_host_survey_on_message(struct kmr_daemon *daemon,
         .survey = json_incref(json_object_get(message, "survey")),
         .nodeid = node->nodeid,
         .time_ms = kmr_now_ms(),
-        .pause_ms = last->nodeid == node->nodeid ? last->pause_ms : 0,
+        .pause = last->nodeid == node->nodeid ? last->pause
+                                              : (struct kmr_config_pause){},
     };
     follow_bonds(daemon, last);
     return true;

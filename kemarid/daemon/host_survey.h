@@ -6,7 +6,7 @@
  * This module gives each kemarid the facts that only another node can find out,
  * such as a missing image. kemarictl judges them by its table of preconditions,
  * so that the status need not wait for any node. kemarid itself takes only
- * its default timeouts from them, if a host depends on one bond.
+ * its default timeouts from them, if a host depends on a bond.
  *
  * A survey travels as the reply to a task that nobody has requested. Release
  * 0.2 ignores it, and sends none.

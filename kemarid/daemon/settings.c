@@ -182,7 +182,7 @@ static void on_read(const struct kmr_child_result *result, void *user)
                error);
         return;
     }
-    kmr_config_allow_pause(&config, daemon->config.pause_ms);
+    kmr_config_allow_pause(&config, daemon->config.pause);
     if (strcmp(config.node_name, daemon->config.node_name) != 0 ||
         strcmp(config.libvirt_uri, daemon->config.libvirt_uri) != 0 ||
         strcmp(config.fabric, daemon->config.fabric) != 0 ||
@@ -240,22 +240,25 @@ void kmr_settings_reload(struct kmr_daemon *daemon)
     }
 }
 
-void kmr_settings_allow_pause(struct kmr_daemon *daemon, uint32_t pause_ms)
+void kmr_settings_allow_pause(struct kmr_daemon *daemon,
+                              struct kmr_config_pause pause)
 {
     const struct kmr_timeouts *timeouts = &daemon->config.vm.timeouts;
 
-    if (pause_ms == daemon->config.pause_ms) {
+    if (pause.heartbeats_ms == daemon->config.pause.heartbeats_ms &&
+        pause.stream_ms == daemon->config.pause.stream_ms) {
         return;
     }
-    kmr_config_allow_pause(&daemon->config, pause_ms);
+    kmr_config_allow_pause(&daemon->config, pause);
     kmr_udp_channel_set_timeout(daemon->udp, timeouts->heartbeat_ms);
     for (unsigned i = 0; i < daemon->vm_count; i++) {
         kmr_vm_configure(daemon->vms[i]);
     }
     qb_log(LOG_NOTICE,
-           "a bond can silence a host for %u ms; heartbeat_ms is %u, and "
-           "stream_ms is %u",
-           pause_ms, timeouts->heartbeat_ms, timeouts->stream_ms);
+           "a bond can silence a host for %u ms, and a stream for %u ms; "
+           "heartbeat_ms is %u, and stream_ms is %u",
+           pause.heartbeats_ms, pause.stream_ms, timeouts->heartbeat_ms,
+           timeouts->stream_ms);
 }
 
 void kmr_settings_check_node_name(struct kmr_daemon *daemon)

@@ -31,6 +31,7 @@ void kmr_settings_reload(struct kmr_daemon *daemon);
 void kmr_settings_check_node_name(struct kmr_daemon *daemon);
 
 /* Applies kmr_config_allow_pause() to the heartbeats and to each VM. */
-void kmr_settings_allow_pause(struct kmr_daemon *daemon, uint32_t pause_ms);
+void kmr_settings_allow_pause(struct kmr_daemon *daemon,
+                              struct kmr_config_pause pause);
 
 #endif

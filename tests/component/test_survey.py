@@ -80,14 +80,7 @@ def test_listener_is_reachable():
         assert survey(node2="127.0.0.2")["unreachable"] == []
 
 
-@cases("links, options, pause_ms",
-       only_link=("10.9.0.1", dict(miimon=100), 850),
-       two_vlans=("10.9.0.1 10.9.1.1", dict(miimon=100, downdelay=200), 1050),
-       arp=("10.9.0.1", dict(arp_interval=100), 400),
-       separate_nic=("10.9.0.1 10.9.2.1", dict(miimon=100), None),
-       third_link=("10.9.0.1 10.9.1.1 10.9.2.1", dict(miimon=20), 770),
-       unmonitored=("10.9.0.1", dict(miimon=0), None))
-def test_bond_below_all_heartbeats(links, options, pause_ms):
+def survey_with_bond(links, **options):
     """The bond exists only in sysfs, because the kernel may have no driver."""
     for number in range(3):
         run("ip", "link", "add", f"link{number}", "up", "type", "bridge")
@@ -100,10 +93,38 @@ def test_bond_below_all_heartbeats(links, options, pause_ms):
         Path("/sys/class/net", path).mkdir(parents=True)
     for name, value in options.items():
         Path("/sys/class/net/bond0/bonding", name).write_text(f"{value}\n")
-    found = json.loads(kemarictl("node-task", "node1", input=json.dumps(
+    return json.loads(kemarictl("node-task", "node1", input=json.dumps(
         {"task": "survey", "request": {"links": links}})))
+
+
+@cases("links, options, pause_ms",
+       only_link=("10.9.0.1", dict(miimon=100), 850),
+       two_vlans=("10.9.0.1 10.9.1.1", dict(miimon=100, downdelay=200), 1050),
+       arp=("10.9.0.1", dict(arp_interval=100), 400),
+       separate_nic=("10.9.0.1 10.9.2.1", dict(miimon=100), None),
+       third_link=("10.9.0.1 10.9.1.1 10.9.2.1", dict(miimon=20), 770),
+       unmonitored=("10.9.0.1", dict(miimon=0), None))
+def test_bond_below_all_heartbeats(links, options, pause_ms):
+    found = survey_with_bond(links, **options)
     assert found["bond"].get("pause_ms") == pause_ms
     assert found["unmonitored_bonds"] == ["bond0"] * (not any(options.values()))
+
+
+@cases("replication, links, pause_ms",
+       own_link=("10.9.1.1", "10.9.2.1", 850),
+       by_name=("bonded.test", "10.9.2.1", 850),
+       first_of_corosync=("", "10.9.0.1 10.9.2.1", 850),
+       second_of_corosync=("", "10.9.2.1 10.9.0.1", 850),
+       only_corosync=("10.9.2.1", "10.9.0.1 10.9.2.1", 0))
+def test_bond_below_the_stream(settings_file, workdir, replication, links,
+                               pause_ms):
+    (workdir / "hosts").write_text("10.9.1.1 bonded.test\n")
+    run("mount", "--bind", workdir / "hosts", "/etc/hosts")
+    if replication:
+        settings_file.write_text(
+            f"[node]\nreplication_address = {replication}\n")
+    found = survey_with_bond(links, miimon=100)
+    assert (found["bond"], found["stream_pause_ms"]) == ({}, pause_ms)
 
 
 @pytest.fixture

@@ -450,16 +450,19 @@ static void test_bond_raises_only_the_defaults(void **state)
 {
     (void)state;
     assert_int_equal(read_text("[timeouts db]\nstream_ms = 700\n"), 0);
-    kmr_config_allow_pause(&config, 850);
+    kmr_config_allow_pause(&config, (struct kmr_config_pause){ 850, 0 });
     assert_int_equal(config.vm.timeouts.heartbeat_ms, 910);
     assert_int_equal(config.vm.timeouts.stream_ms, 2020);
     assert_int_equal(kmr_config_for_vm(&config, "db", 0).timeouts.stream_ms,
                      700);
-    kmr_config_allow_pause(&config, 0);
+    kmr_config_allow_pause(&config, (struct kmr_config_pause){ 0, 850 });
+    assert_int_equal(config.vm.timeouts.heartbeat_ms, 60);
+    assert_int_equal(config.vm.timeouts.stream_ms, 2020);
+    kmr_config_allow_pause(&config, (struct kmr_config_pause){});
     assert_int_equal(config.vm.timeouts.heartbeat_ms, 60);
     assert_int_equal(config.vm.timeouts.stream_ms, 1000);
     assert_int_equal(read_text("[timeouts]\nheartbeat_ms = 60\n"), 0);
-    kmr_config_allow_pause(&config, 850);
+    kmr_config_allow_pause(&config, (struct kmr_config_pause){ 850, 0 });
     assert_int_equal(config.vm.timeouts.heartbeat_ms, 60);
 }
 

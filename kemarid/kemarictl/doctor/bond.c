@@ -103,6 +103,23 @@ json_t *kmr_ctl_bond_find_common(const char *links)
     return json_object();
 }
 
+json_int_t kmr_ctl_bond_longest_pause_ms(const char *addresses)
+{
+    g_auto(GStrv) list = kmr_links_split(addresses);
+    json_int_t longest_ms = 0;
+
+    for (char **address = list; *address; address++) {
+        json_auto_t *bonds = find_bonds(*address);
+        const json_t *value;
+        const char *bond;
+
+        json_object_foreach(bonds, bond, value) {
+            longest_ms = MAX(longest_ms, pause_ms(bond));
+        }
+    }
+    return longest_ms;
+}
+
 void kmr_ctl_bond_list_unmonitored(const char *addresses, json_t *names)
 {
     g_auto(GStrv) list = kmr_links_split(addresses);

@@ -16,6 +16,9 @@
  */
 json_t *kmr_ctl_bond_find_common(const char *links);
 
+/* Returns the longest such pause of any bond below `addresses`, or 0. */
+json_int_t kmr_ctl_bond_longest_pause_ms(const char *addresses);
+
 /* Adds the bonds below `addresses` that never notice a dead link to `names`. */
 void kmr_ctl_bond_list_unmonitored(const char *addresses, json_t *names);
 

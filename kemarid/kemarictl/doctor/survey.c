@@ -360,17 +360,43 @@ static json_t *list_unreachable(const struct kmr_info_status *status,
     return names;
 }
 
+/*
+ * Returns the list `names` as addresses, to g_free(). A name that only DNS
+ * knows stays as it is, or the timeouts would change with each outage.
+ */
+static char *to_addresses(const char *names)
+{
+    g_auto(GStrv) list = kmr_links_split(names);
+
+    for (char **name = list; *name; name++) {
+        g_autofree char *line = NULL;
+
+        if (!g_hostname_is_ip_address(*name) &&
+            kmr_ctl_program_run(KMR_ARGV("getent", "-s", "files", "hosts", "--",
+                                         *name),
+                                NULL, LOOKUP_TIMEOUT_MS, &line, NULL) == 0) {
+            g_free(*name);
+            *name = g_strndup(line, strcspn(line, " "));
+        }
+    }
+    return g_strjoinv(" ", list);
+}
+
 /* Without Corosync's `links`, the last result of kemarid's survey stays. */
 static void inspect_bonds(json_t *survey, const char *links)
 {
+    const char *configured = kmr_ctl_settings()->replication_address;
+    g_autofree char *streams = to_addresses(*configured ? configured : links);
     json_auto_t *unmonitored = json_array();
 
     if (*links) {
         kmr_ctl_bond_list_unmonitored(links, unmonitored);
-        kmr_ctl_bond_list_unmonitored(kmr_ctl_settings()->replication_address,
-                                      unmonitored);
+        kmr_ctl_bond_list_unmonitored(streams, unmonitored);
         json_object_set(survey, "unmonitored_bonds", unmonitored);
         json_object_set_new(survey, "bond", kmr_ctl_bond_find_common(links));
+        json_object_set_new(survey, "stream_pause_ms",
+                            json_integer(
+                                kmr_ctl_bond_longest_pause_ms(streams)));
     }
 }
 

@@ -48,3 +48,11 @@ def test_pulled_cable_moves_nothing(vm):
                           "a takeover waits for a heartbeat_ms of 910")
     status = pair.status()
     assert (status["state"], status["generation"]) == ("protected", generation)
+
+
+def test_bond_below_the_stream_keeps_takeovers_fast(lab):
+    lab.discard()
+    pair.shell("node1", FAKE_BOND.replace("net/cluster", "net/repl"))
+    for node in base.nodes():
+        pair.wait_for_output(node, "cat /var/log/kemarid.out",
+                             "heartbeat_ms is 60, and stream_ms is 2020", 60)
