@@ -2,7 +2,9 @@
 /* Attributes the host's memory to its QEMUs. See memory_use.h. */
 #include "hypervisor/memory_use.h"
 
+#include <fcntl.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include <glib.h>
 
@@ -13,6 +15,7 @@
 #include "hypervisor/xmltree.h"
 
 #define STATUS_DIR "/run/libvirt/qemu"
+#define ANNOUNCED_DIR "/run/kemari/ram-holders" /* has an empty file per pid */
 #define BLOCKS_PER_KIB 2
 
 struct tally {
@@ -83,6 +86,38 @@ static void add_domain(struct tally *tally, const char *path)
     }
 }
 
+void kmr_memory_use_announce(pid_t pid)
+{
+    g_autofree char *path = g_strdup_printf(ANNOUNCED_DIR "/%d", (int)pid);
+    int fd;
+
+    /* After a failure, the limit is only too low for a minute. */
+    g_mkdir_with_parents(ANNOUNCED_DIR, 0755);
+    fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
+/* Until a QEMU has such RAM, it is claimed like that of a plain guest. */
+static void add_announced(struct tally *tally)
+{
+    g_auto(GStrv) names = kmr_file_list(ANNOUNCED_DIR);
+    uint64_t before_kib = tally->qemus_kib;
+
+    for (char **name = names; *name; name++) {
+        g_autofree char *path = g_build_filename(ANNOUNCED_DIR, *name, NULL);
+        struct kmr_proc holder;
+
+        if (kmr_proc_read((pid_t)strtol(*name, NULL, 10), &holder) == 0) {
+            add_ram_file(tally, holder.pid);
+        } else {
+            unlink(path);
+        }
+    }
+    tally->claimed_kib += tally->qemus_kib - before_kib;
+}
+
 struct kmr_memory_sample kmr_memory_use_sample(const pid_t *holders,
                                                unsigned count)
 {
@@ -103,6 +138,7 @@ struct kmr_memory_sample kmr_memory_use_sample(const pid_t *holders,
     for (unsigned i = 0; i < count; i++) {
         add_ram_file(&tally, holders[i]);
     }
+    add_announced(&tally);
     return (struct kmr_memory_sample){
         .total_mib = (uint64_t)total_kib / 1024,
         .used_mib = (uint64_t)MAX(used_kib, 0) / 1024,

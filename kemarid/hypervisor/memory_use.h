@@ -18,4 +18,11 @@
 struct kmr_memory_sample kmr_memory_use_sample(const pid_t *holders,
                                                unsigned count);
 
+/*
+ * Makes the samples count the guest's RAM (guest_ram.h) that the process `pid`
+ * has open between two QEMUs. It would pass for a program's, whose peak still
+ * counts when the next QEMU has that RAM. This lasts until the process exits.
+ */
+void kmr_memory_use_announce(pid_t pid);
+
 #endif

@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* Tests the memory limit that follows from a host's other users. */
+#include <fcntl.h>
 #include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/mount.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 #include <glib.h>
 
 #include "core/memory_meter.h"
+#include "hypervisor/guest_ram.h"
 #include "hypervisor/memory_use.h"
 
 #define TOTAL_MIB 100000u
@@ -118,13 +121,18 @@ static uint64_t used_mib_with_arc(unsigned long long size_mib)
     return kmr_memory_use_sample(nullptr, 0).used_mib;
 }
 
-static void test_arc_of_zfs_is_a_cache(void **)
+static void cover_or_skip(const char *directory)
 {
     if (unshare(CLONE_NEWNS) != 0 ||
         mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
-        mount("none", "/proc", "tmpfs", 0, nullptr) != 0) {
+        mount("none", directory, "tmpfs", 0, nullptr) != 0) {
         skip();
     }
+}
+
+static void test_arc_of_zfs_is_a_cache(void **)
+{
+    cover_or_skip("/proc");
     assert_true(g_file_set_contents("/proc/meminfo",
                                     "MemTotal: 65536000 kB\n"
                                     "MemAvailable: 4096000 kB\n",
@@ -136,6 +144,31 @@ static void test_arc_of_zfs_is_a_cache(void **)
     assert_int_equal(umount("/proc"), 0);
 }
 
+/* A program's peak would count beside the new QEMU for a minute. */
+static void test_copy_of_an_adoption_is_no_program(void **)
+{
+    const pid_t self = getpid();
+    struct kmr_memory_sample found;
+    int ram;
+
+    cover_or_skip("/run");
+    ram = kmr_guest_ram_create(false);
+    assert_int_equal(posix_fallocate(ram, 0, 8 << 20), 0);
+    kmr_memory_use_announce(self);
+    kmr_memory_use_announce(INT32_MAX);
+    found = kmr_memory_use_sample(nullptr, 0);
+    assert_int_equal(found.qemus_mib, 8);
+    assert_int_equal(found.claimed_mib, 8);
+    assert_int_equal(access("/run/kemari/ram-holders/2147483647", F_OK), -1);
+
+    /* Kemari has got the RAM, and its holder has yet to exit. */
+    found = kmr_memory_use_sample(&self, 1);
+    assert_int_equal(found.qemus_mib, 8);
+    assert_int_equal(found.claimed_mib, 0);
+    close(ram);
+    assert_int_equal(umount("/run"), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -145,6 +178,7 @@ int main(void)
         cmocka_unit_test(test_varying_program_counts_with_its_peak),
         cmocka_unit_test(test_memory_of_an_ended_qemu_is_no_program),
         cmocka_unit_test(test_arc_of_zfs_is_a_cache),
+        cmocka_unit_test(test_copy_of_an_adoption_is_no_program),
     };
 
     return cmocka_run_group_tests(tests, nullptr, nullptr);

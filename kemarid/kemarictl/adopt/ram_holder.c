@@ -17,6 +17,7 @@
 #include <glib.h>
 #include <gnutls/gnutls.h>
 
+#include "hypervisor/memory_use.h"
 #include "kemarictl/util/program.h"
 
 #define CLIENTS_MAX 64 /* Each further one replaces the oldest. */
@@ -169,6 +170,7 @@ int kmr_ctl_ram_holder_start(const struct kmr_ctl_ram_holder *holder,
         hold(holder, ram_fd, listener, state);
     }
     if (!err) {
+        kmr_memory_use_announce(pid);
         move_to_own_scope(pid);
     }
     close(listener);

@@ -25,6 +25,7 @@
 #include "common/qemu_package.h"
 #include "hypervisor/domxml.h"
 #include "hypervisor/guest_ram.h"
+#include "hypervisor/memory_use.h"
 #include "hypervisor/qmp.h"
 #include "hypervisor/qmp_client.h"
 #include "hypervisor/saved_state.h"
@@ -304,6 +305,7 @@ static int receive(struct kmr_ctl_transfer *transfer, xmlDoc *live, int ram_fd,
         return err;
     }
     holder = holder_in(split);
+    kmr_memory_use_announce(getpid());
     /* If the host runs out of memory, the copy must die and not a guest. */
     set_oom_score(KMR_PROC_OOM_FIRST);
     err = migrate(transfer->vm, needs_one_pass(transfer, live), stream, &holder,

@@ -78,6 +78,7 @@ def test_split_state_is_private_and_needs_its_ram(domain, guest):
     split = json.loads(transfer.read_text())["evidence"]["split"]
     holder = re.search(r"pid=(\d+)", pair.on("node1", "ss", "-xlp", "src",
                                              split["path"]))[1]
+    assert holder in pair.on("node1", "ls", "/run/kemari/ram-holders").split()
     pair.on("node1", "kill", "-TERM", holder)
     for secret, count in (split["secret"], 1), (split["secret"][::-1], 0):
         assert count == int(pair.on("node1", "python3", "-c", FETCH,
