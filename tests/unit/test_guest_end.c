@@ -163,6 +163,24 @@ static void test_late_handover_does_not_freeze_a_shutdown(void **state)
     assert_non_null(strstr(scenario_log(), "DEGRADED -> SHUTTING_DOWN"));
 }
 
+/* The old QEMU may have held the press, or no checkpoint had it yet. */
+static void test_press_that_a_takeover_loses_is_repeated(void **)
+{
+    begin_slow_shutdown();
+    scenario_kill_qemu(0);
+    scenario_run(1000);
+    assert_int_equal(kmr_ocf_demote(scenario_pair(0), reason), KMR_OCF_SUCCESS);
+    assert_true(kmr_pair_owns(scenario_pair(1)));
+    for (unsigned n = 0; n < 3; n++) {
+        scenario_step(n, &(struct kmr_event){ .type = KMR_EVENT_STOP,
+                                              .stop.end = KMR_END_DISABLED });
+    }
+    scenario_run(5000);
+    assert_non_null(
+        strstr(scenario_log(),
+               "node2 SHUTTING_DOWN -> KILLING (the guest powered off)"));
+}
+
 /* Lets time pass, in which node 0 must look promoted and healthy. */
 static void keep_role(unsigned ms)
 {
@@ -295,6 +313,7 @@ int main(void)
         cmocka_unit_test(test_guest_waits_to_leave),
         cmocka_unit_test(test_later_stop_limits_a_shutdown),
         cmocka_unit_test(test_late_handover_does_not_freeze_a_shutdown),
+        cmocka_unit_test(test_press_that_a_takeover_loses_is_repeated),
         cmocka_unit_test(test_guest_boots_again_without_a_failure),
         cmocka_unit_test(test_off_guest_waits_for_its_stop),
         cmocka_unit_test(test_off_guest_fails_without_a_verdict),
