@@ -229,7 +229,8 @@ def test_console_follows_the_guest(vm):
         terminal.expect(ALIVE)
         terminal.type(QUIT)
         assert terminal.wait() == 0 and terminal.is_as_before()
-    assert not pair.shell(vm.third, "pgrep -x 'virsh|ssh' -r R,S || :")
+    wait_for("the console's children to exit", lambda: not pair.shell(
+        vm.third, "pgrep -x 'virsh|ssh' -r R,S || :"), 10)
 
     port = re.search(r"type='vnc' port='(\d+)'",
                      admin.run("virsh dumpxml vm0", vm.standby))[1]
