@@ -8,6 +8,7 @@ record_property() got).
 """
 
 import collections
+import datetime
 import json
 import os
 import re
@@ -27,9 +28,11 @@ TEST_ROW = re.compile(r"\| `(.+)` \| \w+ \| (\w+) \| ([\d.]+) \| (\S+) \|"
 
 
 def pytest_addoption(parser):
-    # The workers of pytest-xdist inherit this variable.
-    default = os.environ.setdefault("KEMARI_RESULTS", str(
-        build.CACHE / "results" / time.strftime("%Y%m%d-%H%M%S")))
+    # The workers of pytest-xdist inherit this variable. Two runs that begin in
+    # the same second must not share the directory, which has their lock.
+    name = datetime.datetime.now().strftime("%Y%m%d-%H%M%S.%f")
+    default = os.environ.setdefault("KEMARI_RESULTS",
+                                    str(build.CACHE / "results" / name))
     group = parser.getgroup("kemari")
     group.addoption("--results", type=Path, default=default, metavar="DIR",
                     help="where results and the logs of failures go")
