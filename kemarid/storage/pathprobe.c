@@ -46,13 +46,18 @@ struct test {
     char target[];
 };
 
+struct write_counts {
+    uint64_t requests, sectors, ticks;
+};
+
 struct kmr_pathprobe {
     struct kmr_job *job;
     uint64_t began_us;  /* of the last test */
     uint64_t passed_us; /* when the last test that has passed began */
     uint64_t progress_ms;
     dev_t device;
-    uint64_t write_ticks, counted_ms; /* its counter, and when that was read */
+    struct write_counts counts;
+    uint64_t counted_ms;
     bool may_hang;
     enum kmr_pathprobe_state state;
 };
@@ -309,36 +314,46 @@ enum kmr_pathprobe_state kmr_pathprobe_state(const struct kmr_pathprobe *probe)
     return probe->state;
 }
 
-/*
- * Returns the time that the completed writes to `device` have taken, or 0. For
- * the device mapper and MD, Linux 6.1 counts writes and their sectors as soon
- * as they are submitted, so those numbers also grow while the disk below hangs.
- */
-static uint64_t count_write_ticks(dev_t device)
+/* Linux's Documentation/block/stat.rst has the order of the fields. */
+static struct write_counts count_writes(dev_t device)
 {
     char text[512] = "";
     char *at = text;
-    uint64_t number = 0;
+    uint64_t fields[8];
 
     kmr_file_read(text, sizeof(text), "/sys/dev/block/%u:%u/stat",
                   major(device), minor(device));
-    /* It is the eighth field; see Linux's Documentation/block/stat.rst. */
-    for (unsigned field = 0; field < 8; field++) {
-        number = g_ascii_strtoull(at, &at, 10);
+    for (size_t i = 0; i < G_N_ELEMENTS(fields); i++) {
+        fields[i] = g_ascii_strtoull(at, &at, 10);
     }
-    return number;
+    return (struct write_counts){ .requests = fields[4],
+                                  .sectors = fields[6],
+                                  .ticks = fields[7] };
+}
+
+/*
+ * The ticks grow only when a write completes. For the device mapper and MD,
+ * Linux 6.1 counts requests and sectors as soon as they are submitted, so those
+ * also grow while the disk below hangs. But if only the sectors grow, a disk
+ * has written the data of a request that still waits for its flush.
+ */
+static bool has_written(struct write_counts before, struct write_counts now)
+{
+    return now.ticks != before.ticks ||
+           (now.sectors != before.sectors && now.requests == before.requests);
 }
 
 uint64_t kmr_pathprobe_progress_ms(struct kmr_pathprobe *probe)
 {
-    uint64_t ticks = probe->device ? count_write_ticks(probe->device) : 0;
+    struct write_counts counts =
+        probe->device ? count_writes(probe->device) : (struct write_counts){};
     uint64_t now_ms = kmr_now_ms();
 
-    if (ticks != probe->write_ticks &&
+    if (has_written(probe->counts, counts) &&
         now_ms < probe->counted_ms + COUNT_VALID_MS) {
         probe->progress_ms = now_ms;
     }
-    probe->write_ticks = ticks;
+    probe->counts = counts;
     probe->counted_ms = now_ms;
     return probe->progress_ms;
 }

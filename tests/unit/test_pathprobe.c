@@ -25,6 +25,12 @@ static const char *const hung[] = {
 };
 static const char resumed[] = "0 0 0 0 4 0 32 6372 0 3180 6372 0 0 0 0 0 0\n";
 
+/* A slow loop device has written the first of several writes with FUA. */
+static const char *const slow[] = {
+    "735 0 174190 166100 13 0 42 56116 6 27180 223555 0 0 0 0 9 1338\n",
+    "735 0 174190 166100 13 0 50 56116 6 28252 223555 0 0 0 0 9 1338\n",
+};
+
 static const char *stat_text;
 static off_t readable_from;
 static char image[] = "/var/tmp/kemari-probe-XXXXXX";
@@ -81,6 +87,17 @@ static void test_submitted_writes_are_no_progress(void **state G_GNUC_UNUSED)
     kmr_pathprobe_free(probe);
 }
 
+static void test_data_before_its_flush_is_progress(void **state G_GNUC_UNUSED)
+{
+    struct kmr_pathprobe *probe = probe_image(0);
+
+    stat_text = slow[0];
+    assert_int_equal(kmr_pathprobe_progress_ms(probe), 0);
+    stat_text = slow[1];
+    assert_int_not_equal(kmr_pathprobe_progress_ms(probe), 0);
+    kmr_pathprobe_free(probe);
+}
+
 static void test_bad_first_sector_is_no_failed_path(void **state G_GNUC_UNUSED)
 {
     struct kmr_pathprobe *probe = probe_image(512);
@@ -113,6 +130,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_submitted_writes_are_no_progress),
+        cmocka_unit_test(test_data_before_its_flush_is_progress),
         cmocka_unit_test(test_bad_first_sector_is_no_failed_path),
     };
 
