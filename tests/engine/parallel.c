@@ -70,6 +70,9 @@ struct queue {
     uint8_t status;
     alignas(PAGE) uint16_t used_flags;
     uint16_t used;
+    struct {
+        uint32_t head, length;
+    } used_ring[QUEUE_SIZE];
 };
 
 struct counters {

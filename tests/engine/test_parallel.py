@@ -111,9 +111,7 @@ def test_takeovers_lose_nothing(boot, log, runs, seed, record_property):
         time.sleep(rng.uniform(0.02, 0.4))
         info = guest.primary.kemari()
         assert info["state"] == "protected", info["reason"]
-        old = guest.primary
         guest.fail_over()
-        old.close()
         assert_memory_is_right(guest)
         assert all(now > was for was, now in zip(reads, disk_reads(guest)))
     record_property("disk_reads", sum(disk_reads(guest)))
