@@ -8,6 +8,7 @@ import pytest
 
 from kmrtest.engine.bare_metal import counters, wait_progress
 from kmrtest.engine.qtest import TIMEOUT_S
+from kmrtest.qmp import QemuError
 
 MACHINE = ("-accel", "tcg,thread=multi", "-M", "pc", "-m", "64")
 DEBUG_EXIT = ("-device", "isa-debug-exit,iobase=0xf4,iosize=4")
@@ -27,6 +28,18 @@ def test_wrong_section(qemu, kernel, bug):
     machine = qemu.start(*MACHINE, "-smp", "2", "-kernel", kernel("sections"))
     with bug():
         assert survives(machine, 10), machine.stderr_text()
+
+
+def test_gpu_reset(qemu, kernel, bug):
+    """The main loop and a vCPU that resets a virtio-gpu wait for each other."""
+    machine = qemu.start(*MACHINE, "-device", "virtio-gpu-pci,addr=5",
+                         "-kernel", kernel("gpu-reset"))
+    wait_progress(machine)
+    with bug(QemuError, match="timed out"):
+        for _ in range(300):
+            machine.command("stop")
+            machine.command("cont")
+        wait_progress(machine)
 
 
 def test_busy_tss(qemu, kernel, bug):
