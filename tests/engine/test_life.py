@@ -64,24 +64,29 @@ def resize_balloon(pair, size):
     pair.wait_replies()
 
 
-@pytest.mark.parametrize("words", map(parameter, MACHINES))
-def test_life(workdir, on_failure, words):
+@pytest.fixture
+def hosts(workdir, on_failure, words):
     with Hosts(workdir, Machine.of(words)) as hosts:
         on_failure(lambda logs: "\n".join(
             machine.summary() for machine in hosts.machines))
-        pair = ChosenPair(hosts)
-        pair.start_clients()
-        pair.protect()
-        pair.assert_choices_apply()
-        reboot(pair)
+        yield hosts
 
-        resize_balloon(pair, BALLOON_BYTES)
-        pair.fail_over()
-        resize_balloon(pair, BALLOON_BYTES // 2)
 
-        pair.protect()
-        reboot(pair)
-        old = pair.hand_over()
-        pair.take_over()
-        old.kill()
-        pair.verify()
+@pytest.mark.parametrize("words", map(parameter, MACHINES))
+def test_life(hosts):
+    pair = ChosenPair(hosts)
+    pair.start_clients()
+    pair.protect()
+    pair.assert_choices_apply()
+    reboot(pair)
+
+    resize_balloon(pair, BALLOON_BYTES)
+    pair.fail_over()
+    resize_balloon(pair, BALLOON_BYTES // 2)
+
+    pair.protect()
+    reboot(pair)
+    old = pair.hand_over()
+    pair.take_over()
+    old.kill()
+    pair.verify()

@@ -6,10 +6,11 @@ import struct
 import subprocess
 
 from kmrtest import build
+from kmrtest.engine import nested
 from kmrtest.engine.network import GUEST_IP, WORKLOAD_PORT
 from kmrtest.wait import wait_for
 
-TIMEOUT_S = 60
+TIMEOUT_S = 300 if nested.is_inside() else 60
 WORKLOAD_HELLO, WORKLOAD_WRITE, WORKLOAD_VERIFY = 1, 2, 3
 # All other fields of the client's report count errors.
 MEASUREMENTS = ("requests", "acknowledged", "latency_us", "longest_gap_ms",

@@ -12,7 +12,7 @@ from kmrtest.engine.vmconfig import LOADS
 from kmrtest.wait import wait_for
 
 READY = "ready on port"  # The workload prints this when it has started.
-BOOT_S = 300  # This is enough for nested KVM and for the thread sanitizer.
+BOOT_S = 900  # This is enough for nested KVM on a busy machine.
 SYNC_S = 120
 
 # These are values for timeout-ms. The long one outlasts each wait for a state.
