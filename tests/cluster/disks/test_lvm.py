@@ -4,10 +4,12 @@
 Only node1 has a kernel with the device mapper. Its peer uses an image file.
 """
 
+import base64
 import json
 import re
 import shlex
 import uuid
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +18,15 @@ from kmrtest.lab import admin, faults, ledger, lvm, nested, pair, vm
 from kmrtest.lab.disks import live_path
 
 NODE, PEER = "node1", "node2"
+# QEMU itself submits the writes. Those of another process would end the pair.
+KEEP_WRITING = r"""(
+    disk=/machine/peripheral/virtio-disk0/virtio-backend
+    for ((kib = 49152; ; kib += 4)); do
+        virsh qemu-monitor-command hung --hmp \
+            "qemu-io -d $disk \"aio_write -q ${kib}k 4k\"" || :
+        [ ! -e /run/answers ] || break
+        sleep 1
+    done) </dev/null &>/dev/null &"""
 
 pytestmark = [
     pytest.mark.reuse_lab, pytest.mark.timeout(1200),
@@ -70,7 +81,7 @@ def provision(name, mib, pool="", prefix="", **flags):
 
 
 class Guest(ledger.LedgerVM):
-    """Boots on node2, and has its standby on node1's volume."""
+    """By default, boots on node2, and has its standby on node1's volume."""
 
     def image(self, node, disk=0):
         return f"/{'dev/vg' if node == NODE else 'var'}/{self.name}"
@@ -88,20 +99,27 @@ class Guest(ledger.LedgerVM):
         now = pair.wait_protected(300, self.name, [PEER])
         return now["primary"]["node"], now["standby"]["node"]
 
-    def deploy(self):
+    def deploy(self, primary=PEER, standby=NODE):
         self.formats[PEER] = "raw"
-        self.install(PEER)
+        if primary == PEER:
+            self.install(PEER)
+        else:
+            self.create_image(PEER)
+            sector = base64.b64encode(Path(ledger.BOOT_SECTOR).read_bytes())
+            shell(f"echo {sector.decode()} | base64 -d >/run/sector")
+            self.qemu_io(NODE, "write -z 0 64M")  # It has stale data.
+            self.qemu_io(NODE, "write -s /run/sector 0 512")
         shell(f'echo "{domain(self.name)}" >{self.xml}')
         live_path(PEER, self.xml).write_text(
             domain(self.name, self.image(PEER)))
         admin.pcs(f"resource create {self.name} ocf:kemari:vm "
-                  f"config={self.xml} disks=replicated origin={PEER} "
+                  f"config={self.xml} disks=replicated origin={primary} "
                   "op promote timeout=300s op notify timeout=90s "
                   "op start timeout=300s op monitor interval=0s timeout=90s "
                   "promotable notify=true --disabled", PEER)
         admin.pcs(f"constraint location {self.resource} avoids node3", PEER)
         admin.pcs(f"resource enable {self.resource}", PEER)
-        assert self.wait_protected() == (PEER, NODE)
+        assert self.wait_protected() == (primary, standby)
 
     def assert_identical(self):
         assert self.digest(PEER) in shell(
@@ -192,21 +210,14 @@ def test_hung_disk_below_a_volume_gives_way():
 
     guest = Guest("hung")
     assert "created the linear volume" in provision(guest.name, 64)
-    guest.deploy()
-    guest.kemarictl(PEER, "handover")
-    assert guest.wait_protected() == (NODE, PEER)
+    # A VM node publishes its score so late that Pacemaker may undo a handover.
+    guest.deploy(NODE, PEER)
     guest.write()
     throttle(1)
     try:
-        shell(f"""(
-            while [ ! -e /run/answers ]; do
-                dd if=/dev/zero of={guest.image(NODE)} bs=4k seek=12k count=1 \\
-                    oflag=direct &
-                sleep 1
-            done) </dev/null &>/dev/null &
-            sleep 2""")
         guest.ledger += "x"
         guest.monitor(NODE, "sendkey x 1")
+        shell(KEEP_WRITING)
         guest.wait("to move", lambda: guest.ledger_on(PEER) == guest.ledger)
     finally:
         shell("touch /run/answers")
