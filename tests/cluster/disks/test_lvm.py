@@ -215,10 +215,10 @@ def test_hung_disk_below_a_volume_gives_way():
     guest.write()
     throttle(1)
     try:
-        guest.ledger += "x"
-        guest.monitor(NODE, "sendkey x 1")
-        shell(KEEP_WRITING)
-        guest.wait("to move", lambda: guest.ledger_on(PEER) == guest.ledger)
+        shell(KEEP_WRITING)  # The throttle lets only the first one pass.
+        guest.wait("to move", lambda: PEER == guest.status().get(
+            "primary", {}).get("node"))
+        assert guest.ledger_on(PEER) == guest.ledger
     finally:
         shell("touch /run/answers")
         throttle(0)
